@@ -1,115 +1,100 @@
-# What a developer runs. `make test` is what CI runs, on a fresh machine that has Rust.
+# What a developer runs. `make help` lists the targets, and CI runs `make test`.
 
+SHELL := bash
 CARGO ?= cargo
-export CARGO_TERM_COLOR ?= auto
-SEEDS ?= 100
-FUZZ_SECONDS ?= 5
+TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
-.PHONY: help build test quick check deny advisories tests processes sim bugs kills fuzz upgrade clients kubernetes tools
-.PHONY: proto openapi levels bench dist dist-check clean
+# Puts the tools of `make tools` on the PATH.
+WITH_TOOLS := . tests/clients/tools.sh &&
 
-help: ## What there is to make
+.PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
+.PHONY: sim bugs kills fuzz upgrade macos kubernetes proto openapi cluster-version-log bench dist dist-check clean
+
+help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
 
-build: ## The release binary: target/release/quorate
+build: ## Builds target/release/quorate
 	$(CARGO) build --release
 
-# The simulation needs tokio's own chance seeded, which its flag for unstable interfaces unlocks. All tests are built with it, so that
-# nothing is built twice.
-test check tests processes kills fuzz sim clients upgrade: export RUSTFLAGS := --cfg tokio_unstable
+# Downloads, clusters and clients mostly wait, so two jobs run at a time.
+test: ## All that must pass: installs its tools, then lints, Rust tests and real clients
+	$(MAKE) --jobs=2 tools test-build
+	$(MAKE) lint
+	$(MAKE) --jobs=2 --keep-going --output-sync=target test-rust clients
 
-# Lints and docs are checked while the tests are built, by the libraries that these are linked with.
-test check tests processes kills fuzz sim clients upgrade: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/tests/lint.sh
+test-long: ## The long campaigns, and the check for macOS
+	$(MAKE) --keep-going macos upgrade kills fuzz sim bugs SEEDS=2000
 
-# What is built once and runs for long gains nothing from being built bit by bit, and runs slower. Here too, all are built alike.
-test check tests processes kills fuzz sim clients bugs upgrade: export CARGO_INCREMENTAL := 0
+tools: ## Installs what the tests need beyond Rust, into the user's cache
+	tests/clients/install.sh
 
-test: ## Everything that must pass: format, lints, docs, tests, real clients, 100 seeds of the simulation
-	@# What is installed mostly waits for the network.
-	$(MAKE) --jobs=2 tools check
-	@# Processes and clients mostly wait: other tests run beside them, and the simulation takes what all leave of the processors. Every
-	@# failure is seen in one run.
-	nice -n 19 $(MAKE) sim CAMPAIGN= & simulation=$$!; \
-		$(MAKE) --jobs=2 --keep-going --output-sync=target processes tests clients; status=$$?; wait $$simulation && exit $$status
-
-quick: ## Format, lints, and tests of what was changed since this branch left main, or since SINCE=commit
-	tests/quick.sh $(SINCE)
-
-check: ## Format, lints, docs, dependencies; builds all tests
-	$(CARGO) fmt --all --check
-	$(CARGO) test --workspace --no-run
-	$(CARGO) build --workspace --example bench
-	@# Last: what this needs may still be installed before.
-	$(MAKE) deny
-
-deny: ## Licences, sources and second versions of dependencies, by deny.toml
+lint: tools lint-rust ## Checks Rust, its dependencies, the console and the shell scripts
 	tests/deny.sh bans licenses sources
+	tests/lint-web.sh
+	tests/lint-shell.sh
 
-advisories: ## Known vulnerabilities of dependencies, from a database on the network
-	tests/deny.sh advisories
+lint-rust: ## Runs rustfmt, clippy and rustdoc
+	$(CARGO) fmt --all --check
+	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps
 
-processes: ## Real processes and clusters of them, those that need etcd included
-	QUORATE_FUZZ_SECONDS=$(FUZZ_SECONDS) $(CARGO) test --workspace --test it -- --include-ignored --test-threads 8
+test-build:
+	$(CARGO) test --workspace --locked --no-run
 
-tests: ## All other tests: unit, model and property tests, damaged inputs, some seeds of the simulation
-	QUORATE_FUZZ_SECONDS=$(FUZZ_SECONDS) QUORATE_SIM_SEEDS=2 EXCEPT=it $(CARGO) --config '$(RUNNER)' \
-		test --workspace --no-fail-fast -- --include-ignored
-
-# Leaves programs of tests out.
-RUNNER := target."cfg(all())".runner = "tests/runner.sh"
-
-# Openraft looks over its whole state each time it reads a part of it, hundreds of times for one event: two fifths of a run. Campaigns leave
-# that out, so that they see more seeds; `make test` and runs of one seed have it. What must be built anew for that is optimised further.
-CAMPAIGN := $(foreach setting,validit.debug-assertions=false consensus.opt-level=3 node.opt-level=3,--config profile.dev.package.$(setting))
-
-sim: ## A simulated cluster: SEEDS=n many runs, from FROM=n on; SEED=n one, with all that happens in it
-	QUORATE_SIM_SEEDS=$(SEEDS) QUORATE_SIM_FROM=$(FROM) QUORATE_SIM_SEED=$(SEED) \
-		$(CARGO) test --workspace --test sim $(if $(SEED),,$(CAMPAIGN)) no_seed -- --nocapture
-
-bugs: SEEDS = 2000
-bugs: ## The simulation against mistakes made on purpose, of which it must find every one
-	SEEDS=$(SEEDS) tests/sim/bugs.sh $(CAMPAIGN)
-
-kills: CYCLES ?= 1000
-kills: ## A member under load that is killed CYCLES=n times, and another one that mostly saves its state
-	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test --workspace --test it kill_ -- --nocapture
-
-fuzz: ## Damaged inputs for every decoder, FUZZ_SECONDS=n long each; QUORATE_FUZZ_SEED=n for others than the last time
-	QUORATE_FUZZ_SECONDS=$(FUZZ_SECONDS) $(CARGO) test --workspace _fuzzed -- --nocapture
-
-upgrade: ## Three members under load are updated to the release after this one, go back, and are updated again
-	$(CARGO) test --workspace --test it --no-run
-	@# The next build has the same name.
-	cp target/debug/quorate target/previous-release
-	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/tests/next_release.sh QUORATE_PREVIOUS=$(CURDIR)/target/previous-release \
-		$(CARGO) test --workspace --test it cluster::updates -- --nocapture
+test-rust: tools ## All Rust tests, also those that need etcd and other tools
+	$(WITH_TOOLS) $(CARGO) test --workspace --no-fail-fast -- --include-ignored --test-threads 6
 
 clients: tools ## Real clients against real members: all, or SUITES="go tooz"
 	tests/clients/run.sh $(SUITES)
 
-kubernetes: build ## deploy/kubernetes in a real Kubernetes whose own store is Quorate, too; as root, with Go and podman
-	tests/kubernetes/run.sh target/release/quorate
+advisories: ## Known vulnerabilities of dependencies; needs the network
+	tests/deny.sh advisories
 
-tools: ## What the tests need beyond Rust
-	tests/clients/install.sh
+sim: SEEDS ?= 100
+sim: ## The simulation: SEEDS=n runs from FROM=n on, or SEED=n with its whole trace
+	QUORATE_SIM_SEEDS=$(SEEDS) QUORATE_SIM_FROM=$(FROM) QUORATE_SIM_SEED=$(SEED) \
+		$(CARGO) test --profile sim -p sim --lib no_seed -- --nocapture
+
+bugs: ## Checks that the simulation finds each seeded bug
+	tests/sim/bugs.sh
+
+kills: CYCLES ?= 1000
+kills: ## Kills a member under load, CYCLES=n times
+	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test --workspace --test it kill_ -- --nocapture
+
+fuzz: FUZZ_SECONDS ?= 20
+fuzz: ## Fuzzes each decoder for FUZZ_SECONDS=n
+	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_SECONDS)000 $(CARGO) test --workspace _fuzzed
+
+upgrade: ## A rolling upgrade of three members under load, a rollback, and the upgrade again
+	$(CARGO) test --workspace --test it --no-run
+	cp "$(TARGET_DIR)/debug/quorate" "$(TARGET_DIR)/previous-release"
+	QUORATE_PREVIOUS="$(TARGET_DIR)/previous-release" \
+		$(CARGO) test --workspace --features next-release --test it cluster::upgrade -- --nocapture
+
+macos: ## Checks that the program compiles for macOS
+	tests/macos.sh
+
+kubernetes: build ## deploy/kubernetes in a Kubernetes whose store is Quorate; needs root, Go, podman
+	tests/kubernetes/run.sh "$(TARGET_DIR)/release/quorate"
 
 proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(CARGO) test -p quorate-proto --test generated
 
-openapi: ## Writes the descriptions in openapi/ and the table in docs/recipes.md
-	QUORATE_WRITE_OPENAPI=1 $(CARGO) test -p rest openapi
+openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
+	QUORATE_WRITE_OPENAPI=1 $(CARGO) test -p rest --lib openapi
 
-levels: ## Writes the log of this release in tests/levels, until the release is published
-	QUORATE_WRITE_LEVEL=1 $(CARGO) test -p rest every_operation_is_for
+cluster-version-log: ## Records the log that later releases must replay, until this release is published
+	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test -p rest --test http every_operation_is_for
 
-bench: ## The program as it is distributed, side by side with the newest etcd; writes bench/REPORT.md; ARGS='--quick' and others
+bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes ARGS
 	$(CARGO) build --profile dist
-	$(CARGO) run --release --example bench -- --quorate target/dist/quorate $(ARGS)
+	$(CARGO) run --release -p bench -- --quorate "$(TARGET_DIR)/dist/quorate" $(ARGS)
 
-dist: ## What a release publishes, in dist/: archives, an OCI image, checksums; most of an hour, or DIST_PROFILE=release for a trial
+dist: ## Writes archives, an OCI image and checksums to dist/; DIST_PROFILE=release is quicker
 	deploy/dist.sh
 
-dist-check: ## Starts every program in dist/ and asks it for /health; as root
+dist-check: ## Starts each program in dist/ and checks /health; needs root
 	deploy/dist-check.sh
 
 clean: ## Removes what was built

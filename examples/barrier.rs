@@ -31,7 +31,7 @@ async fn pass(client: Client) -> Result<i64> {
 }
 
 /// Returns how many passed after the barrier was lifted, and not before.
-pub(crate) async fn run(endpoint: &str) -> Result<usize> {
+async fn run(endpoint: &str) -> Result<usize> {
     let client = Client::new(Config::at([endpoint]))?;
     client.put(put(BARRIER, "")).await?;
     let workers: Vec<_> = (0..WORKERS)

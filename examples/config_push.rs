@@ -21,7 +21,7 @@ async fn release(q: &Quorate, changes: Value) -> Result<()> {
 }
 
 /// Returns the sizes that the service had, one after the other.
-pub(crate) async fn run(endpoint: &str) -> Result<Vec<u64>> {
+async fn run(endpoint: &str) -> Result<Vec<u64>> {
     let q = Quorate::with(Options {
         endpoints: vec![endpoint.to_owned()],
         ..Options::default()

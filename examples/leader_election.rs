@@ -19,7 +19,7 @@ async fn lead(q: Quorate, name: &'static str) -> Result<(String, i64)> {
 }
 
 /// Returns who led, in order.
-pub(crate) async fn run(endpoint: &str) -> Result<Vec<String>> {
+async fn run(endpoint: &str) -> Result<Vec<String>> {
     let mut candidates = Vec::new();
     for name in ["anna", "bert"] {
         let options = Options {

@@ -30,7 +30,7 @@ async fn add(q: Quorate) -> Result<()> {
 }
 
 /// Returns the counter.
-pub(crate) async fn run(endpoint: &str) -> Result<String> {
+async fn run(endpoint: &str) -> Result<String> {
     let client = || {
         Quorate::with(Options {
             endpoints: vec![endpoint.to_owned()],

@@ -9,11 +9,12 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 /// Returns the first change that was seen, as its data came.
-pub(crate) async fn run(endpoint: &str) -> Result<String> {
+async fn run(endpoint: &str) -> Result<String> {
     let address = endpoint.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await?;
     let request = format!(
-        "GET /v1/watch?prefix=/example/sse HTTP/1.1\r\nHost: {address}\r\nAccept: text/event-stream\r\n\r\n"
+        "GET /v1/watch?prefix=/example/sse HTTP/1.1\r\nHost: {address}\r\nAccept: \
+         text/event-stream\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).await?;
     let mut lines = BufReader::new(stream).lines();

@@ -81,10 +81,10 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Opens `count` connections, at least one for each of `addresses`, in turn.
+    /// Opens `count` connections, at least one for each of `addresses`, round-robin.
     ///
     /// # Errors
-    /// As [`Connection::open`].
+    /// An address has no listener, or does not speak HTTP/2. The caller fails the trial.
     pub(crate) async fn open(addresses: &[SocketAddr], count: usize) -> Result<Self, Failure> {
         let first = addresses
             .first()
@@ -180,7 +180,7 @@ impl Rest {
         })
     }
 
-    /// Sends a request with a JSON body (empty: none), and reads the whole answer.
+    /// Sends a request with a JSON body (empty: none), and reads the whole response.
     ///
     /// # Errors
     /// The connection fails, or `path` or `if_match` is invalid.
@@ -236,7 +236,7 @@ impl RestStreams {
         })
     }
 
-    /// Sends a request with a JSON body (empty: none). The caller reads the body of the answer.
+    /// Sends a request with a JSON body (empty: none). The caller reads the body of the response.
     ///
     /// # Errors
     /// The connection fails, or `path` is invalid.
@@ -260,10 +260,11 @@ impl RestStreams {
         Ok(sender.send_request(request).await?)
     }
 
-    /// Sends a request as [`Self::send`] does, and reads the whole answer.
+    /// Sends a request as [`Self::send`] does, and reads the whole response.
     ///
     /// # Errors
-    /// As [`RestStreams::send`].
+    /// `path` is invalid, and nothing was sent. Or the connection fails, and a write may still
+    /// commit.
     pub(crate) async fn call(
         &self,
         method: Method,

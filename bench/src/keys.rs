@@ -6,7 +6,7 @@
 
 use bytes::{Bytes, BytesMut};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 /// Size of a value in bytes.
 pub(crate) const VALUE_BYTES: usize = 256;

@@ -1,8 +1,8 @@
 //! Load generator with a closed loop: each client sends its next operation when the last one is
-//! answered.
+//! completed.
 //!
-//! Only operations that are answered inside the measured window count, and CPU time is that of the
-//! same window. The warm-up does not count. After a failed operation, a client pauses and
+//! Only operations that are completed inside the measured window count, and CPU time is that of the
+//! same window. The warm-up does not count. After a failed operation, a client backs off and
 //! continues. Errors are counted, and a run fails only if no operation succeeds.
 
 use std::future::Future;
@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use crate::process::Usage;
 use crate::sample::{Failure, Metric, Sample};
 
-/// Pause of a client after a failed operation, so that failures do not add load.
-const ERROR_PAUSE: Duration = Duration::from_millis(5);
+/// Backoff of a client after a failed operation, so that failures do not add load.
+const ERROR_BACKOFF: Duration = Duration::from_millis(5);
 /// Maximum time for open operations after the window. Those that are still open then are cancelled
 /// and counted as one error.
 const DRAIN_LIMIT: Duration = Duration::from_secs(15);
@@ -26,10 +26,10 @@ const LATENCY_MAX: Duration = Duration::from_secs(60);
 
 /// Operation that a client repeats.
 pub(crate) trait Operation: Send + 'static {
-    /// Runs the operation once, and checks the answer.
+    /// Runs the operation once, and checks the response.
     ///
     /// # Errors
-    /// The server does not offer it, refused it, or answered wrongly.
+    /// The server does not offer it, refused it, or responded wrongly.
     fn call(&mut self) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
@@ -201,7 +201,7 @@ async fn run_client<O: Operation>(mut client: O, tally: Arc<Tally>) -> Result<()
             Err(Failure::NotOffered(reason)) => return Err(Failure::NotOffered(reason)),
             Err(Failure::Broken(reason)) => {
                 tally.fail(reason);
-                tokio::time::sleep(ERROR_PAUSE).await;
+                tokio::time::sleep(ERROR_BACKOFF).await;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Facts about the machine of a run. Figures of different machines cannot be compared.
+//! Metadata about the machine of a run. Figures of different machines cannot be compared.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,7 +16,7 @@ const SYNCS: u64 = 500;
 /// Bytes written before each sync: one put with the overhead of a log.
 const RECORD_BYTES: usize = 320;
 
-/// Facts about the machine.
+/// Metadata about the machine.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Machine {
     /// Number of processor cores that this process may use.
@@ -37,7 +37,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Reads the facts, and measures the disk of `data_root`.
+    /// Reads the metadata, and measures the disk of `data_root`.
     ///
     /// # Errors
     /// The directory cannot be written.

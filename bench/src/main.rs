@@ -1,11 +1,11 @@
-//! Benchmark that compares etcd, Quorate and the floor. It runs them one after the other with the
-//! same load on the same machine.
+//! Benchmark that compares etcd, Quorate and the baseline. It runs them one after the other with
+//! the same load on the same machine.
 //!
 //! This file has the command line. The load generator runs on one thread, because it shares the
 //! machine with the measured server. `README.md` explains the scenarios and the figures.
 
+mod baseline_server;
 mod connection;
-mod floor_server;
 mod keys;
 mod load;
 mod machine;
@@ -42,7 +42,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Minimum number of members of a cluster that tolerates the loss of one.
 const CLUSTER_MEMBERS: u16 = 3;
-/// Number of outages in a turn.
+/// Number of outages in a trial.
 const OUTAGES: usize = 20;
 /// The same in a quick run.
 const QUICK_OUTAGES: usize = 3;
@@ -51,7 +51,7 @@ const FOLLOWERS: usize = 10_000;
 /// The same in a quick run.
 const QUICK_FOLLOWERS: usize = 1_000;
 
-/// Runs etcd, Quorate and the floor under the same load and compares them.
+/// Runs etcd, Quorate and the baseline under the same load and compares them.
 #[derive(Debug, clap::Parser)]
 #[command(name = "bench", version, args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -65,9 +65,9 @@ struct Arguments {
 enum Task {
     /// Lists the scenarios.
     List,
-    /// Serves as the floor.
+    /// Serves as the baseline.
     #[command(hide = true)]
-    Floor(floor_server::Options),
+    Baseline(baseline_server::Options),
     /// Holds a lock until it is killed.
     #[command(hide = true)]
     Hold(scenarios::HolderArguments),
@@ -79,17 +79,18 @@ struct RunArguments {
     /// several times
     #[arg(long = "scenario", value_name = "REGEX")]
     scenarios: Vec<String>,
-    /// Servers, in turn: etcd, quorate, redis, floor, floor-2w, floor-null, floor-null-2w
+    /// Servers, in turn: etcd, quorate, redis, baseline, baseline-2w, baseline-null,
+    /// baseline-null-2w
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "etcd,quorate,redis,floor"
+        default_value = "etcd,quorate,redis,baseline"
     )]
     servers: Vec<String>,
-    /// Turns of each server; the report shows medians
+    /// Trials of each server; the report shows medians
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Seconds of load that count, in each turn
+    /// Seconds of load that count, in each trial
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=120))]
     duration: u16,
     /// One round, one second, fewer keys: shows that everything works, not how fast
@@ -126,7 +127,7 @@ fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match &arguments.command {
         None => run(&arguments.run),
-        Some(Task::Floor(options)) => floor_server::run(options),
+        Some(Task::Baseline(options)) => baseline_server::run(options),
         Some(Task::Hold(arguments)) => scenarios::hold(arguments),
         Some(Task::List) => {
             for scenario in Scenario::ALL {

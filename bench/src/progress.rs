@@ -9,11 +9,11 @@ use crate::sample::{Metric, Outcome};
 /// Progress output for a known number of steps.
 pub(crate) struct Progress {
     bar: ProgressBar,
-    look: Look,
+    appearance: Appearance,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum Appearance {
     Bar,
     Lines,
 }
@@ -21,26 +21,26 @@ enum Look {
 impl Progress {
     /// Starts the output for `steps` steps.
     pub(crate) fn new(steps: usize) -> Self {
-        let look = if std::io::stderr().is_terminal() {
-            Look::Bar
+        let appearance = if std::io::stderr().is_terminal() {
+            Appearance::Bar
         } else {
-            Look::Lines
+            Appearance::Lines
         };
-        let bar = match look {
-            Look::Bar => ProgressBar::new(steps as u64),
-            Look::Lines => ProgressBar::hidden(),
+        let bar = match appearance {
+            Appearance::Bar => ProgressBar::new(steps as u64),
+            Appearance::Lines => ProgressBar::hidden(),
         };
         let style = ProgressStyle::with_template(
             "{bar:30} {pos}/{len}  {elapsed} of about {duration}  {msg}",
         );
         bar.set_style(style.expect("the template is constant and valid"));
-        Self { bar, look }
+        Self { bar, appearance }
     }
 
     /// Shows the step that begins.
     pub(crate) fn begin(&self, step: &str) {
         self.bar.set_message(step.to_owned());
-        if self.look == Look::Bar {
+        if self.appearance == Appearance::Bar {
             self.bar.tick();
         }
     }
@@ -49,9 +49,9 @@ impl Progress {
     pub(crate) fn end(&self, step: &str, outcome: &Outcome) {
         self.bar.inc(1);
         let line = format!("{step}: {}", summary(outcome));
-        match self.look {
-            Look::Bar => self.bar.println(line),
-            Look::Lines => eprintln!("{line}"),
+        match self.appearance {
+            Appearance::Bar => self.bar.println(line),
+            Appearance::Lines => eprintln!("{line}"),
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::sample::Failure;
 
-/// Pause between two attempts. The value is the default of redis-py.
+/// Backoff between two attempts. The value is the default of redis-py.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// A connection to Redis.
@@ -24,8 +24,8 @@ impl Redis {
         Ok(Self(BufStream::new(TcpStream::connect(address).await?)))
     }
 
-    /// Sends a command whose answer has one line, such as `+OK` or `:1`. `$-1` means that there is
-    /// no value.
+    /// Sends a command whose response has one line, such as `+OK` or `:1`. `$-1` means that there
+    /// is no value.
     ///
     /// # Errors
     /// The connection breaks, or Redis refuses the command.
@@ -36,19 +36,20 @@ impl Redis {
         }
         self.0.write_all(request.as_bytes()).await?;
         self.0.flush().await?;
-        let mut answer = String::new();
-        self.0.read_line(&mut answer).await?;
-        match answer.trim_end() {
+        let mut response = String::new();
+        self.0.read_line(&mut response).await?;
+        match response.trim_end() {
             "" => Err(Failure::broken("the connection ended")),
             error if error.starts_with('-') => Err(Failure::broken(error)),
-            answer => Ok(answer.to_owned()),
+            response => Ok(response.to_owned()),
         }
     }
 
     /// Waits for the lock `name`, and takes it for the time `ttl`.
     ///
     /// # Errors
-    /// As [`Redis::command`].
+    /// Redis refuses the command, or the connection breaks. After a broken connection, the lock may
+    /// be held until `ttl` expires.
     pub(crate) async fn lock(&mut self, name: &str, ttl: Duration) -> Result<(), Failure> {
         let ttl = ttl.as_millis().to_string();
         while self

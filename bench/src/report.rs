@@ -70,7 +70,7 @@ fn ratios(results: &Results) -> String {
         "p99",
         "server CPU per op",
         "RSS",
-        "throughput ÷ floor",
+        "throughput ÷ baseline",
     ]);
     table += &rule(7);
     for scenario in &results.scenarios {
@@ -84,7 +84,7 @@ fn ratios(results: &Results) -> String {
         }
         cells.push(times(scenario.ratio(
             ServerKind::Quorate,
-            ServerKind::FLOOR,
+            ServerKind::BASELINE,
             Metric::Throughput,
         )));
         table += &row(&cells);
@@ -179,7 +179,7 @@ fn gaps(results: &Results) -> String {
     list
 }
 
-/// Returns the reason why a turn has no figures. None if it has figures.
+/// Retrials the reason why a trial has no figures. None if it has figures.
 fn reason(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Measured(_) => None,
@@ -192,9 +192,9 @@ fn machine(results: &Results) -> String {
     let machine = &results.machine;
     let settings = &results.settings;
     let mut list = format!(
-        "- {} cores, {}, {} MiB of memory, Linux {}\n- write of 320 B and fdatasync: p50 {:.0} µs, p99 {:.0} µs\n\
-         - load average before the run: {:.2}\n\
-         - {} member(s) each; {} rounds of {} s after {} s of warm-up; {} keys; at most {} HTTP/2 connections; seed {}\n",
+        "- {} cores, {}, {} MiB of memory, Linux {}\n- write of 320 B and fdatasync: p50 {:.0} µs, \
+         p99 {:.0} µs\n- load average before the run: {:.2}\n- {} member(s) each; {} rounds of {} \
+         s after {} s of warm-up; {} keys; at most {} HTTP/2 connections; seed {}\n",
         machine.cores,
         machine.processor,
         machine.memory_mib,
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_does_not_answer_is_listed() {
+    fn a_server_that_does_not_respond_is_listed() {
         let text = render(&results(vec![
             Outcome::NotOffered("later".to_owned()),
             Outcome::NotOffered("later".to_owned()),

@@ -29,7 +29,7 @@ pub(crate) struct Results {
 pub(crate) struct Settings {
     /// Members of etcd and of Quorate.
     pub(crate) members: usize,
-    /// Turns of each server in each scenario.
+    /// Trials of each server in each scenario.
     pub(crate) rounds: usize,
     /// Duration of the measured window, in seconds.
     pub(crate) duration_s: f64,
@@ -64,7 +64,7 @@ pub(crate) struct ServerResults {
     /// The server.
     #[serde(serialize_with = "as_name")]
     pub(crate) server: ServerKind,
-    /// Outcome of each turn.
+    /// Outcome of each trial.
     pub(crate) rounds: Vec<Outcome>,
 }
 

@@ -1,7 +1,8 @@
-//! Runs all chosen scenarios, with several rounds of each, and one turn for each server in a round.
+//! Runs all chosen scenarios, with several rounds of each, and one trial for each server in a
+//! round.
 //!
 //! The servers alternate within a scenario, so that changes on the machine during a run affect all
-//! of them. Each round begins with another server. Each turn has a new process with an empty data
+//! of them. Each round begins with another server. Each trial has a new process with an empty data
 //! directory.
 
 use std::collections::BTreeMap;
@@ -18,8 +19,8 @@ use crate::sample::{Failure, Outcome, Sample};
 use crate::scenarios::{Plan, Scenario};
 use crate::servers::{Programs, Server, ServerKind};
 
-/// Maximum duration of a turn. A slow server needs most of it to load a million keys.
-const TURN_LIMIT: Duration = Duration::from_secs(900);
+/// Maximum duration of a trial. A slow server needs most of it to load a million keys.
+const ITERATION_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The scenarios and servers of a run.
 pub(crate) struct Run {
@@ -55,7 +56,7 @@ impl Run {
             versions,
             scenarios: vec![],
         };
-        let progress = Progress::new(self.turns());
+        let progress = Progress::new(self.iterations());
         for scenario in &self.scenarios {
             results
                 .scenarios
@@ -67,7 +68,7 @@ impl Run {
         Ok(())
     }
 
-    fn turns(&self) -> usize {
+    fn iterations(&self) -> usize {
         self.scenarios
             .iter()
             .map(|scenario| self.servers_of(*scenario).len() * self.settings.rounds)
@@ -92,12 +93,12 @@ impl Run {
             })
             .collect();
         for round in 0..self.settings.rounds {
-            for turn in 0..servers.len() {
-                let index = (round + turn) % servers.len();
+            for iteration in 0..servers.len() {
+                let index = (round + iteration) % servers.len();
                 let results = &mut servers[index];
                 let step = format!("{scenario}, {}, round {}", results.server, round + 1);
                 progress.begin(&step);
-                let outcome = Outcome::from(self.turn(scenario, results.server).await);
+                let outcome = Outcome::from(self.iteration(scenario, results.server).await);
                 progress.end(&step, &outcome);
                 results.rounds.push(outcome);
             }
@@ -109,12 +110,16 @@ impl Run {
         }
     }
 
-    async fn turn(&self, scenario: Scenario, kind: ServerKind) -> Result<Sample, Failure> {
+    async fn iteration(&self, scenario: Scenario, kind: ServerKind) -> Result<Sample, Failure> {
         let mut server = Server::start(kind, &self.programs).await?;
         let sample =
-            match tokio::time::timeout(TURN_LIMIT, scenario.run(&mut server, &self.plan)).await {
+            match tokio::time::timeout(ITERATION_TIMEOUT, scenario.run(&mut server, &self.plan))
+                .await
+            {
                 Ok(sample) => sample,
-                Err(_) => Err(Failure::broken(format!("not done after {TURN_LIMIT:?}"))),
+                Err(_) => Err(Failure::broken(format!(
+                    "not done after {ITERATION_TIMEOUT:?}"
+                ))),
             };
         server.stop().await?;
         sample

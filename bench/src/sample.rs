@@ -1,4 +1,4 @@
-//! Outcome of a turn: named figures, or the reason why there are none.
+//! Outcome of a trial: named figures, or the reason why there are none.
 //!
 //! This file has the list of figures with their units, the error type of this crate, and the
 //! medians over rounds. If a server does not offer a scenario, that is a normal outcome: the report
@@ -30,26 +30,26 @@ pub(crate) enum Metric {
     PeakRss,
     /// Operations that were refused or failed while the load ran.
     Errors,
-    /// Median of a whole turn of one contender of the hot lock (queue, hold, release), µs.
-    TurnP50,
+    /// Median of a whole cycle of one contender of the hot lock (queue, hold, release), µs.
+    CycleP50,
     /// Growth of the server's resident memory by each watcher, waiter or session, bytes.
     BytesEach,
     /// Time to load the keys of the bulk scenario, s.
     LoadTime,
-    /// Time from the start of the process after kill -9 until a linearizable get answers, s.
+    /// Time from the start of the process after kill -9 until a linearizable get returns, s.
     RestartAfterKill,
     /// The same after a graceful stop, s.
     RestartAfterStop,
     /// Time from SIGTERM until the process is gone, s.
     StopTime,
-    /// Resident memory when the first get after kill -9 was answered, KiB.
+    /// Resident memory when the first get after kill -9 was served, KiB.
     RestartedRss,
-    /// Longest time in which no write was answered, µs.
+    /// Longest time in which no write was acknowledged, µs.
     WriteGap,
     /// Time from the start of a new member until it had caught up, s.
     JoinTime,
     /// Throughput with the additional load or function of the scenario, in % of that without it in
-    /// the same turn.
+    /// the same trial.
     Kept,
 }
 
@@ -64,7 +64,7 @@ impl Metric {
         Self::Rss,
         Self::PeakRss,
         Self::Errors,
-        Self::TurnP50,
+        Self::CycleP50,
         Self::BytesEach,
         Self::LoadTime,
         Self::RestartAfterKill,
@@ -87,7 +87,7 @@ impl Metric {
             Self::Rss => "RSS, MiB",
             Self::PeakRss => "peak RSS, MiB",
             Self::Errors => "errors",
-            Self::TurnP50 => "turn p50, ms",
+            Self::CycleP50 => "cycle p50, ms",
             Self::BytesEach => "bytes each",
             Self::LoadTime => "load, s",
             Self::RestartAfterKill => "restart after kill -9, s",
@@ -107,7 +107,7 @@ impl Metric {
                 format!("{value:.0}")
             }
             Self::ServerCpu | Self::Kept => format!("{value:.1}"),
-            Self::P50 | Self::P99 | Self::TurnP50 | Self::WriteGap => {
+            Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap => {
                 format!("{:.3}", value / 1_000.0)
             }
             Self::Rss | Self::PeakRss | Self::RestartedRss => format!("{:.0}", value / 1_024.0),
@@ -122,7 +122,7 @@ impl Metric {
     }
 }
 
-/// Figures of one turn: one scenario with one server.
+/// Figures of one trial: one scenario with one server.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Sample {
     /// The figures, in the units of [`Metric`].
@@ -167,15 +167,15 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// Outcome of one turn: one scenario with one server.
+/// Outcome of one trial: one scenario with one server.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
-    /// The turn was completed.
+    /// The trial was completed.
     Measured(Sample),
     /// The server does not offer a function that the scenario needs.
     NotOffered(String),
-    /// The server did not start, did not answer, or answered wrongly.
+    /// The server did not start, did not respond, or responded wrongly.
     Failed(String),
 }
 
@@ -189,7 +189,7 @@ impl From<Result<Sample, Failure>> for Outcome {
     }
 }
 
-/// Reason why a turn has no figures.
+/// Reason why a trial has no figures.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The server does not offer the function.

@@ -17,19 +17,19 @@ use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
+use crate::baseline_server;
 use crate::connection::Connections;
-use crate::floor_server;
 use crate::process::Usage;
 use crate::redis::Redis;
 use crate::sample::Failure;
 
-/// Maximum time until a server answers its first read. It is long enough for a restart with a
+/// Maximum time until a server serves its first read. It is long enough for a restart with a
 /// million keys.
 const START_LIMIT: Duration = Duration::from_secs(120);
 /// Timeout of one probe of a starting server.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
-/// Pause between two probes. It is the resolution of the restart times.
-const PROBE_PAUSE: Duration = Duration::from_millis(2);
+/// Interval between two probes. It is the resolution of the restart times.
+const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum duration of a stop. After it, the server is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// Program of Redis. It must be on the `PATH`.
@@ -47,31 +47,31 @@ pub(crate) enum ServerKind {
     /// Redis, whose locks many services use.
     Redis,
     /// The baseline: gRPC and, depending on the mode, a shared fsync. No such server can be faster.
-    Floor(floor_server::Mode, floor_server::Workers),
+    Baseline(baseline_server::Mode, baseline_server::Workers),
 }
 
 impl ServerKind {
-    /// The floor to which Quorate is compared. Its puts are durable, and it was fastest with one
+    /// The baseline to which Quorate is compared. Its puts are durable, and it was fastest with one
     /// worker.
-    pub(crate) const FLOOR: Self =
-        Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::One);
+    pub(crate) const BASELINE: Self =
+        Self::Baseline(baseline_server::Mode::Fsync, baseline_server::Workers::One);
     /// All servers, with their names on the command line.
     pub(crate) const ALL: [(&'static str, Self); 7] = [
         ("etcd", Self::Etcd),
         ("quorate", Self::Quorate),
         ("redis", Self::Redis),
-        ("floor", Self::FLOOR),
+        ("baseline", Self::BASELINE),
         (
-            "floor-2w",
-            Self::Floor(floor_server::Mode::Fsync, floor_server::Workers::Two),
+            "baseline-2w",
+            Self::Baseline(baseline_server::Mode::Fsync, baseline_server::Workers::Two),
         ),
         (
-            "floor-null",
-            Self::Floor(floor_server::Mode::Null, floor_server::Workers::One),
+            "baseline-null",
+            Self::Baseline(baseline_server::Mode::Null, baseline_server::Workers::One),
         ),
         (
-            "floor-null-2w",
-            Self::Floor(floor_server::Mode::Null, floor_server::Workers::Two),
+            "baseline-null-2w",
+            Self::Baseline(baseline_server::Mode::Null, baseline_server::Workers::Two),
         ),
     ];
 
@@ -120,7 +120,7 @@ impl Programs {
             ServerKind::Etcd => &self.etcd,
             ServerKind::Quorate => &self.quorate,
             ServerKind::Redis => Path::new(REDIS),
-            ServerKind::Floor(..) => return env!("CARGO_PKG_VERSION").to_owned(),
+            ServerKind::Baseline(..) => return env!("CARGO_PKG_VERSION").to_owned(),
         };
         match Command::new(program)
             .arg("--version")
@@ -158,11 +158,11 @@ struct Addresses {
 }
 
 impl Server {
-    /// Starts a server with an empty data directory, and waits until each of its members answers a
+    /// Starts a server with an empty data directory, and waits until each of its members serves a
     /// read.
     ///
     /// # Errors
-    /// The server cannot run, ends at once, or does not answer in time. The error contains the end
+    /// The server cannot run, ends at once, or does not respond in time. The error contains the end
     /// of its output.
     pub(crate) async fn start(kind: ServerKind, programs: &Programs) -> Result<Self, Failure> {
         fs::create_dir_all(&programs.data_root)?;
@@ -185,7 +185,7 @@ impl Server {
             directory,
         };
         server.spawn_all()?;
-        server.answers().await?;
+        server.wait_until_ready().await?;
         Ok(server)
     }
 
@@ -243,14 +243,14 @@ impl Server {
     }
 
     /// Starts the ended processes again with the same data and addresses. Returns the time until
-    /// all members have answered a linearizable read.
+    /// all members have served a linearizable read.
     ///
     /// # Errors
-    /// As [`Server::start`].
+    /// A process cannot run, exits, or does not respond in time. The caller fails the trial.
     pub(crate) async fn restart(&mut self) -> Result<Duration, Failure> {
         let begun = Instant::now();
         self.spawn_all()?;
-        self.answers().await?;
+        self.wait_until_ready().await?;
         Ok(begun.elapsed())
     }
 
@@ -277,9 +277,9 @@ impl Server {
         )
     }
 
-    /// Waits until each member answers a linearizable read. The answer that the server does not
+    /// Waits until each member serves a linearizable read. The response that the server does not
     /// offer reads is enough.
-    async fn answers(&mut self) -> Result<(), Failure> {
+    async fn wait_until_ready(&mut self) -> Result<(), Failure> {
         let begun = Instant::now();
         for member in 0..self.addresses.len() {
             loop {
@@ -298,7 +298,7 @@ impl Server {
                 if begun.elapsed() > START_LIMIT {
                     return Err(self.failed("does not answer"));
                 }
-                tokio::time::sleep(PROBE_PAUSE).await;
+                tokio::time::sleep(PROBE_INTERVAL).await;
             }
         }
         Ok(())
@@ -390,17 +390,17 @@ fn spawn(
                 "--port",
                 &own.client.port().to_string(),
             ]);
-            // Writes are as durable as on the other servers: each is synced before its answer.
+            // Writes are as durable as on the other servers: each is synced before its response.
             command
                 .args(["--appendonly", "yes", "--appendfsync", "always", "--dir"])
                 .arg(directory);
             command
         }
-        ServerKind::Floor(mode, workers) => {
+        ServerKind::Baseline(mode, workers) => {
             let mut command = Command::new(std::env::current_exe()?);
-            let file = directory.join("floor.wal");
+            let file = directory.join("baseline.wal");
             command
-                .arg("floor")
+                .arg("baseline")
                 .args(["--listen", &own.client.to_string()])
                 .arg("--file")
                 .arg(file);

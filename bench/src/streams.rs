@@ -9,11 +9,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use cork::{CORKED_BYTES_MAX, cork};
 use h2::client::{Builder, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Request, Response};
 use hyper::body::{Body, Frame};
+use net::cork::{CORKED_BYTES_MAX, cork};
 use tokio::net::TcpStream;
 
 /// An HTTP/2 connection. Clones share it.
@@ -41,7 +41,7 @@ impl Streams {
 }
 
 impl tower_service::Service<Request<tonic::body::Body>> for Streams {
-    type Response = Response<Answer>;
+    type Response = Response<ResponseMessages>;
     type Error = h2::Error;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
@@ -53,31 +53,31 @@ impl tower_service::Service<Request<tonic::body::Body>> for Streams {
         let (head, body) = request.into_parts();
         let sent = self.0.send_request(Request::from_parts(head, ()), false);
         Box::pin(async move {
-            let (answer, stream) = sent?;
-            let mut question = Question {
+            let (response, stream) = sent?;
+            let mut request = RequestMessages {
                 body,
                 stream,
                 unsent: None,
             };
             // A single message is sent at once. For a stream of messages, a task sends the others.
-            if poll_fn(|context| Poll::Ready(question.poll_send(context).is_pending())).await {
-                tokio::spawn(poll_fn(move |context| question.poll_send(context)));
+            if poll_fn(|context| Poll::Ready(request.poll_send(context).is_pending())).await {
+                tokio::spawn(poll_fn(move |context| request.poll_send(context)));
             }
-            Ok(answer.await?.map(Answer))
+            Ok(response.await?.map(ResponseMessages))
         })
     }
 }
 
 /// Messages of the client in one call.
-struct Question {
+struct RequestMessages {
     body: tonic::body::Body,
     stream: SendStream<Bytes>,
     /// Last message so far. It is sent when it is known whether another one follows.
     unsent: Option<Bytes>,
 }
 
-impl Question {
-    /// Sends all available messages. Ready after the last one. If the stream fails, the answer
+impl RequestMessages {
+    /// Sends all available messages. Ready after the last one. If the stream fails, the response
     /// returns the error.
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
@@ -101,9 +101,9 @@ impl Question {
 }
 
 /// Messages of the server in one call.
-pub(crate) struct Answer(RecvStream);
+pub(crate) struct ResponseMessages(RecvStream);
 
-impl Body for Answer {
+impl Body for ResponseMessages {
     type Data = Bytes;
     type Error = h2::Error;
 

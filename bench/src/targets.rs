@@ -12,18 +12,18 @@ pub(crate) struct Target {
     /// The figure.
     pub(crate) metric: Metric,
     /// The reference.
-    pub(crate) against: Against,
+    pub(crate) against: Reference,
     /// The bound for the figure, or for its ratio to the reference.
     pub(crate) bound: Bound,
 }
 
 /// Reference for a figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Against {
+pub(crate) enum Reference {
     /// The same figure of etcd, in the same run.
     Etcd,
-    /// The same figure of the floor (group fsync, one worker), in the same run.
-    Floor,
+    /// The same figure of the baseline (group fsync, one worker), in the same run.
+    Baseline,
     /// None: the bound applies to the figure itself.
     Itself,
 }
@@ -48,7 +48,12 @@ pub(crate) enum Verdict {
     NotMeasured,
 }
 
-const fn target(scenario: &'static str, metric: Metric, against: Against, bound: Bound) -> Target {
+const fn target(
+    scenario: &'static str,
+    metric: Metric,
+    against: Reference,
+    bound: Bound,
+) -> Target {
     Target {
         scenario,
         metric,
@@ -64,9 +69,9 @@ pub(crate) fn of(members: usize) -> &'static [Target] {
 
 /// Targets of a cluster, compared to an etcd cluster of the same size.
 const CLUSTER: [Target; 13] = {
-    use Against::{Etcd, Itself};
     use Bound::{AtLeast, AtMost};
     use Metric::{Errors, P50, P99, Rss, ServerCpu, Throughput, WriteGap};
+    use Reference::{Etcd, Itself};
     [
         target("put-64", Rss, Etcd, AtMost(1.0)),
         target("put-256", Rss, Etcd, AtMost(1.0)),
@@ -86,11 +91,11 @@ const CLUSTER: [Target; 13] = {
 
 /// Targets of a single member.
 const ALONE: [Target; 29] = {
-    use Against::{Etcd, Floor, Itself};
     use Bound::{AtLeast, AtMost};
     use Metric::{
         BytesEach, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu, Throughput,
     };
+    use Reference::{Baseline, Etcd, Itself};
     [
         target("idle", Rss, Itself, AtMost(40.0 * 1_024.0)),
         target("put-64", Rss, Etcd, AtMost(1.0)),
@@ -101,8 +106,8 @@ const ALONE: [Target; 29] = {
         target("put-256", Throughput, Etcd, AtLeast(1.5)),
         target("put-64", ServerCpu, Etcd, AtMost(0.7)),
         target("put-256", ServerCpu, Etcd, AtMost(0.7)),
-        target("put-64", Throughput, Floor, AtLeast(0.75)),
-        target("put-256", Throughput, Floor, AtLeast(0.75)),
+        target("put-64", Throughput, Baseline, AtLeast(0.75)),
+        target("put-256", Throughput, Baseline, AtLeast(0.75)),
         target("get-64", Throughput, Etcd, AtLeast(4.0)),
         target("get-64", ServerCpu, Etcd, AtMost(0.25)),
         target("get-serializable-64", Throughput, Etcd, AtLeast(4.0)),
@@ -138,9 +143,11 @@ impl Target {
     pub(crate) fn measured(&self, results: &Results) -> Option<f64> {
         let scenario = results.scenario(self.scenario)?;
         match self.against {
-            Against::Etcd => scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, self.metric),
-            Against::Floor => scenario.ratio(ServerKind::Quorate, ServerKind::FLOOR, self.metric),
-            Against::Itself => scenario.figure(ServerKind::Quorate, self.metric),
+            Reference::Etcd => scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, self.metric),
+            Reference::Baseline => {
+                scenario.ratio(ServerKind::Quorate, ServerKind::BASELINE, self.metric)
+            }
+            Reference::Itself => scenario.figure(ServerKind::Quorate, self.metric),
         }
     }
 
@@ -156,9 +163,9 @@ impl Target {
     /// Formats `value` in the unit of this target.
     pub(crate) fn show(&self, value: f64) -> String {
         match self.against {
-            Against::Etcd => format!("{value:.2} × etcd"),
-            Against::Floor => format!("{value:.2} × floor"),
-            Against::Itself => self.metric.show(value),
+            Reference::Etcd => format!("{value:.2} × etcd"),
+            Reference::Baseline => format!("{value:.2} × baseline"),
+            Reference::Itself => self.metric.show(value),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests of the whole program, with a short turn of the floor, which needs no other program.
+//! Tests of the whole program, with a short trial of the baseline, which needs no other program.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -20,7 +20,7 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
+fn a_run_measures_what_responds_reports_what_does_not_and_leaves_no_data() {
     let directory = tempfile::tempdir().unwrap();
     let output = bench(
         directory.path(),
@@ -28,7 +28,7 @@ fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
             "--scenario",
             "put-64",
             "--servers",
-            "floor,quorate",
+            "baseline,quorate",
             "--quorate",
             "/no/such/file",
         ],
@@ -55,7 +55,7 @@ fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
     );
 
     let report = std::fs::read_to_string(directory.path().join("out/REPORT.md")).unwrap();
-    assert!(report.contains("| put-64 | floor |"), "{report}");
+    assert!(report.contains("| put-64 | baseline |"), "{report}");
     assert!(
         report.contains("- put-64, quorate: failed: quorate cannot be run"),
         "{report}"

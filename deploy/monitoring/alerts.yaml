@@ -127,7 +127,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Writes through {{ $labels.instance }} stay without an answer.
+          summary: Writes through {{ $labels.instance }} stay without a response.
           description: "{{ $value }} proposals a second failed over 15 minutes. Check that the cluster has a leader and how fast its disks are."
       - alert: QuorateHighFsyncDurations
         expr: |

@@ -8,7 +8,7 @@ const [name, command, ...args] = process.argv.slice(2);
 const { id, signal, end } = await openSession('mutex.mjs');
 try {
   // When a wait ends, the place in the line is kept, so asking again loses nothing.
-  const wish = { wait: '30s', keep_place: true };
+  const wish = { wait: '30s', keep_position: true };
   let claim;
   while ((claim = await call('PUT', `/v1/locks/${name}/claims/${id}`, wish, signal)).state !== 'held') {
     console.error(`waiting in place ${claim.position}`);

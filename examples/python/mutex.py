@@ -11,7 +11,7 @@ from session import Session
 name, *command = sys.argv[1:]
 with Session("mutex.py") as session:
     # When a wait ends, the place in the line is kept, so asking again loses nothing.
-    wish = {"wait": "30s", "keep_place": True}
+    wish = {"wait": "30s", "keep_position": True}
     while (claim := call("PUT", f"/v1/locks/{name}/claims/{session.id}", wish))["state"] != "held":
         print(f"waiting in place {claim['position']}", file=sys.stderr)
     job = subprocess.Popen(command, env={**os.environ, "LOCK_TOKEN": str(claim["token"])})

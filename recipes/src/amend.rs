@@ -1,20 +1,20 @@
 //! Changes of an existing claim: its description, or the mode in which it holds a read-write lock.
 //!
-//! *Downgrade* to shared: the writer keeps its place and its token, and lets in the readers behind
-//! it, up to the next writer. *Upgrade* to exclusive: a writer that let readers in becomes
-//! exclusive again once none is left. A reader must be alone in the line; its claim is replaced by
-//! a writer's, with a new token. Each change is one revision, so no other client can get in
-//! between.
+//! *Downgrade* to shared: the writer keeps its position and its token, and lets in the readers
+//! behind it, up to the next writer. *Upgrade* to exclusive: a writer that let readers in becomes
+//! exclusive again once none is left. A reader must be alone in the wait queue; its claim is
+//! replaced by a writer's, with a new token. Each change is one revision, so no other client can
+//! get in between.
 
 use bytes::Bytes;
 use model::{KeyValue, Revision, wire};
 use serde_json::Value;
 
-use crate::claim_place::sharers;
+use crate::claim_target::sharers;
 use crate::give_up::{is_record, token_of};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
-use crate::{ClaimRecord, ClaimStatus, Ledger, Place, contender_key};
+use crate::{ClaimRecord, ClaimStatus, ClaimTarget, Ledger, contender_key};
 
 /// Changes a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,9 @@ pub enum Amendment {
     Upgrade(Bytes),
 }
 
-wire! { Amendment: 0 meta => Meta(meta), 1 prefix => Downgrade(prefix), 2 prefix => Upgrade(prefix) }
+wire! {
+    Amendment: 0 meta => Meta(meta), 1 prefix => Downgrade(prefix), 2 prefix => Upgrade(prefix)
+}
 
 /// Outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,19 +128,19 @@ fn finish<L: Ledger>(
     Ok(AmendOutcome::Amended { token, value })
 }
 
-/// The claim's place, if `kv` is this claim and holds.
+/// The claim's position, if `kv` is this claim and holds.
 fn held<L: Ledger>(
-    place: &Place,
+    target: &ClaimTarget,
     kv: &KeyValue,
     ledger: &mut L,
 ) -> Result<Option<KeyValue>, L::Fault> {
     let Some(own) = ledger
-        .get(&place.key(kv.lease))?
+        .get(&target.key(kv.lease))?
         .filter(|own| own.lease == kv.lease)
     else {
         return Ok(None);
     };
-    let status = place.status(ledger, own.create_revision, &own.key)?;
+    let status = target.status(ledger, own.create_revision, &own.key)?;
     Ok(Some(own).filter(|_| status == ClaimStatus::Granted))
 }
 
@@ -149,7 +151,7 @@ fn downgrade<L: Ledger>(
     ledger: &mut L,
 ) -> Result<AmendOutcome, L::Fault> {
     let writer = held(
-        &Place::Writer {
+        &ClaimTarget::Writer {
             prefix: prefix.clone(),
         },
         &kv,
@@ -157,7 +159,7 @@ fn downgrade<L: Ledger>(
     )?;
     let Some(writer) = writer else {
         let reader = held(
-            &Place::Reader {
+            &ClaimTarget::Reader {
                 prefix: prefix.clone(),
             },
             &kv,
@@ -189,7 +191,7 @@ fn upgrade<L: Ledger>(
     mut record: ClaimRecord,
     ledger: &mut L,
 ) -> Result<AmendOutcome, L::Fault> {
-    let writer = Place::Writer {
+    let writer = ClaimTarget::Writer {
         prefix: prefix.clone(),
     };
     if let Some(own) = held(&writer, &kv, ledger)? {
@@ -210,13 +212,13 @@ fn upgrade<L: Ledger>(
         return finish(kv, &record, own.create_revision, ledger);
     }
     let reader = held(
-        &Place::Reader {
+        &ClaimTarget::Reader {
             prefix: prefix.clone(),
         },
         &kv,
         ledger,
     )?;
-    let alone = writer.claim_counts(ledger)?.places == 1;
+    let alone = writer.claim_counts(ledger)?.targets == 1;
     let Some(reader) = reader.filter(|_| alone) else {
         return Ok(AmendOutcome::NotPossible);
     };

@@ -1,27 +1,27 @@
-//! Claims: a claim takes one place in one line, or one in each of several lines at once, for a
-//! session.
+//! Claims: a claim takes one position in one wait queue, or one in each of several wait queues at
+//! once, for a session.
 //!
-//! - The keys alone decide which claims hold (`claim_place.rs`), through commands committed in log
-//!   order. A claim on several lines holds when each of its places does. All places are taken in
-//!   one revision, so two claims never wait for each other.
-//! - A session has one claim on a resource. A repeated request returns that claim, with its place
-//!   and token unchanged. The first repetition rewrites the record, so that
+//! - The keys alone decide which claims hold (`claim_target.rs`), through commands committed in log
+//!   order. A claim on several wait queues holds when each of its positions does. All positions are
+//!   taken in one revision, so two claims never wait for each other.
+//! - A session has one claim on a resource. A repeated request returns that claim, with its
+//!   position and token unchanged. The first repetition rewrites the record, so that
 //!   [`GiveUp`](crate::GiveUp) can detect that more than one request has returned the claim.
 //!   Further ones write nothing.
 //! - The token is the create revision of the claim's first key. Tokens rise in the order of the
-//!   line, and so in the order of the grants.
+//!   wait queue, and so in the order of the grants.
 //! - A refused claim writes nothing, not even the session that would have been opened with it.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, wire};
 use serde_json::Value;
 
-use crate::claim_place::place_list;
-use crate::claim_record::PLACES_MAX;
+use crate::claim_record::TARGETS_MAX;
+use crate::claim_target::target_list;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 use crate::{
-    ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session, lists_keys,
+    ClaimRecord, ClaimStatus, ClaimTarget, Contenders, Ledger, ResourceKind, Session, lists_keys,
 };
 
 /// Maximum number of names under which a session holds one claim.
@@ -30,15 +30,16 @@ pub const HOLDS_MAX: usize = 256;
 /// Maximum length of a hold's name in bytes.
 pub const HOLD_BYTES_MAX: usize = 128;
 
-/// Claims places for a session, or returns its existing claim.
+/// Claims positions for a session, or returns its existing claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The session.
     pub session: Session,
-    /// The places: at least one, each in another line.
-    pub places: Vec<Place>,
-    /// Key of the record, if it is separate from the claim's keys. Claims on several lines and on
-    /// read-write locks have one. It lies below `/<namespace>/_meta/`: see [`ClaimRecord::of`].
+    /// The targets: at least one, each in another wait queue.
+    pub targets: Vec<ClaimTarget>,
+    /// Key of the record, if it is separate from the claim's keys. Claims on several wait queues
+    /// and on read-write locks have one. It lies below `/<namespace>/_meta/`: see
+    /// [`ClaimRecord::of`].
     pub record: Option<Bytes>,
     /// Behaviour when the claim does not hold at once.
     pub enqueue: Enqueue,
@@ -53,7 +54,7 @@ pub struct Claim {
 
 wire!(Claim {
     session,
-    places: place_list,
+    targets: target_list,
     record,
     enqueue,
     hold,
@@ -92,7 +93,7 @@ pub struct Claimed {
     pub value: Bytes,
     /// Whether it holds.
     pub status: ClaimStatus,
-    /// The first claim of the line in which it waits.
+    /// The first claim of the wait queue in which it waits.
     pub holder: Option<KeyValue>,
 }
 
@@ -108,12 +109,12 @@ pub enum ClaimOutcome {
     },
     /// The claim would not hold at once, and the claimant does not wait. Nothing was written.
     Busy {
-        /// The first claim of the line.
+        /// The first claim of the wait queue.
         holder: Option<KeyValue>,
     },
     /// The queue has reached the claimant's limit. Nothing was written.
     QueueFull {
-        /// The first claim of the line.
+        /// The first claim of the wait queue.
         holder: Option<KeyValue>,
     },
     /// The session does not exist: it expired, was closed, or was never opened. Nothing was
@@ -122,7 +123,7 @@ pub enum ClaimOutcome {
     /// The session to be opened exists already and has no such claim. Nothing was written.
     SessionConflict,
     /// The session has a different claim on this resource: in another mode, for another number of
-    /// permits, or on one of the lines. Nothing was written.
+    /// permits, or on one of the wait queues. Nothing was written.
     OtherClaim,
     /// Another client has deleted one of the claim's keys, so the claim has to be given up. Nothing
     /// was written.
@@ -142,9 +143,9 @@ impl Claim {
     /// The key of the record.
     fn record_key(&self) -> Bytes {
         let first = || {
-            self.places
+            self.targets
                 .first()
-                .map(|place| place.key(self.session.lease()))
+                .map(|target| target.key(self.session.lease()))
                 .unwrap_or_default()
         };
         self.record.clone().unwrap_or_else(first)
@@ -153,32 +154,35 @@ impl Claim {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         self.session.check()?;
         let lease = self.session.lease();
-        if self.places.is_empty() || self.places.len() > PLACES_MAX {
-            return Err(Invalid::PlacesOutOfRange);
+        if self.targets.is_empty() || self.targets.len() > TARGETS_MAX {
+            return Err(Invalid::TargetsOutOfRange);
         }
-        for place in &self.places {
-            place.check(lease)?;
-            if lists_keys(place.line()) {
+        for target in &self.targets {
+            target.check(lease)?;
+            if lists_keys(target.wait_queue()) {
                 return Err(Invalid::RecordMisplaced);
             }
         }
-        for (at, place) in self.places.iter().enumerate() {
-            // A line whose prefix begins with another's counts as the same line.
-            if self.places[at + 1..]
+        for (at, target) in self.targets.iter().enumerate() {
+            // A wait queue whose prefix begins with another's counts as the same wait queue.
+            if self.targets[at + 1..]
                 .iter()
-                .any(|other| overlap(place.line(), other.line()))
+                .any(|other| overlap(target.wait_queue(), other.wait_queue()))
             {
-                return Err(Invalid::PlaceTwice);
+                return Err(Invalid::DuplicateTarget);
             }
         }
-        let needs_record = self.places.len() > 1
-            || matches!(self.places[0], Place::Writer { .. } | Place::Reader { .. });
+        let needs_record = self.targets.len() > 1
+            || matches!(
+                self.targets[0],
+                ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. }
+            );
         let opened = self.session.new_record();
         let beside = self.record.iter().chain(opened);
         if beside.clone().any(|key| {
-            self.places
+            self.targets
                 .iter()
-                .any(|place| key.starts_with(place.line()))
+                .any(|target| key.starts_with(target.wait_queue()))
         }) {
             return Err(Invalid::RecordContends);
         }
@@ -200,7 +204,7 @@ impl Claim {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::to_take_part(&self.session)
+        RequiredPermission::to_participate(&self.session)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
@@ -220,7 +224,7 @@ impl Claim {
         let mut known = ClaimRecord::read(&record.value);
         if known.ended {
             // An earlier session with the same id has left the lock taken for its lock delay. The
-            // new session has to wait like all others, but cannot join the line.
+            // new session has to wait like all others, but cannot join the wait queue.
             let is_open = ledger.lease_ttl(lease).is_some();
             return Ok(if is_open {
                 ClaimOutcome::Busy {
@@ -236,23 +240,23 @@ impl Claim {
         }
         ledger.permit_to_take_part(&record.key)?;
         let mut claim = None;
-        for place in &self.places {
+        for target in &self.targets {
             let Some(kv) = ledger
-                .get(&place.key(lease))?
+                .get(&target.key(lease))?
                 .filter(|kv| kv.lease == record.lease)
             else {
                 return Ok(ClaimOutcome::Broken);
             };
             ledger.permit_claim(&kv.key, || {
-                kv.lease == lease && kind_of(place).admits(&kv.key)
+                kv.lease == lease && kind_of(target).admits(&kv.key)
             })?;
-            let status = place.status(ledger, kv.create_revision, &kv.key)?;
-            worse(&mut claim, (status, place, kv.create_revision));
+            let status = target.status(ledger, kv.create_revision, &kv.key)?;
+            worse(&mut claim, (status, target, kv.create_revision));
         }
-        let (status, place, token) = claim.expect("a claim has at least one place");
+        let (status, target, token) = claim.expect("a claim has at least one target");
         let holder = match status {
             ClaimStatus::Granted => None,
-            ClaimStatus::Queued { .. } => first_of(place, ledger)?,
+            ClaimStatus::Queued { .. } => first_of(target, ledger)?,
         };
         let hold = self.hold();
         let is_same = known.is_held_as(hold);
@@ -267,7 +271,7 @@ impl Claim {
         if !is_same || record.version == 1 {
             ledger.put(record.key, value.clone(), record.lease)?;
         }
-        let key = self.places[0].key(lease);
+        let key = self.targets[0].key(lease);
         Ok(ClaimOutcome::Claimed {
             claim: Claimed {
                 key,
@@ -281,7 +285,7 @@ impl Claim {
         })
     }
 
-    /// Creates a claim, if session and lines allow.
+    /// Creates a claim, if session and wait queues allow.
     fn make<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
         let revision = ledger.revision();
@@ -291,22 +295,22 @@ impl Claim {
             (Session::Existing(_), Some(_)) | (Session::New(_), None) => {}
         }
         let mut worst = None;
-        for place in &self.places {
-            let key = place.key(lease);
-            ledger.permit_claim(&key, || kind_of(place).admits(&key))?;
+        for target in &self.targets {
+            let key = target.key(lease);
+            ledger.permit_claim(&key, || kind_of(target).admits(&key))?;
             if ledger.get(&key)?.is_some() {
                 return Ok(ClaimOutcome::OtherClaim);
             }
-            if let Some(refusal) = exceeds(place, ledger)? {
+            if let Some(refusal) = exceeds(target, ledger)? {
                 return Ok(refusal);
             }
-            let status = place.status(ledger, revision, &key)?;
-            worse(&mut worst, (status, place, revision));
+            let status = target.status(ledger, revision, &key)?;
+            worse(&mut worst, (status, target, revision));
         }
-        let (status, place, token) = worst.expect("a claim has at least one place");
+        let (status, target, token) = worst.expect("a claim has at least one target");
         let mut holder = None;
         if let ClaimStatus::Queued { .. } = status {
-            holder = first_of(place, ledger)?;
+            holder = first_of(target, ledger)?;
             match self.enqueue {
                 Enqueue::TryOnly => return Ok(ClaimOutcome::Busy { holder }),
                 Enqueue::Enqueue {
@@ -318,7 +322,7 @@ impl Claim {
             }
         }
         let value = self.write(status, ledger)?;
-        let key = self.places[0].key(lease);
+        let key = self.targets[0].key(lease);
         Ok(ClaimOutcome::Claimed {
             claim: Claimed {
                 key,
@@ -332,11 +336,11 @@ impl Claim {
         })
     }
 
-    /// Length of the longest queue among the lines.
+    /// Length of the longest queue among the wait queues.
     fn waiting<L: Ledger>(&self, ledger: &mut L) -> Result<usize, L::Fault> {
         let mut waiting = 0;
-        for place in &self.places {
-            waiting = place.claim_counts(ledger)?.waiting().max(waiting);
+        for target in &self.targets {
+            waiting = target.claim_counts(ledger)?.waiting().max(waiting);
         }
         Ok(waiting)
     }
@@ -357,11 +361,11 @@ impl Claim {
         let holds = ClaimRecord::first_hold(self.hold());
         let Some(record) = &self.record else {
             let value = ClaimRecord { holds, ..shown }.write();
-            ledger.put(self.places[0].key(lease), value.clone(), lease)?;
+            ledger.put(self.targets[0].key(lease), value.clone(), lease)?;
             return Ok(value);
         };
-        for place in &self.places {
-            ledger.put(place.key(lease), shown.write(), lease)?;
+        for target in &self.targets {
+            ledger.put(target.key(lease), shown.write(), lease)?;
         }
         let value = ClaimRecord {
             holds,
@@ -375,16 +379,16 @@ impl Claim {
 
     fn keys(&self) -> Vec<String> {
         let lease = self.session.lease();
-        self.places
+        self.targets
             .iter()
-            .map(|place| String::from_utf8_lossy(&place.key(lease)).into_owned())
+            .map(|target| String::from_utf8_lossy(&target.key(lease)).into_owned())
             .collect()
     }
 
     /// The requested permits of a claim on one semaphore.
     fn permits(&self) -> Option<u32> {
-        match &self.places[..] {
-            [Place::Permits { permits, .. }] => Some(*permits),
+        match &self.targets[..] {
+            [ClaimTarget::Permits { permits, .. }] => Some(*permits),
             _ => None,
         }
     }
@@ -394,12 +398,12 @@ impl Claim {
     }
 }
 
-/// The kind of resource that has such places.
-const fn kind_of(place: &Place) -> ResourceKind {
-    match place {
-        Place::Mutex { .. } => ResourceKind::Locks,
-        Place::Writer { .. } | Place::Reader { .. } => ResourceKind::RwLocks,
-        Place::Permits { .. } => ResourceKind::Semaphores,
+/// The kind of resource that has such targets.
+const fn kind_of(target: &ClaimTarget) -> ResourceKind {
+    match target {
+        ClaimTarget::Mutex { .. } => ResourceKind::Locks,
+        ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } => ResourceKind::RwLocks,
+        ClaimTarget::Permits { .. } => ResourceKind::Semaphores,
     }
 }
 
@@ -407,10 +411,10 @@ fn overlap(one: &Bytes, other: &Bytes) -> bool {
     one.starts_with(other) || other.starts_with(one)
 }
 
-/// Keeps the place with the most claims before it, and the token of the first place.
+/// Keeps the position with the most claims before it, and the token of the first target.
 fn worse<'a>(
-    worst: &mut Option<(ClaimStatus, &'a Place, Revision)>,
-    (status, place, token): (ClaimStatus, &'a Place, Revision),
+    worst: &mut Option<(ClaimStatus, &'a ClaimTarget, Revision)>,
+    (status, target, token): (ClaimStatus, &'a ClaimTarget, Revision),
 ) {
     let depth = |status| match status {
         ClaimStatus::Granted => None,
@@ -418,14 +422,17 @@ fn worse<'a>(
     };
     *worst = Some(match *worst {
         Some((known, at, token)) if depth(known) >= depth(status) => (known, at, token),
-        Some((_, _, token)) => (status, place, token),
-        None => (status, place, token),
+        Some((_, _, token)) => (status, target, token),
+        None => (status, target, token),
     });
 }
 
 /// The outcome if a semaphore can never grant the request.
-fn exceeds<L: Ledger>(place: &Place, ledger: &mut L) -> Result<Option<ClaimOutcome>, L::Fault> {
-    let Place::Permits { limit, permits, .. } = place else {
+fn exceeds<L: Ledger>(
+    target: &ClaimTarget,
+    ledger: &mut L,
+) -> Result<Option<ClaimOutcome>, L::Fault> {
+    let ClaimTarget::Permits { limit, permits, .. } = target else {
         return Ok(None);
     };
     Ok(match Contenders::limit(ledger, limit)? {
@@ -437,12 +444,12 @@ fn exceeds<L: Ledger>(place: &Place, ledger: &mut L) -> Result<Option<ClaimOutco
     })
 }
 
-/// The first key in the line of a place.
+/// The first key in the wait queue of a target.
 pub(crate) fn first_of<L: Ledger>(
-    place: &Place,
+    target: &ClaimTarget,
     ledger: &mut L,
 ) -> Result<Option<KeyValue>, L::Fault> {
-    match ledger.contenders(place.line())?.head().cloned() {
+    match ledger.contenders(target.wait_queue())?.head().cloned() {
         Some(head) => ledger.get(&head.key),
         None => Ok(None),
     }

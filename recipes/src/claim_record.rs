@@ -1,8 +1,8 @@
 //! The value of a claim's record: JSON for people and tools, written only by commands.
 //!
-//! The record of a claim on one line is the claim's own key. It is a separate key on the same lease
-//! if the claim has several keys, or if its key must not be rewritten (the order in a read-write
-//! lock depends on that). Then it lists the claim's keys, and lies below
+//! The record of a claim on one wait queue is the claim's own key. It is a separate key on the same
+//! lease if the claim has several keys, or if its key must not be rewritten (the order in a
+//! read-write lock depends on that). Then it lists the claim's keys, and lies below
 //! `/<namespace>/_meta/rw-locks/` or `/<namespace>/_meta/lock-sets/`.
 //!
 //! Other clients may write anything there. Unreadable values count as empty.
@@ -15,8 +15,8 @@ use serde_json::Value;
 use crate::RecordBound;
 use crate::stored_json::number_after;
 
-/// Maximum number of places of one claim.
-pub const PLACES_MAX: usize = 64;
+/// Maximum number of targets of one claim.
+pub const TARGETS_MAX: usize = 64;
 
 /// Bound of a record. The largest one has 256 holds, 64 keys with escaped names, and 4096 bytes of
 /// `meta`.
@@ -63,13 +63,13 @@ pub struct ClaimRecord {
 }
 
 impl ClaimRecord {
-    /// Parses a value. No claim has more than [`PLACES_MAX`] keys, so a value that lists more
+    /// Parses a value. No claim has more than [`TARGETS_MAX`] keys, so a value that lists more
     /// counts as unreadable.
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
         let record = CLAIM_BOUND
             .read(value)
-            .filter(|record: &Self| record.keys.len() <= PLACES_MAX);
+            .filter(|record: &Self| record.keys.len() <= TARGETS_MAX);
         record.unwrap_or_else(|| Self {
             ended: value.starts_with(ENDED),
             ..Self::default()
@@ -193,11 +193,11 @@ mod tests {
             ..ClaimRecord::default()
         };
         assert_eq!(
-            ClaimRecord::read(&with(PLACES_MAX).write()),
-            with(PLACES_MAX)
+            ClaimRecord::read(&with(TARGETS_MAX).write()),
+            with(TARGETS_MAX)
         );
         assert_eq!(
-            ClaimRecord::read(&with(PLACES_MAX + 1).write()),
+            ClaimRecord::read(&with(TARGETS_MAX + 1).write()),
             ClaimRecord::default()
         );
     }

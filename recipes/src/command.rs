@@ -127,7 +127,7 @@ recipes! {
     1 OpenSession needs TakePart -> SessionOutcome,
     /// Deletes the key of a claim.
     3 Release -> ReleaseOutcome,
-    /// Claims places in lines of any kind.
+    /// Claims positions in wait queues of any kind.
     4 Claim -> ClaimOutcome,
     /// Gives up a claim, or a part of it.
     5 GiveUp -> GiveUpOutcome,
@@ -167,9 +167,9 @@ recipes! {
     34 Join -> JoinOutcome,
     /// Puts a message into a work queue. The outcome is the message's key.
     35 Send needs TakePart -> Bytes,
-    /// Takes a message from a work queue, on loan.
+    /// Takes a message from a work queue, as a delivery.
     36 Take -> TakeOutcome,
-    /// Settles a message on loan.
+    /// Settles an in-flight message.
     37 Settle -> SettleOutcome,
     /// Creates, changes or deletes a schedule.
     42 SetSchedule needs Write -> ScheduleOutcome,
@@ -210,7 +210,7 @@ impl Command {
     }
 
     /// Whether the command in `encoded` releases something that other clients may wait for: a
-    /// claim, a place in a barrier, a message on loan, a candidacy. Nothing is decoded.
+    /// claim, a position in a barrier, an in-flight message, a candidacy. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8]) -> bool {
         const RELEASES: [u8; 5] = [

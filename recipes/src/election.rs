@@ -2,11 +2,11 @@
 //! attached to its lease. The candidate with the lowest create revision leads; that revision is the
 //! term, and the key's value is the leader's proclamation.
 //!
-//! - A candidacy is a claim, so it stands in a line like a claim on a mutex ([`crate::Queue`]), and
-//!   leaves it when its session ends.
-//! - The value stays raw, because etcd's clients read it. Facts about it, such as its media type,
-//!   are in a separate record on the same lease, written in the same revision. The record is valid
-//!   while the `mod_revision` of both is equal, so an old record never describes a value that
+//! - A candidacy is a claim, so it stands in a wait queue like a claim on a mutex
+//!   ([`crate::Queue`]), and leaves it when its session ends.
+//! - The value stays raw, because etcd's clients read it. Metadata about it, such as its media
+//!   type, is in a separate record on the same lease, written in the same revision. The record is
+//!   valid while the `mod_revision` of both is equal, so an old record never describes a value that
 //!   another client has proclaimed.
 //! - Proclaiming requires the term, so a former leader changes nothing.
 //! - The first repeated request for a candidacy rewrites its key, as with any claim, so that
@@ -21,7 +21,7 @@ use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::sync::write;
 use crate::{
-    ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key,
+    ClaimOutcome, ClaimStatus, ClaimTarget, Claimed, Ledger, ResourceKind, Session, contender_key,
     lists_keys,
 };
 
@@ -34,7 +34,7 @@ pub struct Campaign {
     pub session: Session,
     /// The value that it proclaims as the leader.
     pub value: Bytes,
-    /// Facts about the value. `None` is for etcd's own clients.
+    /// Metadata about the value. `None` is for etcd's own clients.
     pub about: Option<ValueMetadata>,
 }
 
@@ -45,7 +45,7 @@ wire!(Campaign {
     about
 });
 
-/// Record with facts about a candidate's value.
+/// Record with metadata about a candidate's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueMetadata {
     /// Prefix of the keys of such records; the session in hexadecimal follows.
@@ -65,7 +65,7 @@ pub struct Proclaim {
     pub term: Revision,
     /// The new value.
     pub value: Bytes,
-    /// Facts about it.
+    /// Metadata about it.
     pub about: Option<ValueMetadata>,
 }
 
@@ -111,7 +111,7 @@ impl Campaign {
         if lists_keys(&self.prefix) {
             return Err(Invalid::RecordMisplaced);
         }
-        self.place().check(self.session.lease())?;
+        self.target().check(self.session.lease())?;
         self.session.check()?;
         check_about(self.about.as_ref(), &self.prefix)?;
         let described = self
@@ -128,13 +128,13 @@ impl Campaign {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::to_take_part(&self.session)
+        RequiredPermission::to_participate(&self.session)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ClaimOutcome, L::Fault> {
         let lease = self.session.lease();
-        let place = self.place();
-        let key = place.key(lease);
+        let target = self.target();
+        let key = target.key(lease);
         let present = ledger.get(&key)?;
         let is_own = present
             .as_ref()
@@ -157,10 +157,10 @@ impl Campaign {
         let token = present
             .as_ref()
             .map_or(ledger.revision(), |candidacy| candidacy.create_revision);
-        let status = place.status(ledger, token, &key)?;
+        let status = target.status(ledger, token, &key)?;
         let holder = match status {
             ClaimStatus::Granted => None,
-            ClaimStatus::Queued { .. } => first_of(&place, ledger)?,
+            ClaimStatus::Queued { .. } => first_of(&target, ledger)?,
         };
         if present.is_none() {
             self.session.open_for(&key, ledger)?;
@@ -185,9 +185,9 @@ impl Campaign {
         })
     }
 
-    /// The place of a candidacy in the line.
-    fn place(&self) -> Place {
-        Place::Mutex {
+    /// The position of a candidacy in the wait queue.
+    fn target(&self) -> ClaimTarget {
+        ClaimTarget::Mutex {
             prefix: self.prefix.clone(),
         }
     }
@@ -213,7 +213,7 @@ impl Proclaim {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::FirstInLine(&self.prefix))
+        RequiredPermission::of(Owner::FirstInQueue(&self.prefix))
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ProclaimOutcome, L::Fault> {

@@ -7,13 +7,13 @@
 //! *If unseen.* When a client disconnects, its request gives up the claim that it has created.
 //! Another request of the same session, at any member, may have returned the claim by then; in that
 //! case the claim stays. Each repeated request rewrites the record (`claim.rs`), so the record's
-//! version shows it. The same applies to candidacies and places in barriers. When a round of a
-//! double barrier is ready, its parties depend on each other, so places are given up only *if
+//! version shows it. The same applies to candidacies and positions in barriers. When a round of a
+//! double barrier is ready, its parties depend on each other, so positions are given up only *if
 //! uncounted*.
 //!
-//! *If waiting.* A request that stops waiting leaves the line. If the claim already holds, another
-//! request of the session may have returned that before this request's member has applied it; in
-//! that case the claim stays.
+//! *If waiting.* A request that stops waiting leaves the wait queue. If the claim already holds,
+//! another request of the session may have returned that before this request's member has applied
+//! it; in that case the claim stays.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
@@ -74,10 +74,10 @@ pub enum GiveUpExtent {
     IfUnseen,
     /// A claim of any session, which is notified.
     Broken(Notice),
-    /// The claim on these places, unless it holds.
+    /// The claim on these targets, unless it holds.
     IfWaiting(Vec<ClaimTarget>),
     /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all
-    /// places are taken.
+    /// positions are taken.
     IfUncounted(Bytes),
     /// The record, unless it was written after this revision.
     IfUnchangedSince(Revision),
@@ -296,8 +296,8 @@ pub(crate) fn token_of<L: Ledger>(
         .map_or(kv.create_revision, |first| first.create_revision))
 }
 
-/// Whether one of a session's places waits; `None` if a place is missing, because the session has a
-/// different claim by now.
+/// Whether one of a session's positions waits; `None` if a position is missing, because the session
+/// has a different claim by now.
 fn waits<L: Ledger>(
     targets: &[ClaimTarget],
     lease: LeaseId,
@@ -347,7 +347,7 @@ mod tests {
     use crate::testing::MemoryLedger;
     use crate::{Campaign, Command, Outcome, Session, ValueMetadata};
 
-    /// One command for each kind of place other than locks, and the key of the place.
+    /// One command for each kind of position other than locks, and the key of the position.
     fn targets(lease: LeaseId) -> [(Command, &'static str); 4] {
         let session = || Session::Existing(lease);
         let campaign = |prefix: &'static str, media_type: &'static str| {

@@ -9,7 +9,7 @@ use model::{CodecError, Revision, Wire, wire};
 use crate::invalid::{Invalid, check_key};
 use crate::{Ledger, is_ended};
 
-/// A lock that must be held with this token: the first key of its line must have that create
+/// A lock that must be held with this token: the first key of its wait queue must have that create
 /// revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guard {
@@ -52,7 +52,7 @@ pub fn decode_guards(encoded: Bytes) -> Result<Vec<Guard>, CodecError> {
 ///
 /// # Errors
 ///
-/// A local failure; pass it on.
+/// The read failed or was refused. Stop, and return the error unchanged.
 pub fn broken_guard<L: Ledger>(
     ledger: &mut L,
     guards: &[Guard],

@@ -4,9 +4,9 @@
 //!   the other, and no second log entry is needed.
 //! - A refused command has changed nothing, so nothing is stored, and a repetition is executed
 //!   normally.
-//! - If a place was taken together with a new session, only the session is stored. A repeated
-//!   request then requests the place for that session, and gets its present state. This is safe to
-//!   repeat, like every command whose outcome is not stored.
+//! - If a position was taken together with a new session, only the session is stored. A repeated
+//!   request then requests the position for that session, and gets its present state. This is safe
+//!   to repeat, like every command whose outcome is not stored.
 //! - A record counts only while it is on a lease of the cluster. Only root can write a key there,
 //!   so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
@@ -34,7 +34,7 @@ pub const RECORDS_MAX: usize = 65_536;
 /// First byte of a record: the version of its form.
 const RECORD_FORM: u8 = 1;
 
-/// Executes a command, unless its request was answered before.
+/// Executes a command, unless its request was executed before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Idempotent {
     /// Key of the record. Records with the same path up to the last slash are counted together.
@@ -253,12 +253,12 @@ fn is_once(encoded: &[u8]) -> bool {
     encoded.first() == Some(&Idempotent::TAG)
 }
 
-/// Whether the request of the command in `encoded` was answered before. Then it writes nothing, so
+/// Whether the request of the command in `encoded` was executed before. Then it writes nothing, so
 /// guards and limits do not apply to it.
 ///
 /// # Errors
 ///
-/// A local failure; pass it on.
+/// The read failed or was refused. Stop, and return the error unchanged.
 pub fn has_stored_response<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, L::Fault> {
     if !is_once(encoded) {
         return Ok(false);
@@ -266,7 +266,7 @@ pub fn has_stored_response<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result
     let Ok(Command::Idempotent(once)) = Command::decode(encoded.clone()) else {
         return Ok(false);
     };
-    // A place that was taken with a new session is requested again, which may write.
+    // A position that was taken with a new session is requested again, which may write.
     if once
         .command
         .as_deref()
@@ -317,7 +317,7 @@ fn fits(command: &Command, stored: &StoredOutcome) -> bool {
     }
 }
 
-/// The session of a command that takes a place for it.
+/// The session of a command that takes a position for it.
 macro_rules! session_of_claim {
     ($command:expr) => {
         match $command {
@@ -331,7 +331,7 @@ macro_rules! session_of_claim {
     };
 }
 
-/// The session that a command opens together with a place, and the key of its record.
+/// The session that a command opens together with a position, and the key of its record.
 fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
     match session_of_claim!(command)? {
         Session::New(open) => open.record.as_ref().map(|record| (open, &record.key)),
@@ -368,7 +368,7 @@ fn renamed(key: &Bytes, from: LeaseId, to: LeaseId) -> Bytes {
         .map_or_else(|| key.clone(), |folder| contender_key(folder, to))
 }
 
-/// The command that requests a place again, now for the existing session. At a cyclic barrier it
+/// The command that requests a position again, now for the existing session. At a cyclic barrier it
 /// names the generation at which the party arrived.
 ///
 /// `lease` is `None` if the stored id names another session. The command then names the session

@@ -34,17 +34,18 @@ pub enum Invalid {
     /// as the claim.
     #[error("the session record lies below the prefix contended for")]
     RecordContends,
-    /// A claim has 1 to 64 places.
-    #[error("a claim is on 1 to 64 lines")]
-    PlacesOutOfRange,
-    /// The places of a claim must be in different lines, and no line may be part of another.
-    #[error("a line is claimed twice, or is part of another")]
-    PlaceTwice,
+    /// A claim has 1 to 64 targets.
+    #[error("a claim is on 1 to 64 wait queues")]
+    TargetsOutOfRange,
+    /// The targets of a claim must be in different wait queues, and no wait queue may be part of
+    /// another.
+    #[error("a wait queue is claimed twice, or is part of another")]
+    DuplicateTarget,
     /// A claim needs at least one permit.
     #[error("a claim on a semaphore asks for at least one permit")]
     NoPermits,
-    /// A claim on several lines or on a read-write lock has a separate record. No two records may
-    /// have the same key.
+    /// A claim on several wait queues or on a read-write lock has a separate record. No two records
+    /// may have the same key.
     #[error("the record of the claim is missing, or not where it belongs")]
     RecordMisplaced,
     /// The name of a hold must be UTF-8 of at most 128 bytes.
@@ -67,8 +68,8 @@ pub enum Invalid {
     /// percentage from 1 to 100 or 1 to 64 labels, and needs at least one acknowledgement. The
     /// labels of all steps have at most 16 KiB.
     #[error(
-        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at least one acknowledgement; \
-         the labels of all steps together have at most 16 KiB"
+        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at \
+         least one acknowledgement; the labels of all steps together have at most 16 KiB"
     )]
     BadPlan,
     /// Only commands whose outcome is stored can be idempotent.

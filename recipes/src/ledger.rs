@@ -30,7 +30,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The read failed or was refused. Stop, and return the error unchanged.
     fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Self::Fault>;
 
     /// Announces many keys that the command is about to read and write. This changes only the
@@ -38,7 +38,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The read failed or was refused. Stop, and return the error unchanged.
     fn read_ahead(&self, _keys: Vec<Bytes>) -> Result<(), Self::Fault> {
         Ok(())
     }
@@ -52,7 +52,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The read failed or was refused. Stop, and return the error unchanged.
     fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, Self::Fault>;
 
     /// The keys below `messages`, ordered by create revision. A key is left out if `holds` has one
@@ -60,7 +60,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The read failed or was refused. Stop, and return the error unchanged.
     fn available_messages(
         &mut self,
         messages: &Bytes,
@@ -71,7 +71,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// The refusal; pass it on.
+    /// The client lacks the permission. Return the error unchanged, which cancels the command.
     fn permit(&mut self, _owner: Owner<'_>) -> Result<(), Self::Fault> {
         Ok(())
     }
@@ -80,7 +80,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// The refusal; pass it on.
+    /// The client lacks the permission. Return the error unchanged, which cancels the command.
     fn permit_to_take_part(&self, key: &[u8]) -> Result<(), Self::Fault>;
 
     /// Refuses a client that may not have a claim with this key, also if the command writes
@@ -89,7 +89,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// The refusal; pass it on.
+    /// The client lacks the permission. Return the error unchanged, which cancels the command.
     fn permit_claim(
         &self,
         _key: &[u8],
@@ -111,14 +111,14 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The write is forbidden, or the store failed. Stop, and return the error unchanged.
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), Self::Fault>;
 
     /// Deletes an existing key.
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The write is forbidden, or the store failed. Stop, and return the error unchanged.
     fn delete(&mut self, key: &Bytes) -> Result<(), Self::Fault>;
 
     /// Grants a lease with an unused id for `ttl` seconds. If `key` is given, this command has to
@@ -151,7 +151,7 @@ pub trait Ledger {
     ///
     /// # Errors
     ///
-    /// A local failure; pass it on.
+    /// The read failed or was refused. Stop, and return the error unchanged.
     fn read(
         &self,
         range: &KeyRange,

@@ -8,7 +8,7 @@
 //!
 //! Recipes use no clock, randomness, network or thread. The proposer chooses times and ids, which
 //! travel in the command. Recipes do not wait: the outcome has the place of a waiting contender in
-//! the line, and the member that serves the contender follows the applied changes.
+//! the wait queue, and the member that serves the contender follows the applied changes.
 
 mod command;
 mod invalid;
@@ -22,8 +22,8 @@ mod stored_json;
 
 mod amend;
 mod claim;
-mod claim_place;
 mod claim_record;
+mod claim_target;
 mod give_up;
 mod guard;
 mod lock_delay;
@@ -44,16 +44,16 @@ pub mod testing;
 
 pub use amend::{Amend, AmendOutcome, Amendment};
 pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue, HOLD_BYTES_MAX, HOLDS_MAX};
-pub use claim_place::{
-    ClaimCounts, ClaimStatus, Contenders, Place, contender_key, readers, sharers, writers,
+pub use claim_record::{ClaimRecord, TARGETS_MAX, lists_keys, weight_of};
+pub use claim_target::{
+    ClaimCounts, ClaimStatus, ClaimTarget, Contenders, contender_key, readers, sharers, writers,
 };
-pub use claim_record::{ClaimRecord, PLACES_MAX, lists_keys, weight_of};
 pub use command::{Command, Outcome, Recipe, apply};
 pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
 pub use expiring::{PutExpiring, PutExpiringOutcome};
 pub use give_up::{GiveUp, GiveUpExtent, GiveUpOutcome, Notice, TakeBack};
 pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards};
-pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, was_answered};
+pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, has_stored_response};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
 pub use lock_delay::{

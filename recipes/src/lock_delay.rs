@@ -3,8 +3,8 @@
 //! The former holder may still be active, because a dead holder cannot be distinguished from a
 //! paused one. The session's record names the delay and the locks. When the session expires, the
 //! state machine moves their keys to another lease instead of deleting them. The keys keep their
-//! create revision, so they stay first in their lines for all clients, including etcd's own, which
-//! wait for a deletion.
+//! create revision, so they stay first in their wait queues for all clients, including etcd's own,
+//! which wait for a deletion.
 //!
 //! The remaining keys are marked as ended. A lock that is released, or whose session is closed, is
 //! free at once.
@@ -62,16 +62,16 @@ impl LockDelay {
         is_meant.then_some(delay)
     }
 
-    /// The line of the claim `key` of `lease`, if it is on one of these locks. Their names have no
-    /// slash, so no line is part of another.
+    /// The wait queue of the claim `key` of `lease`, if it is on one of these locks. Their names
+    /// have no slash, so no wait queue is part of another.
     #[must_use]
-    pub fn line_of(&self, key: &Bytes, lease: LeaseId) -> Option<Bytes> {
+    pub fn wait_queue_of(&self, key: &Bytes, lease: LeaseId) -> Option<Bytes> {
         let name = key
             .strip_prefix(self.locks.as_bytes())?
             .iter()
             .position(|byte| *byte == b'/')?;
-        let line = key.slice(..=self.locks.len() + name);
-        (contender_key(&line, lease) == key).then_some(line)
+        let wait_queue = key.slice(..=self.locks.len() + name);
+        (contender_key(&wait_queue, lease) == key).then_some(wait_queue)
     }
 }
 
@@ -151,8 +151,8 @@ mod tests {
             seconds: 1,
             locks: "/a/locks/".into(),
         };
-        let line = |key: &'static str| delay.line_of(&key.into(), LeaseId::new(0x1f));
-        assert_eq!(line("/a/locks/x/1f"), Some("/a/locks/x/".into()));
+        let wait_queue = |key: &'static str| delay.wait_queue_of(&key.into(), LeaseId::new(0x1f));
+        assert_eq!(wait_queue("/a/locks/x/1f"), Some("/a/locks/x/".into()));
         for other in [
             "/a/locks/x/1e",
             "/a/elections/x/1f",
@@ -160,7 +160,7 @@ mod tests {
             "/a/locks/x/01f",
             "/a/locks/x/y/1f",
         ] {
-            assert_eq!(line(other), None, "{other}");
+            assert_eq!(wait_queue(other), None, "{other}");
         }
         assert!(is_session_record(b"/a/_sessions/1f", LeaseId::new(0x1f)));
         assert!(!is_session_record(b"/a/_sessions/11f", LeaseId::new(0x1f)));

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! session    /<namespace>/_sessions/<session>
-//! answer     /<namespace>/_requests/<hash of the user>/<hash of the idempotency key>
+//! response   /<namespace>/_requests/<hash of the user>/<hash of the idempotency key>
 //! notice     /<namespace>/_notices/<session>
 //! ```
 //!
 //! `<session>` is the lease in lower-case hexadecimal without padding, as etcd's clients write it.
-//! A lease must have only one spelling, or a session could have two claims in one line. A name is
-//! escaped in the key where it would otherwise be more than one part of a path (`/` and `%`),
-//! because a lock `a/b` would block lock `a`: etcd's contenders of `a` are all keys under `a/`.
+//! A lease must have only one spelling, or a session could have two claims in one wait queue. A
+//! name is escaped in the key where it would otherwise be more than one part of a path (`/` and
+//! `%`), because a lock `a/b` would block lock `a`: etcd's contenders of `a` are all keys under
+//! `a/`.
 
 use bytes::Bytes;
 use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
@@ -46,7 +47,7 @@ impl Namespace {
     ///
     /// # Errors
     ///
-    /// The name is invalid.
+    /// The name is invalid. Refuse the request with the error's message, which states the rule.
     pub fn parse(text: &str) -> Result<Self, InvalidName> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let starts_well = text
@@ -58,7 +59,8 @@ impl Namespace {
             return Ok(Self(text.to_owned()));
         }
         Err(InvalidName(format!(
-            "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
+            "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and \
+             begins with a letter or a digit"
         )))
     }
 
@@ -80,7 +82,7 @@ impl Namespace {
         format!("/{}{}", self.0, SESSION_RECORDS).into()
     }
 
-    /// Prefix of the keys of stored answers to idempotent requests.
+    /// Prefix of the keys of stored responses to idempotent requests.
     #[must_use]
     pub fn responses(&self) -> Bytes {
         format!("/{}/_requests/", self.0).into()
@@ -123,7 +125,7 @@ pub fn notified_session(key: &[u8], lease: LeaseId) -> Option<Bytes> {
 ///
 /// # Errors
 ///
-/// The name is invalid.
+/// The name is invalid. Refuse the request with the error's message, which states the rule.
 pub fn check_name(name: &str) -> Result<(), InvalidName> {
     let is_dots = name == "." || name == "..";
     if name.is_empty()
@@ -132,7 +134,8 @@ pub fn check_name(name: &str) -> Result<(), InvalidName> {
         || is_dots
     {
         return Err(InvalidName(format!(
-            "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
+            "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor \
+             '..'"
         )));
     }
     Ok(())
@@ -164,8 +167,8 @@ impl SessionId {
             .map(|raw| Self(LeaseId::new(raw)))
             .ok_or_else(|| {
                 InvalidName(
-                    "a session id is the `id` that opening the session returned: 1 to 7fffffffffffffff in lower-case \
-                     hexadecimal without leading zeros"
+                    "a session id is the `id` that opening the session returned: 1 to \
+                     7fffffffffffffff in lower-case hexadecimal without leading zeros"
                         .to_owned(),
                 )
             })

@@ -40,7 +40,7 @@ pub enum Owner<'a> {
     Participant(LeaseId),
     /// The session to which this key is attached; any, if it has no lease.
     OfKey(&'a Bytes),
-    /// The session of the first key in the line of this prefix.
+    /// The session of the first key in the wait queue of this prefix.
     FirstInQueue(&'a Bytes),
 }
 

@@ -7,9 +7,9 @@
 //!
 //! Contenders are sorted in blocks of at most [`BLOCK`]. New ones nearly always come last, which
 //! fills blocks completely. Two neighbours that together fill at most half a block are merged, so
-//! memory stays in proportion to the number of contenders. Finding a place takes O(log n). Counting
-//! or weighing the contenders ahead adds one step for each block before it: 400 blocks for 100,000
-//! contenders in order of arrival.
+//! memory stays in proportion to the number of contenders. Finding a position takes O(log n).
+//! Counting or weighing the contenders ahead adds one step for each block before it: 400 blocks for
+//! 100,000 contenders in order of arrival.
 //!
 //! The weight of a contender is the number of permits that its value requests, and one by default.
 
@@ -25,7 +25,7 @@ const BLOCK: usize = 256;
 /// One key in a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Contender {
-    /// Revision at which it joined: its place, and its fencing token once it holds.
+    /// Revision at which it joined: its position, and its fencing token once it holds.
     pub create_revision: Revision,
     /// The key, in memory of its own, not a slice of a larger buffer.
     pub key: Bytes,
@@ -91,7 +91,7 @@ impl Queue {
         self.blocks.into_iter().flatten()
     }
 
-    /// Whether a contender has this place.
+    /// Whether a contender has this position.
     #[must_use]
     pub fn contains(&self, create_revision: Revision, key: &[u8]) -> bool {
         let position = (create_revision, key);
@@ -103,7 +103,7 @@ impl Queue {
         })
     }
 
-    /// Number of contenders before this place, whether or not it is taken.
+    /// Number of contenders before this position, whether or not it is taken.
     #[must_use]
     pub fn ahead_of(&self, create_revision: Revision, key: &[u8]) -> usize {
         let position = (create_revision, key);
@@ -137,7 +137,7 @@ impl Queue {
         count
     }
 
-    /// Sum of the weights before this place, whether or not it is taken.
+    /// Sum of the weights before this position, whether or not it is taken.
     #[must_use]
     pub fn weight_ahead_of(&self, create_revision: Revision, key: &[u8]) -> u64 {
         let position = (create_revision, key);
@@ -160,7 +160,7 @@ impl Queue {
         None
     }
 
-    /// Adds the contender of a key. An existing one keeps its place and gets the key's present
+    /// Adds the contender of a key. An existing one keeps its position and gets the key's present
     /// weight.
     pub fn join(&mut self, kv: &KeyValue) {
         self.insert(kv.create_revision, &kv.key, weight_of(&kv.value));
@@ -256,7 +256,7 @@ impl Queue {
 }
 
 /// Builds a queue from contenders with different keys, in any order. One sort is faster than a
-/// search for each place.
+/// search for each position.
 impl From<Vec<Contender>> for Queue {
     fn from(mut contenders: Vec<Contender>) -> Self {
         // A scan returns them by key. So this sort finds their order without comparing long keys,

@@ -62,9 +62,9 @@ impl Release {
 /// name any key, also a session's record or one part of a larger claim.
 fn is_whole_claim(kv: &KeyValue) -> bool {
     use ResourceKind::{Barriers, CyclicBarriers, Elections, Groups, Locks};
-    let is_place = [Locks, Elections, Groups, CyclicBarriers]
+    let is_target = [Locks, Elections, Groups, CyclicBarriers]
         .iter()
         .any(|kind| kind.admits(&kv.key));
     // A barrier has no session: every party may release it.
-    (kv.lease.is_some() && is_place) || Barriers.name_in(&kv.key).is_some()
+    (kv.lease.is_some() && is_target) || Barriers.name_in(&kv.key).is_some()
 }

@@ -9,7 +9,9 @@ use crate::config::TIMERS;
 use crate::names::Namespace;
 
 macro_rules! resource_kinds {
-    ($($(#[doc = $doc:literal])+ $kind:ident $folder:literal: $name:literal for $need:literal,)+) => {
+    (
+        $($(#[doc = $doc:literal])+ $kind:ident $folder:literal: $name:literal for $need:literal,)+
+    ) => {
         /// A kind of resource.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum ResourceKind {
@@ -56,13 +58,15 @@ resource_kinds! {
     /// Read-write locks with one writer or many readers, in the order of their arrival.
     RwLocks "rw-locks": "a read-write lock" for "many readers or one writer",
     /// Semaphores with a limited number of permits. The server keeps the limit.
-    Semaphores "semaphores": "a semaphore" for "at most N clients at a time: connections, licences, downloads",
+    Semaphores "semaphores": "a semaphore"
+        for "at most N clients at a time: connections, licences, downloads",
     /// Elections with one leader at a time, who has a fencing token. The oldest candidate leads
     /// next. `etcdctl elect` takes part in them.
     Elections "elections": "an election" for "one replica that works, and that all others can find",
     /// Queues that give each message to one worker at a time, at least once. After too many
     /// attempts, a message becomes a dead letter.
-    Queues "queues": "a queue" for "to share out work, and to give it to another worker if one dies",
+    Queues "queues": "a queue"
+        for "to share out work, and to give it to another worker if one dies",
     /// Schedules that put a message into a queue whenever it is due, once for all replicas of a
     /// service.
     Schedules "schedules": "a schedule" for "a job that runs at fixed times, once for all replicas",
@@ -72,9 +76,11 @@ resource_kinds! {
     Barriers "barriers": "a barrier" for "many clients to wait for an event, such as a new schema",
     /// Double barriers at which clients wait until all parties have entered, and again until all
     /// have left.
-    DoubleBarriers "double-barriers": "a double barrier" for "N clients to begin together and to end together",
+    DoubleBarriers "double-barriers": "a double barrier"
+        for "N clients to begin together and to end together",
     /// Cyclic barriers at which all parties wait for each other in every round.
-    CyclicBarriers "cyclic-barriers": "a cyclic barrier" for "N clients to meet again in each round",
+    CyclicBarriers "cyclic-barriers": "a cyclic barrier"
+        for "N clients to meet again in each round",
     /// Latches that count down. Clients wait until the count is 0.
     Latches "latches": "a latch" for "to know when N things are done",
     /// Counters that change in one step, within bounds.

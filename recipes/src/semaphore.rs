@@ -1,10 +1,10 @@
 //! Limits of semaphores. A limit is state of the server, not an argument of clients, which could
 //! disagree about it.
 //!
-//! Claims are served in order of arrival: those at the front of the line hold that fit within the
-//! limit together. If the limit falls below the number of permits in use, no holder loses its
-//! permit. `settled` records the last claim that held then, and new ones wait until the line has
-//! drained.
+//! Claims are served in order of arrival: those at the front of the wait queue hold that fit within
+//! the limit together. If the limit falls below the number of permits in use, no holder loses its
+//! permit. `settled` records the last claim that held then, and new ones wait until the wait queue
+//! has drained.
 
 use bytes::Bytes;
 use model::{LeaseId, Revision, wire};
@@ -61,10 +61,11 @@ impl SemaphoreLimit {
         Revision::new(self.settled.clamp(0, i64::MAX - 1))
     }
 
-    /// Number of holders at the front of the line.
-    pub(crate) fn holders(self, line: &Queue) -> usize {
-        line.ahead_of(self.settled().next(), b"")
-            .max(line.within(u64::from(self.limit)))
+    /// Number of holders at the front of the wait queue.
+    pub(crate) fn holders(self, wait_queue: &Queue) -> usize {
+        wait_queue
+            .ahead_of(self.settled().next(), b"")
+            .max(wait_queue.within(u64::from(self.limit)))
     }
 }
 
@@ -85,9 +86,11 @@ impl SetLimit {
             .map(|kv| SemaphoreLimit::read(&kv.value));
         let previous = known.map(|known| known.limit);
         if previous != Some(self.limit) {
-            let line = ledger.contenders(&self.prefix)?;
-            let holders = known.unwrap_or_default().holders(line);
-            let last = holders.checked_sub(1).and_then(|ahead| line.nth(ahead));
+            let wait_queue = ledger.contenders(&self.prefix)?;
+            let holders = known.unwrap_or_default().holders(wait_queue);
+            let last = holders
+                .checked_sub(1)
+                .and_then(|ahead| wait_queue.nth(ahead));
             let settled = last.map_or(0, |last| last.create_revision.get());
             ledger.put(
                 self.key.clone(),

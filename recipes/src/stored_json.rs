@@ -6,7 +6,7 @@
 
 use serde::de::DeserializeOwned;
 
-/// Memory of a parsed value in bytes, with its name or with the spare room of its array.
+/// Memory of a parsed value in bytes, with its name or with the spare capacity of its array.
 pub const VALUE_BYTES: usize = 64;
 
 /// Additional memory of a parsed object in bytes: one node of a B-tree.
@@ -54,7 +54,7 @@ pub fn json_memory(text: &[u8]) -> usize {
 }
 
 /// The number of 32 bits after `beginning` at the front of a text. One command can read a number
-/// from each key of a long line, so this function looks at only a few bytes.
+/// from each key of a long wait queue, so this function looks at only a few bytes.
 pub(crate) fn number_after(beginning: &[u8], text: &[u8]) -> Option<u32> {
     let rest = text.strip_prefix(beginning)?;
     let length = rest

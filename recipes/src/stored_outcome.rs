@@ -1,8 +1,8 @@
-//! Stored outcomes, so that a repeated request gets the original answer.
+//! Stored outcomes, so that a repeated request gets the original response.
 //!
 //! All members write the same bytes, whatever their version: a changed form gets a new tag.
-//! Messages are not copied. While the loan of a message lasts, its key has the content; afterwards
-//! the answer is that the loan is over.
+//! Messages are not copied. While the delivery of a message lasts, its key has the content;
+//! afterwards the response is that the delivery is over.
 
 use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Wire, put_bytes, wire};
@@ -14,7 +14,7 @@ use crate::{Ledger, NotifyOutcome, OpenSession, Outcome, SessionOutcome};
 /// The part of an outcome that is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredOutcome {
-    /// A session was opened, alone or together with a place.
+    /// A session was opened, alone or together with a position.
     Session { lease: LeaseId, ttl: i64 },
     /// A latch was counted down.
     Latch { remaining: u64, count: u64 },
@@ -29,8 +29,8 @@ pub(crate) enum StoredOutcome {
     },
     /// A message was sent.
     Sent { message: Bytes },
-    /// A message was taken: its key, and the loan.
-    Loan {
+    /// A message was taken: its key, and the delivery.
+    Delivery {
         message: Bytes,
         hold: Bytes,
         token: Revision,
@@ -55,9 +55,11 @@ pub(crate) enum StoredOutcome {
 wire! { StoredOutcome:
     1 lease ttl => Session { lease, ttl },
     2 remaining count => Latch { remaining, count },
-    3 value key created written version lease => Counter { value, key, created, written, version, lease },
+    3 value key created written version lease => Counter {
+        value, key, created, written, version, lease
+    },
     4 message => Sent { message },
-    5 message hold token attempt => Loan { message, hold, token, attempt },
+    5 message hold token attempt => Delivery { message, hold, token, attempt },
     6 token => Notified { token },
     7 before => Edited { before },
     8 version => Published { version },
@@ -114,7 +116,7 @@ impl StoredOutcome {
                 message,
                 hold,
                 attempt,
-            }) => Self::Loan {
+            }) => Self::Delivery {
                 message: message.key,
                 hold: hold.key,
                 token: hold.create_revision,
@@ -189,7 +191,7 @@ impl StoredOutcome {
                 Outcome::Increment(CounterOutcome::Changed { value, counter })
             }
             Self::Sent { message } => Outcome::Send(message),
-            Self::Loan {
+            Self::Delivery {
                 message,
                 hold,
                 token,

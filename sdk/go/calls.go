@@ -122,7 +122,7 @@ func (h *Held) claim() error {
 		h.again.Reset(min(max(time.Until(h.deadline), pauseMin), 30*time.Second)) // Some proxies hold events back.
 		if first == h {
 			if h.query != "" { // Only a lock can give the place up with the last request. Then the refusal names the holder.
-				h.body["keep_place"] = !isLast
+				h.body["keep_position"] = !isLast
 			}
 			var answer struct{ Token int64 }
 			err := s.request(h.ctx, s.c.timeout, "PUT", h.place, h.body, &answer)

@@ -23,7 +23,7 @@ export function locksOf(sessions) {
     const patience = wait === undefined ? Infinity : milliseconds(wait);
     const stop = new AbortController();
     const timer = after(patience, () => stop.abort(OVER));
-    const body = kind === 'locks' ? { hold: randomId(), keep_place: patience > 0, meta } : { value };
+    const body = kind === 'locks' ? { hold: randomId(), keep_position: patience > 0, meta } : { value };
     const held = queue({ kind, name, body, stop });
     try {
       return await until(signal, held);

@@ -394,8 +394,8 @@ fn a_raw_lock_has_etcdctls_key_and_no_session_record() {
 }
 
 fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) {
-    let running = "version 4, running, step 1 of 2, 0 applied, 1 required, 0 failed\n\
-        0 connected clients belong to this step. The rollout waits for more, unless you promote or abort it";
+    let running = "version 4, running, step 1 of 2, 0 applied, 1 required, 0 failed\n0 connected \
+        clients belong to this step. The rollout waits for more, unless you promote or abort it";
     for (words, input, output) in [
         (
             &["set", "shop/prod", "pool.size=50", "colour=red"][..],

@@ -1,5 +1,5 @@
 //! Sends damaged requests to a running member, over REST, the JSON gateway and gRPC. The member
-//! must answer with an error of the client, or close the connection, and continue. Tests without a
+//! must respond with an error of the client, or close the connection, and continue. Tests without a
 //! member are in `src/node/tests/decoders.rs`.
 
 use std::io::{Read, Write};
@@ -110,7 +110,8 @@ fn send_request(url: &str, input: &[u8]) {
 
 fn http(method: &str, target: &str, body: &str) -> Vec<u8> {
     format!(
-        "{method} {target} HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+        "{method} {target} HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: \
+         close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     )
     .into_bytes()
@@ -176,8 +177,8 @@ fn requests_of_the_gateway_fuzzed() {
     });
 }
 
-/// Valid protobuf messages whose content may be invalid. The member converts, checks and answers
-/// them.
+/// Valid protobuf messages whose content may be invalid. The member converts, checks and responds
+/// to them.
 #[test]
 fn requests_over_grpc_fuzzed() {
     let range = RangeRequest {

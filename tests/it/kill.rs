@@ -249,7 +249,12 @@ fn operation(write: &Write) -> RequestOp {
 /// they are alone.
 fn effective(writes: &[Write], responses: &[proto::etcdserverpb::ResponseOp]) -> Vec<Write> {
     use proto::etcdserverpb::response_op::Response;
-    let did = |response: &&proto::etcdserverpb::ResponseOp| !matches!(&response.response, Some(Response::ResponseDeleteRange(deleted)) if deleted.deleted == 0);
+    let did = |response: &&proto::etcdserverpb::ResponseOp| {
+        !matches!(
+            &response.response,
+            Some(Response::ResponseDeleteRange(deleted)) if deleted.deleted == 0
+        )
+    };
     writes
         .iter()
         .zip(responses)

@@ -42,13 +42,13 @@ impl Imports {
 
     /// Returns the import cycles: the files that import each other, directly or through others.
     /// Each cycle occurs once.
-    pub(crate) fn circles(&self) -> BTreeSet<Vec<String>> {
+    pub(crate) fn cycles(&self) -> BTreeSet<Vec<String>> {
         let reached: BTreeMap<&Module, BTreeSet<&Module>> = self
             .by_module
             .keys()
             .map(|module| (module, self.reached_from(module)))
             .collect();
-        let circle = |(module, to): (&&Module, &BTreeSet<&Module>)| -> Vec<String> {
+        let cycle = |(module, to): (&&Module, &BTreeSet<&Module>)| -> Vec<String> {
             to.iter()
                 .filter(|other| reached[**other].contains(*module))
                 .map(|other| other.join("/"))
@@ -56,8 +56,8 @@ impl Imports {
         };
         reached
             .iter()
-            .map(circle)
-            .filter(|circle| circle.len() > 1)
+            .map(cycle)
+            .filter(|cycle| cycle.len() > 1)
             .collect()
     }
 

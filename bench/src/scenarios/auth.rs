@@ -24,8 +24,8 @@ const CLIENTS: usize = 64;
 const USERS: [&str; 2] = ["root", "bench"];
 /// Password of both users.
 const PASSWORD: &str = "bench";
-/// Whether authentication is on, for each part of the turn.
-const TURNS: [bool; 4] = [false, true, true, false];
+/// Whether authentication is on, for each part of the trial.
+const ITERATIONS: [bool; 4] = [false, true, true, false];
 
 /// Measures the load with authentication, and its throughput in % of that without.
 pub(super) async fn cost(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
@@ -34,7 +34,7 @@ pub(super) async fn cost(server: &Server, plan: &Plan) -> Result<Sample, Failure
     add_users(&connections, &plan.keys).await?;
     let mut with = Vec::new();
     let mut without = Vec::new();
-    for has_users in TURNS {
+    for has_users in ITERATIONS {
         if !has_users {
             without.push(run_over(&connections, server, plan, CLIENTS, Shape::Mixed).await?);
             continue;

@@ -1,6 +1,6 @@
 //! Many keys: the time to load them, the memory, and the duration of a restart.
 //!
-//! A restart is measured from the start of the process until a linearizable get is answered: once
+//! A restart is measured from the start of the process until a linearizable get is served: once
 //! after kill -9 soon after the load, and once after a graceful stop. After each restart, a few
 //! keys are compared with the written values.
 

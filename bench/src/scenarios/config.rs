@@ -26,7 +26,7 @@ use crate::servers::{Server, ServerKind};
 
 /// Path for new releases.
 const RELEASES: &str = "/v1/configs/bench/prod/releases";
-/// Request of a client. If the answer is not a stream, the connection ends.
+/// Request of a client. If the response is not a stream, the connection ends.
 const FOLLOW: &[u8] =
     b"GET /v1/configs/bench/prod/events HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n";
 /// Maximum number of clients that connect at the same time.
@@ -164,7 +164,7 @@ async fn listen(
     gate: &Semaphore,
     deliveries: &Deliveries,
 ) -> Result<std::convert::Infallible, Failure> {
-    let turn = gate.acquire().await;
+    let permit = gate.acquire().await;
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(FOLLOW).await?;
     let mut events = Events {
@@ -172,7 +172,7 @@ async fn listen(
         unread: BytesMut::new(),
     };
     events.until("event: snapshot\n").await?;
-    drop(turn);
+    drop(permit);
     deliveries.received.add_permits(1);
     loop {
         events.until("event: release\n").await?;

@@ -16,7 +16,7 @@ use crate::servers::Server;
 const CLIENTS: usize = 64;
 /// TTL of all leases in seconds. It is longer than the load, so that none expires.
 pub(super) const TTL_S: i64 = 600;
-/// Maximum number of unsent keepalives on a stream. Each keepalive waits for the answer to the
+/// Maximum number of unsent keepalives on a stream. Each keepalive waits for the response to the
 /// previous one.
 const KEEP_ALIVES_IN_FLIGHT: usize = 1;
 
@@ -54,12 +54,12 @@ struct Granter {
 
 impl Operation for Granter {
     async fn call(&mut self) -> Result<(), Failure> {
-        let answer = self
+        let response = self
             .lease
             .lease_grant(LeaseGrantRequest { ttl: TTL_S, id: 0 })
             .await?
             .into_inner();
-        if answer.id == 0 {
+        if response.id == 0 {
             Err(Failure::broken("a granted lease has no id"))
         } else {
             Ok(())
@@ -83,7 +83,7 @@ pub(super) async fn keep_alive(server: &Server, plan: &Plan) -> Result<Sample, F
 pub(super) struct Keeper {
     id: i64,
     requests: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl Keeper {
@@ -95,11 +95,11 @@ impl Keeper {
     ) -> Result<Self, Failure> {
         let id = grant_one(connections, client, ttl).await?;
         let (requests, outgoing) = mpsc::channel(KEEP_ALIVES_IN_FLIGHT);
-        // A server may answer the call only after the first request.
+        // A server may respond to the call only after the first request.
         requests
             .try_send(LeaseKeepAliveRequest { id })
             .map_err(|error| Failure::broken(error.to_string()))?;
-        let answers = connections
+        let responses = connections
             .lease(client)
             .lease_keep_alive(ReceiverStream::new(outgoing))
             .await?
@@ -107,18 +107,18 @@ impl Keeper {
         let mut keeper = Self {
             id,
             requests,
-            answers,
+            responses,
         };
-        keeper.answer().await?;
+        keeper.receive().await?;
         Ok(keeper)
     }
 
-    async fn answer(&mut self) -> Result<(), Failure> {
-        let answer = self.answers.message().await?;
-        match answer {
-            Some(answer) if answer.id == self.id && answer.ttl > 0 => Ok(()),
-            Some(answer) => Err(Failure::broken(format!(
-                "the lease is not kept alive: {answer:?}"
+    async fn receive(&mut self) -> Result<(), Failure> {
+        let response = self.responses.message().await?;
+        match response {
+            Some(response) if response.id == self.id && response.ttl > 0 => Ok(()),
+            Some(response) => Err(Failure::broken(format!(
+                "the lease is not kept alive: {response:?}"
             ))),
             None => Err(Failure::broken("the keep-alive stream ended")),
         }
@@ -132,6 +132,6 @@ impl Operation for Keeper {
             .send(request)
             .await
             .map_err(|_| Failure::broken("the keep-alive stream ended"))?;
-        self.answer().await
+        self.receive().await
     }
 }

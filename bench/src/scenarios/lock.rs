@@ -2,7 +2,7 @@
 //!
 //! A client takes a lock over etcd's lock service (gRPC), or over the REST API, which only Quorate
 //! has. The contended scenario measures hand-offs: from the start of the release until the next
-//! client has the answer that it holds the lock. Two holders at the same time are an error.
+//! client has the response that it holds the lock. Two holders at the same time are an error.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,9 +28,9 @@ const CONTENDERS: usize = 16;
 pub(super) const SESSIONS: &str = "/v1/sessions";
 /// Body of a request for a session. Its TTL is longer than the run.
 const SESSION: &str = r#"{"ttl":"300s"}"#;
-/// Body of a claim. The server answers at the latest after `wait`, and keeps the position in the
+/// Body of a claim. The server responds at the latest after `wait`, and keeps the position in the
 /// queue until the next request.
-const CLAIM: &str = r#"{"wait":"30s","keep_place":true}"#;
+const CLAIM: &str = r#"{"wait":"30s","keep_position":true}"#;
 
 /// Measures lock and unlock without contention.
 pub(super) async fn own(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
@@ -76,7 +76,7 @@ pub(super) async fn hot(server: &Server, plan: &Plan, api: LockApi) -> Result<Sa
     }
     let load = drive(contenders, || server.usage(), plan.window).await?;
     let mut sample = load.sample(1.0, &hand_off.latencies);
-    sample.set(Metric::TurnP50, load.latencies().micros_at(0.5));
+    sample.set(Metric::CycleP50, load.latencies().micros_at(0.5));
     sample.note = Some(api.note());
     Ok(sample)
 }
@@ -203,7 +203,7 @@ impl LockHandle {
     }
 
     async fn open_rest(mut rest: Rest, name: &str) -> Result<Self, Failure> {
-        let answer = rest
+        let response = rest
             .call(
                 Method::POST,
                 SESSIONS,
@@ -211,9 +211,9 @@ impl LockHandle {
                 Bytes::from_static(SESSION.as_bytes()),
             )
             .await?;
-        match answer.0 {
+        match response.0 {
             StatusCode::CREATED => {
-                let session: Session = parse(&answer.1)?;
+                let session: Session = parse(&response.1)?;
                 Ok(Self::Rest {
                     rest,
                     claim: format!("/v1/locks/{name}/claims/{}", session.id),
@@ -223,9 +223,9 @@ impl LockHandle {
             | StatusCode::METHOD_NOT_ALLOWED
             | StatusCode::NOT_IMPLEMENTED => Err(Failure::NotOffered(format!(
                 "POST {SESSIONS}: {}",
-                answer.0
+                response.0
             ))),
-            _ => Err(unexpected("POST of a session", &answer)),
+            _ => Err(unexpected("POST of a session", &response)),
         }
     }
 
@@ -236,7 +236,7 @@ impl LockHandle {
                 client.lock(request.clone()).await?.into_inner().key,
             )),
             Self::Rest { rest, claim } => loop {
-                let answer = rest
+                let response = rest
                     .call(
                         Method::PUT,
                         claim,
@@ -244,13 +244,13 @@ impl LockHandle {
                         Bytes::from_static(CLAIM.as_bytes()),
                     )
                     .await?;
-                match answer.0 {
+                match response.0 {
                     StatusCode::OK | StatusCode::CREATED => {
-                        return Ok(Held::Token(parse::<Claim>(&answer.1)?.token));
+                        return Ok(Held::Token(parse::<Claim>(&response.1)?.token));
                     }
                     // The claim is still in the queue. The next request keeps its position.
                     StatusCode::ACCEPTED => {}
-                    _ => return Err(unexpected("PUT of a claim", &answer)),
+                    _ => return Err(unexpected("PUT of a claim", &response)),
                 }
             },
         }
@@ -263,7 +263,7 @@ impl LockHandle {
                 Ok(())
             }
             (Self::Rest { rest, claim }, Held::Token(token)) => {
-                let answer = rest
+                let response = rest
                     .call(
                         Method::DELETE,
                         claim,
@@ -271,10 +271,10 @@ impl LockHandle {
                         Bytes::new(),
                     )
                     .await?;
-                if answer.0.is_success() {
+                if response.0.is_success() {
                     Ok(())
                 } else {
-                    Err(unexpected("DELETE of a claim", &answer))
+                    Err(unexpected("DELETE of a claim", &response))
                 }
             }
             (Self::Grpc { .. }, Held::Token(_)) | (Self::Rest { .. }, Held::Key(_)) => Err(
@@ -284,7 +284,7 @@ impl LockHandle {
     }
 }
 
-/// Parses the JSON document of an answer.
+/// Parses the JSON document of a response.
 pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| {
         Failure::broken(format!(
@@ -294,7 +294,7 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure
     })
 }
 
-/// Makes the failure for an unexpected answer.
+/// Makes the failure for an unexpected response.
 pub(super) fn unexpected(what: &str, (status, body): &(StatusCode, Bytes)) -> Failure {
     Failure::broken(format!(
         "{what}: {status}: {}",

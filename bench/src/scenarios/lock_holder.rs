@@ -138,7 +138,9 @@ impl Lock {
                 redis.lock(NAME, TTL).await?;
                 Ok(Self::Redis(redis))
             }
-            ServerKind::Floor(..) => Err(Failure::NotOffered("the floor has no locks".to_owned())),
+            ServerKind::Baseline(..) => {
+                Err(Failure::NotOffered("the baseline has no locks".to_owned()))
+            }
         }
     }
 

@@ -36,7 +36,7 @@ const HAND_OFFS: usize = 500;
 /// Pause before the memory is read, so that the server can finish its background work.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Body of a claim that opens a new session, and keeps its position in the queue.
-const PLACE: &str = r#"{"ttl":"600s","keep_place":true}"#;
+const CLAIM_BODY: &str = r#"{"ttl":"600s","keep_position":true}"#;
 /// Body of a session with a stream. Its TTL is so short that it would end during the measurement
 /// without keepalives.
 const BOUND_SESSION: &str = r#"{"ttl":"10s"}"#;
@@ -44,7 +44,7 @@ const BOUND_TTL: Duration = Duration::from_secs(10);
 
 /// A claim on a lock.
 #[derive(Deserialize)]
-struct Place {
+struct QueuedClaim {
     session: String,
     /// Number of claims before it. The holder's claim does not have this field.
     #[serde(default)]
@@ -58,16 +58,16 @@ pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Fail
     let short = hand_offs(
         &rest,
         "short",
-        &line_up(&rest, "short", HAND_OFFS + 1).await?,
+        &enqueue_all(&rest, "short", HAND_OFFS + 1).await?,
     )
     .await?;
     sleep(SETTLE).await;
     let before = server.usage()?;
     let count = (plan.bulk_keys / KEYS_PER_WAITER).max(HAND_OFFS + 1);
-    let line = line_up(&rest, "long", count).await?;
+    let wait_queue = enqueue_all(&rest, "long", count).await?;
     sleep(SETTLE).await;
     let after = server.usage()?;
-    let long = hand_offs(&rest, "long", &line).await?;
+    let long = hand_offs(&rest, "long", &wait_queue).await?;
 
     let mut sample = Sample::default();
     sample.set(Metric::P50, long.micros_at(0.5));
@@ -116,11 +116,14 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
     let at_rest = (server.usage()?.cpu.saturating_sub(after.cpu)).as_secs_f64()
         / begun.elapsed().as_secs_f64();
     for (id, _) in bound.iter().step_by((count / HAND_OFFS).max(1)) {
-        let answer = rest[0]
+        let response = rest[0]
             .call(Method::GET, &format!("{SESSIONS}/{id}"), Bytes::new())
             .await?;
-        if answer.0 != StatusCode::OK {
-            return Err(unexpected("GET of a session that is on a stream", &answer));
+        if response.0 != StatusCode::OK {
+            return Err(unexpected(
+                "GET of a session that is on a stream",
+                &response,
+            ));
         }
     }
     let mut sample = Sample::default();
@@ -166,17 +169,17 @@ async fn keep_alive(rest: RestStreams, ids: Vec<String>) {
 
 /// Opens a session and its event stream.
 async fn bind(rest: &RestStreams) -> Result<(String, Response<Incoming>), Failure> {
-    let answer = rest
+    let response = rest
         .call(
             Method::POST,
             SESSIONS,
             Bytes::from_static(BOUND_SESSION.as_bytes()),
         )
         .await?;
-    if answer.0 != StatusCode::CREATED {
-        return Err(unexpected("POST of a session", &answer));
+    if response.0 != StatusCode::CREATED {
+        return Err(unexpected("POST of a session", &response));
     }
-    let Session { id } = parse(&answer.1)?;
+    let Session { id } = parse(&response.1)?;
     let stream = rest
         .send(
             Method::GET,
@@ -194,25 +197,33 @@ async fn bind(rest: &RestStreams) -> Result<(String, Response<Incoming>), Failur
 }
 
 /// Puts `count` claims into the queue of a free lock. Returns them in the order of the queue.
-async fn line_up(rest: &[RestStreams], lock: &str, count: usize) -> Result<Vec<Place>, Failure> {
+async fn enqueue_all(
+    rest: &[RestStreams],
+    lock: &str,
+    count: usize,
+) -> Result<Vec<QueuedClaim>, Failure> {
     let begun = Arc::new(AtomicUsize::new(0));
-    let places = Arc::new(Mutex::new(Vec::with_capacity(count)));
+    let claims = Arc::new(Mutex::new(Vec::with_capacity(count)));
     let path = format!("/v1/locks/{lock}/claims");
     let mut builders = JoinSet::new();
     for builder in 0..BUILDERS {
         let rest = rest[builder % rest.len()].clone();
         let path = path.clone();
         let begun = Arc::clone(&begun);
-        let places = Arc::clone(&places);
+        let claims = Arc::clone(&claims);
         builders.spawn(async move {
             while begun.fetch_add(1, Ordering::Relaxed) < count {
-                let answer = rest
-                    .call(Method::POST, &path, Bytes::from_static(PLACE.as_bytes()))
+                let response = rest
+                    .call(
+                        Method::POST,
+                        &path,
+                        Bytes::from_static(CLAIM_BODY.as_bytes()),
+                    )
                     .await?;
-                if !matches!(answer.0, StatusCode::CREATED | StatusCode::ACCEPTED) {
-                    return Err(unexpected("POST of a claim", &answer));
+                if !matches!(response.0, StatusCode::CREATED | StatusCode::ACCEPTED) {
+                    return Err(unexpected("POST of a claim", &response));
                 }
-                places.lock().push(parse::<Place>(&answer.1)?);
+                claims.lock().push(parse::<QueuedClaim>(&response.1)?);
             }
             Ok(())
         });
@@ -222,17 +233,21 @@ async fn line_up(rest: &[RestStreams], lock: &str, count: usize) -> Result<Vec<P
         .await
         .into_iter()
         .collect::<Result<(), Failure>>()?;
-    let mut places = std::mem::take(&mut *places.lock());
-    places.sort_unstable_by_key(|place| place.position);
-    Ok(places)
+    let mut claims = std::mem::take(&mut *claims.lock());
+    claims.sort_unstable_by_key(|claim| claim.position);
+    Ok(claims)
 }
 
 /// Releases the claims of a queue one after the other. Measures each time until the next claim,
 /// whose client waits for it, holds the lock.
-async fn hand_offs(rest: &[RestStreams], lock: &str, line: &[Place]) -> Result<Latencies, Failure> {
+async fn hand_offs(
+    rest: &[RestStreams],
+    lock: &str,
+    wait_queue: &[QueuedClaim],
+) -> Result<Latencies, Failure> {
     let latencies = Latencies::new();
-    let claim = |place: &Place| format!("/v1/locks/{lock}/claims/{}", place.session);
-    for pair in line.windows(2).take(HAND_OFFS) {
+    let claim = |claim: &QueuedClaim| format!("/v1/locks/{lock}/claims/{}", claim.session);
+    for pair in wait_queue.windows(2).take(HAND_OFFS) {
         let held = claim(&pair[0]);
         let waits = format!("{}?wait=10s", claim(&pair[1]));
         let begun = Instant::now();

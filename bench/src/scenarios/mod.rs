@@ -41,7 +41,7 @@ pub(crate) struct Plan {
     pub(crate) bulk_keys: usize,
     /// Number of clients that follow a configuration.
     pub(crate) followers: usize,
-    /// Number of outages in a turn.
+    /// Number of outages in a trial.
     pub(crate) outages: usize,
     /// Seed of all random data.
     pub(crate) seed: u64,
@@ -59,7 +59,7 @@ impl Plan {
 pub(crate) enum Consistency {
     /// The newest value.
     Linearizable,
-    /// The value in the store of the member that answers. It can be older.
+    /// The value in the store of the member that responds. It can be older.
     Serializable,
 }
 
@@ -194,7 +194,8 @@ impl Scenario {
             Self::LeaseGrant => "lease grants, 64 clients",
             Self::LeaseKeepAlive => "keep-alives, a lease and a stream per client, 64 clients",
             Self::OwnLock(LockApi::Native) => {
-                "lock and unlock, a lock per client, 64 clients; etcd over v3lock, Quorate over REST"
+                "lock and unlock, a lock per client, 64 clients; etcd over v3lock, Quorate over \
+                 REST"
             }
             Self::OwnLock(LockApi::Grpc) => {
                 "lock and unlock, a lock per client, 64 clients, over the v3lock RPC"
@@ -206,7 +207,8 @@ impl Scenario {
             Self::WatchFanOut => "1,000 watchers of one key",
             Self::WatcherMemory => "10,000 watchers of a key each",
             Self::Auth => {
-                "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without users"
+                "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without \
+                 users"
             }
             Self::Overload => {
                 "puts of 2,560 clients against those of 256, while leases are kept alive"
@@ -240,13 +242,13 @@ impl Scenario {
         }
     }
 
-    /// Whether the scenario can run with a server. The floor only has puts and ranges, and Redis
+    /// Whether the scenario can run with a server. The baseline only has puts and ranges, and Redis
     /// only takes part with its locks.
     pub(crate) fn suits(self, server: ServerKind) -> bool {
         match server {
             ServerKind::Etcd | ServerKind::Quorate => true,
             ServerKind::Redis => self == Self::HolderKilled,
-            ServerKind::Floor(..) => matches!(
+            ServerKind::Baseline(..) => matches!(
                 self,
                 Self::Put { .. } | Self::Get { .. } | Self::Range | Self::Mixed
             ),

@@ -1,7 +1,7 @@
-//! Outages: the time without an answered request while a member fails, stops or joins.
+//! Outages: the time without a successful request while a member fails, stops or joins.
 //!
 //! A few clients send requests with pauses, so that they do not saturate the machine. A client
-//! repeats a request at the next member until one answers. So the scenario measures the cluster,
+//! repeats a request at the next member until one responds. So the scenario measures the cluster,
 //! and not a client that waits for the wrong member.
 
 use std::net::SocketAddr;
@@ -23,12 +23,12 @@ use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
 
 /// Number of clients. There are so many that one of them sends a request every few milliseconds,
-/// also while a member does not answer.
+/// also while a member does not respond.
 const CLIENTS: usize = 16;
 /// Pause of a client between two requests.
-const PAUSE: Duration = Duration::from_millis(3);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(3);
 /// Timeout of an attempt. After it, the client tries the next member.
-const PATIENCE: Duration = Duration::from_millis(150);
+const TIMEOUT: Duration = Duration::from_millis(150);
 /// Maximum time for all attempts of a request. After it, the request counts as failed.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// Pause between two outages, in which the cluster recovers.
@@ -58,7 +58,7 @@ pub(crate) enum RequestKind {
     Lock,
 }
 
-/// Ends the leader several times, and measures the time without an answer after each outage.
+/// Ends the leader several times, and measures the time without a response after each outage.
 pub(super) async fn leader(
     server: &mut Server,
     plan: &Plan,
@@ -73,11 +73,11 @@ pub(super) async fn leader(
         let gap = match outage {
             Outage::Killed => {
                 server.kill_member(leader).await?;
-                clients.next_answer(begun).await?.duration_since(begun)
+                clients.next_completion(begun).await?.duration_since(begun)
             }
             Outage::Stopped => {
                 server.stop_member(leader).await?;
-                clients.next_answer(Instant::now()).await?;
+                clients.next_completion(Instant::now()).await?;
                 clients.longest_gap(begun).0
             }
         };
@@ -89,14 +89,14 @@ pub(super) async fn leader(
     sample.set(Metric::P50, gaps.micros_at(0.5));
     sample.set(Metric::P99, gaps.micros_at(0.99));
     sample.note = Some(format!(
-        "times without an answer, of {} outages",
+        "times without a response, of {} outages",
         plan.outages
     ));
     Ok(sample)
 }
 
-/// Loads the bulk keys, adds a member, and measures the longest time without an answered put, both
-/// before and during the join.
+/// Loads the bulk keys, adds a member, and measures the longest time without an acknowledged put,
+/// both before and during the join.
 pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
     let keys = KeySpace::new(plan.bulk_keys, plan.seed);
     preload::load(server, plan, &keys).await?;
@@ -118,33 +118,34 @@ pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Fai
     let at = at.duration_since(begun).as_secs_f64();
     let before = gap_before.as_secs_f64() * 1e3;
     sample.note = Some(format!(
-        "{} keys; memory of all members together; gap after {at:.2} s; {before:.0} ms at most in the {} s before",
+        "{} keys; memory of all members together; gap after {at:.2} s; {before:.0} ms at most in \
+         the {} s before",
         keys.count(),
         BEFORE_JOINING.as_secs()
     ));
     Ok(sample)
 }
 
-/// An answered request: the times of its last attempt and of the answer.
-type Answer = (Instant, Instant);
+/// A successful request: the times of its last attempt and of the response.
+type Completion = (Instant, Instant);
 
 #[derive(Default)]
 struct Shared {
-    answers: Mutex<Vec<Answer>>,
+    completions: Mutex<Vec<Completion>>,
     failed: AtomicU64,
 }
 
 impl Shared {
-    /// Returns the time of the first answer to an attempt that was sent after `since`.
+    /// Returns the time of the first response to an attempt that was sent after `since`.
     fn first_after(&self, since: Instant) -> Option<Instant> {
-        let answers = self.answers.lock();
-        let after = answers
+        let completions = self.completions.lock();
+        let after = completions
             .iter()
             .rev()
-            .take_while(|(_, answered)| *answered >= since);
+            .take_while(|(_, completed_at)| *completed_at >= since);
         after
             .filter(|(sent, _)| *sent >= since)
-            .map(|(_, answered)| *answered)
+            .map(|(_, completed_at)| *completed_at)
             .min()
     }
 }
@@ -182,14 +183,14 @@ impl Clients {
         Ok(Self { shared, tasks })
     }
 
-    /// Waits for the first answer to an attempt that was sent after `since`. Returns its time.
-    async fn next_answer(&self, since: Instant) -> Result<Instant, Failure> {
+    /// Waits for the first response to an attempt that was sent after `since`. Returns its time.
+    async fn next_completion(&self, since: Instant) -> Result<Instant, Failure> {
         let found = async {
             loop {
-                if let Some(answered) = self.shared.first_after(since) {
-                    return answered;
+                if let Some(completed_at) = self.shared.first_after(since) {
+                    return completed_at;
                 }
-                sleep(PAUSE).await;
+                sleep(REQUEST_INTERVAL).await;
             }
         };
         timeout(REQUEST_LIMIT, found)
@@ -197,12 +198,12 @@ impl Clients {
             .map_err(|_| Failure::broken(format!("nothing was answered for {REQUEST_LIMIT:?}")))
     }
 
-    /// Returns the longest time between two answers from `since` until now, and its beginning.
+    /// Returns the longest time between two responses from `since` until now, and its beginning.
     fn longest_gap(&self, since: Instant) -> (Duration, Instant) {
-        let answers = self.shared.answers.lock();
-        let mut times: Vec<Instant> = answers
+        let completions = self.shared.completions.lock();
+        let mut times: Vec<Instant> = completions
             .iter()
-            .map(|(_, answered)| *answered)
+            .map(|(_, completed_at)| *completed_at)
             .filter(|at| *at >= since)
             .collect();
         times.extend([since, Instant::now()]);
@@ -268,7 +269,7 @@ struct Client {
 
 impl Client {
     /// Makes one attempt. After a failure, the next attempt goes to the next member.
-    async fn ask(&mut self, request: Request) -> Result<(), Failure> {
+    async fn send_request(&mut self, request: Request) -> Result<(), Failure> {
         let attempt = async {
             let connections = match self.connections.take() {
                 Some(connections) => connections,
@@ -287,13 +288,13 @@ impl Client {
             self.connections = Some(connections);
             Ok(())
         };
-        let answered = timeout(PATIENCE, attempt)
+        let completed_at = timeout(TIMEOUT, attempt)
             .await
-            .unwrap_or_else(|_| Err(Failure::broken("no answer")));
-        if answered.is_err() {
+            .unwrap_or_else(|_| Err(Failure::broken("no response")));
+        if completed_at.is_err() {
             self.at += 1;
         }
-        answered
+        completed_at
     }
 }
 
@@ -301,18 +302,18 @@ async fn run(mut client: Client, mut requests: Requests, shared: Arc<Shared>) {
     loop {
         let request = requests.next();
         let begun = Instant::now();
-        let answer = loop {
+        let completion = loop {
             let sent = Instant::now();
-            match client.ask(request.clone()).await {
+            match client.send_request(request.clone()).await {
                 Ok(()) => break Some((sent, Instant::now())),
                 Err(_) if begun.elapsed() > REQUEST_LIMIT => break None,
-                Err(_) => sleep(PAUSE).await,
+                Err(_) => sleep(REQUEST_INTERVAL).await,
             }
         };
-        match answer {
-            Some(answer) => shared.answers.lock().push(answer),
+        match completion {
+            Some(completion) => shared.completions.lock().push(completion),
             None => drop(shared.failed.fetch_add(1, Ordering::Relaxed)),
         }
-        sleep(PAUSE).await;
+        sleep(REQUEST_INTERVAL).await;
     }
 }

@@ -21,10 +21,10 @@ const CLIENTS: usize = 256;
 const FACTOR: usize = 10;
 /// Number of leases that other clients keep alive during the load.
 const LEASES: usize = 100;
-/// TTL of these leases in seconds, and the pause between two keepalives. As in common clients, the
-/// pause is a third of the TTL.
+/// TTL of these leases in seconds, and the interval between two keepalives. As in common clients,
+/// the interval is a third of the TTL.
 const TTL_S: i64 = 6;
-const KEEP_ALIVE_PAUSE: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Measures the load under overload, and its throughput in % of that before.
 pub(super) async fn run(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
@@ -56,7 +56,7 @@ async fn keep(mut keeper: Keeper) -> Failure {
         if let Err(failure) = keeper.call().await {
             return failure;
         }
-        sleep(KEEP_ALIVE_PAUSE).await;
+        sleep(KEEP_ALIVE_INTERVAL).await;
     }
 }
 

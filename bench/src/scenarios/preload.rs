@@ -18,12 +18,12 @@ use crate::servers::{Server, ServerKind};
 /// Concurrent clients.
 const CLIENTS: usize = 256;
 
-/// Puts all keys of `keys`. Does nothing for a floor, because it stores nothing.
+/// Puts all keys of `keys`. Does nothing for a baseline, because it stores nothing.
 ///
 /// # Errors
 /// A put fails.
 pub(super) async fn load(server: &Server, plan: &Plan, keys: &KeySpace) -> Result<(), Failure> {
-    if matches!(server.kind(), ServerKind::Floor(..)) {
+    if matches!(server.kind(), ServerKind::Baseline(..)) {
         return Ok(());
     }
     let connections = plan.connect(server, CLIENTS).await?;

@@ -34,7 +34,7 @@ pub(super) async fn compare_and_set(server: &Server, plan: &Plan) -> Result<Samp
             key,
             revision: header.revision,
             keys: plan.keys.clone(),
-            turn: number,
+            iteration: number,
         });
     }
     Ok(drive(clients, || server.usage(), plan.window)
@@ -47,7 +47,7 @@ struct Client {
     key: Bytes,
     revision: i64,
     keys: KeySpace,
-    turn: usize,
+    iteration: usize,
 }
 
 impl Client {
@@ -61,7 +61,7 @@ impl Client {
         };
         let put = PutRequest {
             key: self.key.clone(),
-            value: self.keys.value(self.turn),
+            value: self.keys.value(self.iteration),
             ..PutRequest::default()
         };
         TxnRequest {
@@ -76,12 +76,12 @@ impl Client {
 
 impl Operation for Client {
     async fn call(&mut self) -> Result<(), Failure> {
-        self.turn = self.turn.wrapping_add(1);
-        let answer = self.kv.txn(self.request()).await?.into_inner();
-        if !answer.succeeded {
+        self.iteration = self.iteration.wrapping_add(1);
+        let response = self.kv.txn(self.request()).await?.into_inner();
+        if !response.succeeded {
             return Err(Failure::broken("a key changed that nobody else writes"));
         }
-        self.revision = answer.header.unwrap_or_default().revision;
+        self.revision = response.header.unwrap_or_default().revision;
         Ok(())
     }
 }

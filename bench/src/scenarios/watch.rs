@@ -130,7 +130,7 @@ async fn open_stream(
 ) -> Result<(Requests, Streaming<WatchResponse>), Failure> {
     let count = keys.len();
     let (requests, outgoing) = mpsc::channel(CREATES_IN_FLIGHT);
-    // Sends requests while answers are read. Otherwise both sides could wait for each other with
+    // Sends requests while responses are read. Otherwise both sides could wait for each other with
     // full buffers.
     let feeder = tokio::spawn(async move {
         for key in keys {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::{MemberAddRequest, StatusRequest, StatusResponse};
 
-use super::{PROBE_LIMIT, PROBE_PAUSE, START_LIMIT, Server, free_addresses, terminate};
+use super::{PROBE_INTERVAL, PROBE_LIMIT, START_LIMIT, Server, free_addresses, terminate};
 use crate::connection::Connections;
 use crate::sample::Failure;
 
@@ -27,7 +27,7 @@ impl Server {
                     return Ok(member);
                 }
             }
-            tokio::time::sleep(PROBE_PAUSE).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
         Err(self.failed("has no leader"))
     }
@@ -48,13 +48,13 @@ impl Server {
         terminate(&mut self.children[member]).await
     }
 
-    /// Starts an ended member again, and waits until all members answer.
+    /// Starts an ended member again, and waits until all members respond.
     ///
     /// # Errors
-    /// As [`Server::start`].
+    /// A process cannot run, exits, or does not respond in time. The caller fails the trial.
     pub(crate) async fn restart_member(&mut self, member: usize) -> Result<(), Failure> {
         self.children[member] = self.spawn(member, "new")?;
-        self.answers().await
+        self.wait_until_ready().await
     }
 
     /// Adds a learner, starts it, and waits until it has applied all entries that the leader had
@@ -87,14 +87,14 @@ impl Server {
             {
                 return Ok(());
             }
-            tokio::time::sleep(JOIN_PAUSE).await;
+            tokio::time::sleep(JOIN_BACKOFF).await;
         }
         Err(self.failed("has a new member that does not catch up"))
     }
 
     /// Requests the status of a member.
     async fn status(&self, member: usize) -> Result<StatusResponse, Failure> {
-        let asked = async {
+        let request = async {
             let connections = Connections::open(&[self.addresses[member].client], 1).await?;
             Ok(connections
                 .maintenance(0)
@@ -102,12 +102,12 @@ impl Server {
                 .await?
                 .into_inner())
         };
-        tokio::time::timeout(PROBE_LIMIT, asked)
+        tokio::time::timeout(PROBE_LIMIT, request)
             .await
-            .unwrap_or_else(|_| Err(Failure::broken("no answer")))
+            .unwrap_or_else(|_| Err(Failure::broken("no response")))
     }
 }
 
-/// Pause between two requests for the status of a joining member. It is long, so that these
+/// Interval between two requests for the status of a joining member. It is long, so that these
 /// requests do not disturb the measurement.
-const JOIN_PAUSE: Duration = Duration::from_millis(50);
+const JOIN_BACKOFF: Duration = Duration::from_millis(50);

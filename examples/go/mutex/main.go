@@ -17,7 +17,7 @@ func main() {
 		Position int
 		Token    int64
 	}
-	wish := map[string]any{"wait": "30s", "keep_place": true}
+	wish := map[string]any{"wait": "30s", "keep_position": true}
 	for claim.State != "held" { // When a wait ends, the place in the line is kept, so asking again loses nothing.
 		err := quorate.Call(ctx, "PUT", "/v1/locks/"+os.Args[1]+"/claims/"+session, wish, &claim)
 		if err != nil {

@@ -24,7 +24,8 @@ pub struct Permission {
     pub perm_type: i32,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// The first key after the range. If it is empty, the range has only `key`. One zero byte stands for all keys from `key` on.
+    /// The first key after the range. If it is empty, the range has only `key`. One zero byte stands
+    /// for all keys from `key` on.
     #[prost(bytes = "bytes", tag = "3")]
     pub range_end: ::prost::bytes::Bytes,
 }

@@ -24,11 +24,12 @@ pub struct KeyValue {
 pub struct Event {
     #[prost(enumeration = "event::EventType", tag = "1")]
     pub r#type: i32,
-    /// After a put, the stored key with its value. After a deletion, only `key` and `mod_revision` are set.
+    /// After a put, the stored key with its value. After a deletion, only `key` and `mod_revision` are
+    /// set.
     #[prost(message, optional, tag = "2")]
     pub kv: ::core::option::Option<KeyValue>,
-    /// The key with its value before the change. It is absent if the watcher did not request it, if the key did not exist, or if that revision was
-    /// compacted.
+    /// The key with its value before the change. It is absent if the watcher did not request it, if
+    /// the key did not exist, or if that revision was compacted.
     #[prost(message, optional, tag = "3")]
     pub prev_kv: ::core::option::Option<KeyValue>,
 }

@@ -23,8 +23,9 @@ pub mod multiplex_request {
         /// Asks the leader for the log id that a linearizable read must wait for.
         #[prost(message, tag = "4")]
         ReadIndex(super::ReadIndexRequest),
-        /// Forwards proposals to the leader. The leader replies when it has applied each of them, or will not apply it. After an error, the leader may
-        /// have applied any of them, or may still apply it.
+        /// Forwards proposals to the leader. The leader replies when it has applied each of them, or
+        /// will not apply it. After an error, the leader may have applied any of them, or may still
+        /// apply it.
         #[prost(message, tag = "5")]
         Propose(super::ProposeRequest),
         /// Renews leases for their full TTL. Only the leader has the clocks of leases.
@@ -38,25 +39,25 @@ pub struct MultiplexResponse {
     /// Id of the request.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// An answer of the same kind as the request, or the reason why there is none.
+    /// A response of the same kind as the request, or the reason why there is none.
     #[prost(oneof = "multiplex_response::Response", tags = "2, 3, 4, 5, 6")]
     pub response: ::core::option::Option<multiplex_response::Response>,
 }
 /// Nested message and enum types in `MultiplexResponse`.
 pub mod multiplex_response {
-    /// An answer of the same kind as the request, or the reason why there is none.
+    /// A response of the same kind as the request, or the reason why there is none.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
-        /// Answer to a heartbeat.
+        /// Response to a heartbeat.
         #[prost(message, tag = "2")]
         Heartbeat(super::AppendResponse),
-        /// Answer to a request for a log id.
+        /// Response to a request for a log id.
         #[prost(message, tag = "3")]
         ReadIndex(super::ReadIndexResponse),
-        /// Answer to forwarded proposals.
+        /// Response to forwarded proposals.
         #[prost(message, tag = "4")]
         Propose(super::ProposeResponse),
-        /// Answer to keepalives.
+        /// Response to keepalives.
         #[prost(message, tag = "5")]
         RenewLeases(super::RenewLeasesResponse),
         /// The status that a separate call would have.
@@ -77,7 +78,8 @@ pub struct Failure {
     #[prost(bytes = "bytes", tag = "3")]
     pub details: ::prost::bytes::Bytes,
 }
-/// Sender and receiver. Every request has a header; a stream has it in its first message only. The receiver checks the header before anything else.
+/// Sender and receiver. Every request has a header; a stream has it in its first message only. The
+/// receiver checks the header before anything else.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
     /// Id of the cluster that both must belong to.
@@ -89,7 +91,8 @@ pub struct Header {
     /// Id of the intended receiver. The address may belong to another member by now.
     #[prost(uint64, tag = "3")]
     pub to: u64,
-    /// Newest cluster level that the sender has learned. It limits the content of messages. 0: none yet.
+    /// Newest cluster version that the sender has learned. It limits the content of messages. 0: none
+    /// yet.
     #[prost(uint32, tag = "4")]
     pub version: u32,
 }
@@ -127,7 +130,7 @@ pub mod refusal {
         OtherCluster = 2,
         /// The receiver is not the intended member.
         OtherMember = 3,
-        /// The receiver's build does not support the sender's level.
+        /// The receiver's build does not support the sender's cluster version.
         VersionUnsupported = 4,
     }
     impl Reason {
@@ -170,7 +173,8 @@ pub struct Vote {
     #[prost(bool, tag = "3")]
     pub committed: bool,
 }
-/// Identity of a log entry. If a field of this type can be absent, absence means "before the first entry", because index 0 is an entry.
+/// Identity of a log entry. If a field of this type can be absent, absence means "before the first
+/// entry", because index 0 is an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {
     /// Term of the leader that proposed the entry; a term has one leader at most.
@@ -202,7 +206,8 @@ pub struct AppendRequest {
     /// The leader's committed vote.
     #[prost(message, optional, tag = "2")]
     pub vote: ::core::option::Option<Vote>,
-    /// The entry directly before `entries`. The follower must have it. Absent: `entries` start the log, or no entry needs to match.
+    /// The entry directly before `entries`. The follower must have it. Absent: `entries` start the
+    /// log, or no entry needs to match.
     #[prost(message, optional, tag = "3")]
     pub prev_log_id: ::core::option::Option<LogId>,
     /// Consecutive entries, in the order of the log.
@@ -238,8 +243,8 @@ pub mod append_response {
 /// Extent to which a follower's log equals the leader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Appended {
-    /// Last entry that matches and is durable. It is before the last entry of the request if the follower took only a part. Absent: the request had
-    /// neither entries nor a `prev_log_id`.
+    /// Last entry that matches and is durable. It is before the last entry of the request if the
+    /// follower took only a part. Absent: the request had neither entries nor a `prev_log_id`.
     #[prost(message, optional, tag = "1")]
     pub last_log_id: ::core::option::Option<LogId>,
 }
@@ -255,11 +260,12 @@ pub struct VoteRequest {
     /// The candidate's last entry. Absent: its log is empty.
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// The vote of the leader that started this election, if one did. Its followers grant the vote even while its lease is valid.
+    /// The vote of the leader that started this election, if one did. Its followers grant the vote
+    /// even while its lease is valid.
     #[prost(message, optional, tag = "4")]
     pub leadership_transfer_from: ::core::option::Option<Vote>,
 }
-/// A member's answer to a candidate.
+/// A member's response to a candidate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
     /// The highest vote that the member has seen, after this request.
@@ -288,16 +294,16 @@ pub struct TransferLeaderRequest {
     #[prost(message, optional, tag = "4")]
     pub last_log_id: ::core::option::Option<LogId>,
 }
-/// A member's answer to the announcement of a leadership transfer.
+/// A member's response to the announcement of a leadership transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderResponse {
-    /// The answer.
+    /// The response.
     #[prost(oneof = "transfer_leader_response::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<transfer_leader_response::Outcome>,
 }
 /// Nested message and enum types in `TransferLeaderResponse`.
 pub mod transfer_leader_response {
-    /// The answer.
+    /// The response.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
         /// The member accepts the transfer.
@@ -321,44 +327,47 @@ pub struct LogBehind {
     #[prost(message, optional, tag = "1")]
     pub flushed: ::core::option::Option<LogId>,
 }
-/// The called member is not the leader. The request had no effect, and the caller can send it to the leader.
+/// The called member is not the leader. The request had no effect, and the caller can send it to the
+/// leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotLeader {
     /// Id of the leader that the member follows. 0: none.
     #[prost(uint64, tag = "1")]
     pub leader_id: u64,
-    /// The member's term. The caller ignores answers of terms that are older than its own.
+    /// The member's term. The caller ignores responses of terms that are older than its own.
     #[prost(uint64, tag = "2")]
     pub term: u64,
 }
-/// A request for the next round of linearizable reads. A follower sends it to the leader. A leader also sends it to a member that should follow it.
+/// A request for the next round of linearizable reads. A follower sends it to the leader. A leader
+/// also sends it to a member that should follow it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {
     /// Sender and receiver.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// The follower's vote after its reads had arrived. It confirms the leader like an answer to a heartbeat of that moment. Absent: the sender only
-    /// requests the vote of the called member.
+    /// The follower's vote after its reads had arrived. It confirms the leader like a response to a
+    /// heartbeat of that moment. Absent: the sender only requests the vote of the called member.
     #[prost(message, optional, tag = "2")]
     pub vote: ::core::option::Option<Vote>,
 }
-/// The answer to a read-index request.
+/// The response to a read-index request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexResponse {
-    /// The answer.
+    /// The response.
     #[prost(oneof = "read_index_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<read_index_response::Outcome>,
 }
 /// Nested message and enum types in `ReadIndexResponse`.
 pub mod read_index_response {
-    /// The answer.
+    /// The response.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// Entry that a read must wait for. The read is linearizable after the member that serves it has applied this entry. A quorum confirmed the leader
-        /// after the reads had arrived.
+        /// Entry that a read must wait for. The read is linearizable after the member that serves it has
+        /// applied this entry. A quorum confirmed the leader after the reads had arrived.
         #[prost(message, tag = "1")]
         ReadLogId(super::LogId),
-        /// The vote of the called member. The member does not lead, or the sender requested only the vote.
+        /// The vote of the called member. The member does not lead, or the sender requested only the
+        /// vote.
         #[prost(message, tag = "2")]
         Vote(super::Vote),
     }
@@ -369,7 +378,8 @@ pub struct ProposeRequest {
     /// Sender and receiver.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// The encoded commands. The leader logs these bytes unchanged, and proposes the commands in this order.
+    /// The encoded commands. The leader logs these bytes unchanged, and proposes the commands in this
+    /// order.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub commands: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -405,13 +415,15 @@ pub mod propose_outcome {
     pub enum Failure {
         /// A reason that this version does not know. The command may still be applied.
         Unspecified = 0,
-        /// The leader refused the command at admission, because it had too many requests. The command is not applied.
+        /// The leader refused the command at admission, because it had too many requests. The command is
+        /// not applied.
         TooManyRequests = 1,
         /// The leader could not propose the command in time. The command is not applied.
         NotProposed = 2,
         /// The leader is stopping. The command is not applied.
         Stopped = 3,
-        /// The leader lost its leadership before it committed the entry. The command may still be applied.
+        /// The leader lost its leadership before it committed the entry. The command may still be
+        /// applied.
         LeaderChanged = 4,
         /// The leader's timeout ended. The command may still be applied.
         Timeout = 5,
@@ -447,8 +459,9 @@ pub mod propose_outcome {
     /// The result.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The leader applied the proposal as this entry. The state machine may still have refused the command. The forwarding member answers its client
-        /// after it has applied the entry itself, with the answer of its own state machine. So the client reads its own write.
+        /// The leader applied the proposal as this entry. The state machine may still have refused the
+        /// command. The forwarding member responds to its client after it has applied the entry itself,
+        /// with the response of its own state machine. So the client reads its own write.
         #[prost(message, tag = "1")]
         Applied(super::LogId),
         /// The called member is not the leader. It did not propose the command.
@@ -468,30 +481,33 @@ pub struct RenewLeasesRequest {
     /// Ids of the leases.
     #[prost(int64, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<i64>,
-    /// Whether the sender has checked the rights of the clients. While authentication is on, the leader refuses other calls.
+    /// Whether the sender has checked the rights of the clients. While authentication is on, the
+    /// leader refuses other calls.
     #[prost(bool, tag = "3")]
     pub is_checked: bool,
-    /// For each lease, the index that the sender had applied before it checked the rights. A lease that a later entry granted counts as missing.
-    /// The list is empty if the sender has checked no rights.
+    /// For each lease, the index that the sender had applied before it checked the rights. A lease
+    /// that a later entry granted counts as missing. The list is empty if the sender has checked no
+    /// rights.
     #[prost(uint64, repeated, tag = "4")]
     pub checked_at: ::prost::alloc::vec::Vec<u64>,
 }
-/// The leader's answer to keepalives.
+/// The leader's response to keepalives.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewLeasesResponse {
-    /// The answer.
+    /// The response.
     #[prost(oneof = "renew_leases_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<renew_leases_response::Outcome>,
 }
 /// Nested message and enum types in `RenewLeasesResponse`.
 pub mod renew_leases_response {
-    /// The answer.
+    /// The response.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
         /// The renewed leases.
         #[prost(message, tag = "1")]
         Renewed(super::RenewedLeases),
-        /// The called member is not the leader, no quorum follows it, or it refuses the unchecked call. It renewed nothing.
+        /// The called member is not the leader, no quorum follows it, or it refuses the unchecked call.
+        /// It renewed nothing.
         #[prost(message, tag = "2")]
         NotLeader(super::NotLeader),
     }
@@ -499,7 +515,8 @@ pub mod renew_leases_response {
 /// Renewed leases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewedLeases {
-    /// The TTL of each lease in seconds, in the order of the request. 0: there is no such lease. -1: ask again.
+    /// The TTL of each lease in seconds, in the order of the request. 0: there is no such lease. -1:
+    /// ask again.
     #[prost(int64, repeated, tag = "1")]
     pub ttls: ::prost::alloc::vec::Vec<i64>,
 }
@@ -512,23 +529,24 @@ pub struct LeaseLifetimeRequest {
     /// Ids of the leases.
     #[prost(int64, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<i64>,
-    /// The index that the sender had applied before it checked the rights. A lease that a later entry granted counts as missing.
+    /// The index that the sender had applied before it checked the rights. A lease that a later entry
+    /// granted counts as missing.
     #[prost(uint64, optional, tag = "3")]
     pub checked_at: ::core::option::Option<u64>,
 }
 /// Remaining time of leases.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaseLifetimeResponse {
-    /// The answer.
+    /// The response.
     #[prost(oneof = "lease_lifetime_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<lease_lifetime_response::Outcome>,
 }
 /// Nested message and enum types in `LeaseLifetimeResponse`.
 pub mod lease_lifetime_response {
-    /// The answer.
+    /// The response.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
-        /// The answer.
+        /// The response.
         #[prost(message, tag = "1")]
         Lifetimes(super::LeaseLifetimes),
         /// The called member is not the leader, or no quorum follows it.
@@ -574,7 +592,8 @@ pub struct Member {
     /// Rule by which the member becomes a voter.
     #[prost(enumeration = "VotingRole", tag = "6")]
     pub voting_role: i32,
-    /// Newest level that the member's build supports. The member announces it at each start. 0: the member has not started yet.
+    /// Newest cluster version that the member's build supports. The member announces it at each start.
+    /// 0: the member has not started yet.
     #[prost(uint32, tag = "7")]
     pub max_cluster_version: u32,
 }
@@ -605,7 +624,8 @@ pub mod change_members_request {
         /// Makes the learner with this id a voter.
         #[prost(uint64, tag = "5")]
         Promote(u64),
-        /// Replaces name, client URLs and newest level of the member with this id. The member announces them at its start.
+        /// Replaces name, client URLs and newest cluster version of the member with this id. The member
+        /// announces them at its start.
         #[prost(message, tag = "6")]
         Describe(super::Member),
         /// Asks whether a member with this id exists. This changes nothing.
@@ -650,7 +670,8 @@ pub mod change_members_response {
         /// The leader does not admit the sender. Nothing changed. The text gives operators the reason.
         #[prost(string, tag = "4")]
         NotAdmitted(::prost::alloc::string::String),
-        /// Id of a member that an operator added with the sender's URLs, and that has never started. The sender repeats its request with this id.
+        /// Id of a member that an operator added with the sender's URLs, and that has never started. The
+        /// sender repeats its request with this id.
         #[prost(uint64, tag = "5")]
         AssignedId(u64),
     }
@@ -756,13 +777,13 @@ pub struct HashKeysRequest {
 /// The checksum, or the information that there is none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HashKeysResponse {
-    /// The answer.
+    /// The response.
     #[prost(oneof = "hash_keys_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<hash_keys_response::Outcome>,
 }
 /// Nested message and enum types in `HashKeysResponse`.
 pub mod hash_keys_response {
-    /// The answer.
+    /// The response.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
         /// The checksum.
@@ -779,7 +800,8 @@ pub struct KeysHash {
     /// The checksum, as CRC-32C.
     #[prost(fixed32, tag = "1")]
     pub crc32c: u32,
-    /// The oldest revision in the checksum. 0: the whole history. Two checksums can be compared only if this revision is equal.
+    /// The oldest revision in the checksum. 0: the whole history. Two checksums can be compared only
+    /// if this revision is equal.
     #[prost(int64, tag = "2")]
     pub compact_revision: i64,
 }
@@ -814,10 +836,11 @@ pub struct ReportResponse {
     /// Of the disks that the member writes to, the one with the smallest free part. Absent: not known.
     #[prost(message, optional, tag = "5")]
     pub disk: ::core::option::Option<DiskSpace>,
-    /// Time at which the member became the leader, in milliseconds since 1970. 0: it is not the leader.
+    /// Time at which the member became the leader, in milliseconds since 1970. 0: it is not the
+    /// leader.
     #[prost(uint64, tag = "6")]
     pub leads_since_ms: u64,
-    /// On the leader: the members that do not answer it.
+    /// On the leader: the members that do not respond to it.
     #[prost(message, repeated, tag = "7")]
     pub silent: ::prost::alloc::vec::Vec<SilentMember>,
     /// The traffic, oldest step first. Empty unless the request includes it.
@@ -834,13 +857,13 @@ pub struct DiskSpace {
     #[prost(uint64, tag = "2")]
     pub total_bytes: u64,
 }
-/// A member that does not answer.
+/// A member that does not respond.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SilentMember {
     /// Id of the member.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Milliseconds since the member's last answer. Absent: it has never answered this leader.
+    /// Milliseconds since the member's last response. Absent: it has never responded to this leader.
     #[prost(uint64, optional, tag = "2")]
     pub silence_ms: ::core::option::Option<u64>,
 }
@@ -875,11 +898,12 @@ pub struct ProbeResponse {
     /// Id of the called member.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
-    /// Newest cluster level that the member has learned. A build without support for this level cannot join. 0: none yet.
+    /// Newest cluster version that the member has learned. A build without support for this cluster
+    /// version cannot join. 0: none yet.
     #[prost(uint32, tag = "3")]
     pub version: u32,
-    /// The members in the newest membership that the member has received. While it waits for a cluster, it lists only itself. The list is empty before a
-    /// leader has sent a membership.
+    /// The members in the newest membership that the member has received. While it waits for a
+    /// cluster, it lists only itself. The list is empty before a leader has sent a membership.
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<Member>,
     /// Id of the leader. 0: none.
@@ -891,11 +915,13 @@ pub struct ProbeResponse {
     /// Former clusters that the member's cluster has replaced.
     #[prost(message, repeated, tag = "7")]
     pub succeeded: ::prost::alloc::vec::Vec<Succession>,
-    /// The member's --initial-cluster-token, while it waits for a cluster. Members with different tokens do not form a cluster together.
+    /// The member's --initial-cluster-token, while it waits for a cluster. Members with different
+    /// tokens do not form a cluster together.
     #[prost(string, tag = "8")]
     pub token: ::prost::alloc::string::String,
 }
-/// A former cluster that lost its majority. One of its members left it and continued alone as a new cluster.
+/// A former cluster that lost its majority. One of its members left it and continued alone as a new
+/// cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Succession {
     /// Id of the former cluster.
@@ -940,7 +966,7 @@ pub struct SnapshotHead {
     /// Sender and receiver.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// The leader's committed vote. Absent in an answer to Fetch, which any member can give.
+    /// The leader's committed vote. Absent in a response to Fetch, which any member can give.
     #[prost(message, optional, tag = "2")]
     pub vote: ::core::option::Option<Vote>,
     /// Last entry that the state includes. Absent: none.
@@ -955,7 +981,8 @@ pub struct SnapshotHead {
     /// Number of the snapshot among those that the leader sends in its term.
     #[prost(uint64, tag = "6")]
     pub number: u64,
-    /// Position at which the following state begins. The receiver has reported it. Absent: the state begins at its start.
+    /// Position at which the following state begins. The receiver has reported it. Absent: the state
+    /// begins at its start.
     #[prost(message, optional, tag = "7")]
     pub position: ::core::option::Option<SnapshotPosition>,
 }
@@ -981,12 +1008,13 @@ pub struct SnapshotData {
     /// The next bytes of the state.
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
-    /// CRC-32C of all bytes of this stream so far, including these. So the receiver detects damaged, lost and reordered bytes in the message where they
-    /// occur.
+    /// CRC-32C of all bytes of this stream so far, including these. So the receiver detects damaged,
+    /// lost and reordered bytes in the message where they occur.
     #[prost(fixed32, tag = "2")]
     pub crc32c: u32,
 }
-/// End of the state. Without it, the receiver would mistake an interrupted stream for a complete one.
+/// End of the state. Without it, the receiver would mistake an interrupted stream for a complete
+/// one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotTail {
     /// Number of sent bytes of the state.
@@ -996,8 +1024,8 @@ pub struct SnapshotTail {
 /// Result of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotResponse {
-    /// The highest vote that the receiver has seen. If it is higher than the sender's vote, the receiver installed nothing, and the sender is no longer
-    /// the leader.
+    /// The highest vote that the receiver has seen. If it is higher than the sender's vote, the
+    /// receiver installed nothing, and the sender is no longer the leader.
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
 }
@@ -1017,7 +1045,8 @@ pub struct SnapshotProgressRequest {
 /// Progress of a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotProgressResponse {
-    /// Position from which the sender continues. Absent: the member has no part of the snapshot any more.
+    /// Position from which the sender continues. Absent: the member has no part of the snapshot any
+    /// more.
     #[prost(message, optional, tag = "1")]
     pub position: ::core::option::Option<SnapshotPosition>,
 }
@@ -1106,11 +1135,12 @@ pub mod peer_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Calls between members, most of them for Raft. If a message field can be absent, its comment says what absence means. All other message fields are
-    /// always present.
+    /// Calls between members, most of them for Raft. If a message field can be absent, its comment says
+    /// what absence means. All other message fields are always present.
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1191,8 +1221,9 @@ pub mod peer_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one response per request, in the order of the requests.
-        /// A response that is not `appended` is the last one of the stream.
+        /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one
+        /// response per request, in the order of the requests. A response that is not `appended` is the
+        /// last one of the stream.
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
@@ -1214,9 +1245,11 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Append"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Carries the frequent, small requests. They have a connection of their own, so that bulk replication cannot delay them. One stream carries many
-        /// requests, because the HTTP/2 overhead of a separate call costs more than the answer to such a request. Replies arrive in any order. If the stream
-        /// ends with UNAVAILABLE, the receiver has answered all requests that it has read, and the others had no effect.
+        /// Carries the frequent, small requests. They have a connection of their own, so that bulk
+        /// replication cannot delay them. One stream carries many requests, because the HTTP/2 overhead of
+        /// a separate call costs more than the response to such a request. Replies arrive in any order. If
+        /// the stream ends with UNAVAILABLE, the receiver has responded all requests that it has read, and
+        /// the others had no effect.
         pub async fn multiplex(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::MultiplexRequest>,
@@ -1238,7 +1271,7 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Multiplex"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Requests a vote. The member saves its vote durably before it answers.
+        /// Requests a vote. The member saves its vote durably before it responds.
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -1257,7 +1290,8 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Vote"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks whether the member would grant a vote. The call changes nothing on that member. An error is not a grant.
+        /// Asks whether the member would grant a vote. The call changes nothing on that member. An error
+        /// is not a grant.
         pub async fn pre_vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -1318,12 +1352,16 @@ pub mod peer_client {
                     )
                 })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/quoratepb.Peer/LeaseLifetime");
+            let path = http::uri::PathAndQuery::from_static(
+                "/quoratepb.Peer/LeaseLifetime",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "LeaseLifetime"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quoratepb.Peer", "LeaseLifetime"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks the leader to change the membership, or the stored details of a member. If the call fails with an error, the change may still have happened.
+        /// Asks the leader to change the membership, or the stored details of a member. If the call fails
+        /// with an error, the change may still have happened.
         pub async fn change_members(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeMembersRequest>,
@@ -1370,7 +1408,8 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "HashKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a member for its condition and its recent client traffic. The numbers are for operators. No member makes decisions by them.
+        /// Asks a member for its condition and its recent client traffic. The numbers are for operators.
+        /// No member makes decisions by them.
         pub async fn report(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportRequest>,
@@ -1389,8 +1428,9 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Report"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a member for its identity, its cluster and the other members. This is the only call without a header, because the sender may not have a
-        /// cluster yet. It is also the only call that a member answers while it waits for its cluster.
+        /// Asks a member for its identity, its cluster and the other members. This is the only call
+        /// without a header, because the sender may not have a cluster yet. It is also the only call that
+        /// a member serves while it waits for its cluster.
         pub async fn probe(
             &mut self,
             request: impl tonic::IntoRequest<super::ProbeRequest>,
@@ -1409,8 +1449,9 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Probe"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces the state of a member that needs log entries which the leader has already deleted. The stream has one head, then data, then one tail.
-        /// The member switches to the new state only after the tail. If the stream ends without a tail, the member keeps its old state.
+        /// Replaces the state of a member that needs log entries which the leader has already deleted. The
+        /// stream has one head, then data, then one tail. The member switches to the new state only after
+        /// the tail. If the stream ends without a tail, the member keeps its old state.
         pub async fn snapshot(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotChunk>,
@@ -1432,8 +1473,9 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "Snapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
-        /// Asks how much of a snapshot the member received before the connection broke, so that the sender can continue from there. This request cancels the
-        /// sender's earlier snapshot requests to the member.
+        /// Asks how much of a snapshot the member received before the connection broke, so that the sender
+        /// can continue from there. This request cancels the sender's earlier snapshot requests to the
+        /// member.
         pub async fn snapshot_progress(
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotProgressRequest>,
@@ -1458,8 +1500,9 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quoratepb.Peer", "SnapshotProgress"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the applied state of the called member, in the same messages as Snapshot. The caller has lost its own state, or the state is damaged. It
-        /// calls while it starts, before it takes part in the cluster.
+        /// Returns the applied state of the called member, in the same messages as Snapshot. The caller
+        /// has lost its own state, or the state is damaged. It calls while it starts, before it takes part
+        /// in the cluster.
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
@@ -1491,6 +1534,7 @@ pub mod peer_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -1502,8 +1546,9 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one response per request, in the order of the requests.
-        /// A response that is not `appended` is the last one of the stream.
+        /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one
+        /// response per request, in the order of the requests. A response that is not `appended` is the
+        /// last one of the stream.
         async fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,
@@ -1514,19 +1559,22 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries the frequent, small requests. They have a connection of their own, so that bulk replication cannot delay them. One stream carries many
-        /// requests, because the HTTP/2 overhead of a separate call costs more than the answer to such a request. Replies arrive in any order. If the stream
-        /// ends with UNAVAILABLE, the receiver has answered all requests that it has read, and the others had no effect.
+        /// Carries the frequent, small requests. They have a connection of their own, so that bulk
+        /// replication cannot delay them. One stream carries many requests, because the HTTP/2 overhead of
+        /// a separate call costs more than the response to such a request. Replies arrive in any order. If
+        /// the stream ends with UNAVAILABLE, the receiver has responded all requests that it has read, and
+        /// the others had no effect.
         async fn multiplex(
             &self,
             request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
         ) -> std::result::Result<tonic::Response<Self::MultiplexStream>, tonic::Status>;
-        /// Requests a vote. The member saves its vote durably before it answers.
+        /// Requests a vote. The member saves its vote durably before it responds.
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
-        /// Asks whether the member would grant a vote. The call changes nothing on that member. An error is not a grant.
+        /// Asks whether the member would grant a vote. The call changes nothing on that member. An error
+        /// is not a grant.
         async fn pre_vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
@@ -1547,7 +1595,8 @@ pub mod peer_server {
             tonic::Response<super::LeaseLifetimeResponse>,
             tonic::Status,
         >;
-        /// Asks the leader to change the membership, or the stored details of a member. If the call fails with an error, the change may still have happened.
+        /// Asks the leader to change the membership, or the stored details of a member. If the call fails
+        /// with an error, the change may still have happened.
         async fn change_members(
             &self,
             request: tonic::Request<super::ChangeMembersRequest>,
@@ -1563,19 +1612,22 @@ pub mod peer_server {
             tonic::Response<super::HashKeysResponse>,
             tonic::Status,
         >;
-        /// Asks a member for its condition and its recent client traffic. The numbers are for operators. No member makes decisions by them.
+        /// Asks a member for its condition and its recent client traffic. The numbers are for operators.
+        /// No member makes decisions by them.
         async fn report(
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status>;
-        /// Asks a member for its identity, its cluster and the other members. This is the only call without a header, because the sender may not have a
-        /// cluster yet. It is also the only call that a member answers while it waits for its cluster.
+        /// Asks a member for its identity, its cluster and the other members. This is the only call
+        /// without a header, because the sender may not have a cluster yet. It is also the only call that
+        /// a member serves while it waits for its cluster.
         async fn probe(
             &self,
             request: tonic::Request<super::ProbeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProbeResponse>, tonic::Status>;
-        /// Replaces the state of a member that needs log entries which the leader has already deleted. The stream has one head, then data, then one tail.
-        /// The member switches to the new state only after the tail. If the stream ends without a tail, the member keeps its old state.
+        /// Replaces the state of a member that needs log entries which the leader has already deleted. The
+        /// stream has one head, then data, then one tail. The member switches to the new state only after
+        /// the tail. If the stream ends without a tail, the member keeps its old state.
         async fn snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotChunk>>,
@@ -1583,8 +1635,9 @@ pub mod peer_server {
             tonic::Response<super::SnapshotResponse>,
             tonic::Status,
         >;
-        /// Asks how much of a snapshot the member received before the connection broke, so that the sender can continue from there. This request cancels the
-        /// sender's earlier snapshot requests to the member.
+        /// Asks how much of a snapshot the member received before the connection broke, so that the sender
+        /// can continue from there. This request cancels the sender's earlier snapshot requests to the
+        /// member.
         async fn snapshot_progress(
             &self,
             request: tonic::Request<super::SnapshotProgressRequest>,
@@ -1598,15 +1651,16 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// Returns the applied state of the called member, in the same messages as Snapshot. The caller has lost its own state, or the state is damaged. It
-        /// calls while it starts, before it takes part in the cluster.
+        /// Returns the applied state of the called member, in the same messages as Snapshot. The caller
+        /// has lost its own state, or the state is damaged. It calls while it starts, before it takes part
+        /// in the cluster.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<Self::FetchStream>, tonic::Status>;
     }
-    /// Calls between members, most of them for Raft. If a message field can be absent, its comment says what absence means. All other message fields are
-    /// always present.
+    /// Calls between members, most of them for Raft. If a message field can be absent, its comment says
+    /// what absence means. All other message fields are always present.
     #[derive(Debug)]
     pub struct PeerServer<T> {
         inner: Arc<T>,
@@ -1732,7 +1786,9 @@ pub mod peer_server {
                 "/quoratepb.Peer/Multiplex" => {
                     #[allow(non_camel_case_types)]
                     struct MultiplexSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::MultiplexRequest>
+                    impl<
+                        T: Peer,
+                    > tonic::server::StreamingService<super::MultiplexRequest>
                     for MultiplexSvc<T> {
                         type Response = super::MultiplexResponse;
                         type ResponseStream = T::MultiplexStream;
@@ -1742,7 +1798,9 @@ pub mod peer_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::MultiplexRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -1907,7 +1965,9 @@ pub mod peer_server {
                 "/quoratepb.Peer/LeaseLifetime" => {
                     #[allow(non_camel_case_types)]
                     struct LeaseLifetimeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::LeaseLifetimeRequest>
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::LeaseLifetimeRequest>
                     for LeaseLifetimeSvc<T> {
                         type Response = super::LeaseLifetimeResponse;
                         type Future = BoxFuture<

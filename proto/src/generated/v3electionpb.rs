@@ -4,7 +4,8 @@ pub struct CampaignRequest {
     /// Name of the election.
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// Id of the lease whose end withdraws the candidacy. With 0, the server grants a lease, which expires unless the client renews it.
+    /// Id of the lease whose end withdraws the candidacy. With 0, the server grants a lease, which
+    /// expires unless the client renews it.
     #[prost(int64, tag = "2")]
     pub lease: i64,
     /// Value that clients see while the candidate leads.
@@ -18,7 +19,8 @@ pub struct CampaignResponse {
     #[prost(message, optional, tag = "2")]
     pub leader: ::core::option::Option<LeaderKey>,
 }
-/// The key of a candidate. The candidate leads as long as `key` exists with the create revision `rev`.
+/// The key of a candidate. The candidate leads as long as `key` exists with the create revision
+/// `rev`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderKey {
     /// Name of the election.
@@ -76,6 +78,7 @@ pub mod election_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -286,6 +289,7 @@ pub mod election_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ElectionServer.

@@ -3,7 +3,8 @@
 pub struct LockRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// Id of the lease whose end releases the lock. With 0, the server grants a lease, which expires unless the client renews it.
+    /// Id of the lease whose end releases the lock. With 0, the server grants a lease, which expires
+    /// unless the client renews it.
     #[prost(int64, tag = "2")]
     pub lease: i64,
 }
@@ -11,13 +12,14 @@ pub struct LockRequest {
 pub struct LockResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
-    /// The key of the holder. It exists while the client holds the lock. Its create revision is the fencing token.
+    /// The key of the holder. It exists while the client holds the lock. Its create revision is the
+    /// fencing token.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnlockRequest {
-    /// The key from the answer of Lock.
+    /// The key from the response of Lock.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
 }
@@ -34,6 +36,7 @@ pub mod lock_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -164,6 +167,7 @@ pub mod lock_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LockServer.

@@ -14,7 +14,7 @@ const TABLE: &str = include_str!("../wire.txt");
 #[test]
 fn public_wire_equals_the_table() {
     let expected: BTreeSet<String> = table_lines().map(str::to_owned).collect();
-    let compiled = facts(&descriptors());
+    let compiled = entries(&descriptors());
     let missing: Vec<_> = expected.difference(&compiled).collect();
     let extra: Vec<_> = compiled.difference(&expected).collect();
     assert!(
@@ -76,22 +76,22 @@ fn descriptors() -> FileDescriptorSet {
 }
 
 /// Returns the compiled protocol in the format of the table.
-fn facts(set: &FileDescriptorSet) -> BTreeSet<String> {
-    let mut facts = BTreeSet::new();
+fn entries(set: &FileDescriptorSet) -> BTreeSet<String> {
+    let mut entries = BTreeSet::new();
     for file in &set.file {
         let package = file.package();
         for service in &file.service {
             let path = format!("/{package}.{}", service.name());
-            facts.extend(service.method.iter().map(|method| rpc(&path, method)));
+            entries.extend(service.method.iter().map(|method| rpc(&path, method)));
         }
         for message in &file.message_type {
-            message_facts(package, message, &mut facts);
+            message_entries(package, message, &mut entries);
         }
         for enumeration in &file.enum_type {
-            enum_facts(package, enumeration, &mut facts);
+            enum_entries(package, enumeration, &mut entries);
         }
     }
-    facts
+    entries
 }
 
 fn rpc(service_path: &str, method: &MethodDescriptorProto) -> String {
@@ -110,27 +110,27 @@ fn rpc(service_path: &str, method: &MethodDescriptorProto) -> String {
     )
 }
 
-fn message_facts(scope: &str, message: &DescriptorProto, facts: &mut BTreeSet<String>) {
+fn message_entries(scope: &str, message: &DescriptorProto, entries: &mut BTreeSet<String>) {
     let name = format!("{scope}.{}", message.name());
-    facts.insert(format!("message {name}"));
+    entries.insert(format!("message {name}"));
     for field in &message.field {
         let number = field.number();
         let field_name = field.name();
         let kind = kind(field);
         let label = label(message, field);
-        facts.insert(format!("field {name} {number} {field_name} {kind} {label}"));
+        entries.insert(format!("field {name} {number} {field_name} {kind} {label}"));
     }
     for enumeration in &message.enum_type {
-        enum_facts(&name, enumeration, facts);
+        enum_entries(&name, enumeration, entries);
     }
     for nested in &message.nested_type {
-        message_facts(&name, nested, facts);
+        message_entries(&name, nested, entries);
     }
 }
 
-fn enum_facts(scope: &str, enumeration: &EnumDescriptorProto, facts: &mut BTreeSet<String>) {
+fn enum_entries(scope: &str, enumeration: &EnumDescriptorProto, entries: &mut BTreeSet<String>) {
     for value in &enumeration.value {
-        facts.insert(format!(
+        entries.insert(format!(
             "value {scope}.{} {} {}",
             enumeration.name(),
             value.number(),

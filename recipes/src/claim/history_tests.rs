@@ -31,35 +31,35 @@ enum Step {
     Restart,
 }
 
-fn mutex(prefix: &'static str) -> Place {
-    Place::Mutex {
+fn mutex(prefix: &'static str) -> ClaimTarget {
+    ClaimTarget::Mutex {
         prefix: prefix.into(),
     }
 }
 
-fn permits(permits: u32) -> Place {
-    Place::Permits {
+fn permits(permits: u32) -> ClaimTarget {
+    ClaimTarget::Permits {
         prefix: "/n/s/".into(),
         limit: LIMIT.into(),
         permits,
     }
 }
 
-fn places() -> impl Strategy<Value = Vec<Place>> {
+fn targets() -> impl Strategy<Value = Vec<ClaimTarget>> {
     prop_oneof![
         2 => Just(vec![mutex("/n/a/")]),
-        3 => Just(vec![Place::Writer { prefix: RW.into() }]),
-        4 => Just(vec![Place::Reader { prefix: RW.into() }]),
+        3 => Just(vec![ClaimTarget::Writer { prefix: RW.into() }]),
+        4 => Just(vec![ClaimTarget::Reader { prefix: RW.into() }]),
         4 => (1..4_u32).prop_map(|count| vec![permits(count)]),
         2 => Just(vec![mutex("/n/a/"), mutex("/n/b/")]),
         1 => Just(vec![mutex("/n/b/"), permits(1)]),
     ]
 }
 
-fn record_of(places: &[Place], id: i64) -> Option<Bytes> {
-    match places {
-        [Place::Mutex { .. } | Place::Permits { .. }] => None,
-        [Place::Writer { .. } | Place::Reader { .. }] => {
+fn record_of(targets: &[ClaimTarget], id: i64) -> Option<Bytes> {
+    match targets {
+        [ClaimTarget::Mutex { .. } | ClaimTarget::Permits { .. }] => None,
+        [ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. }] => {
             Some(format!("/n/_meta/rw-locks/a/{id:x}").into())
         }
         _ => Some(format!("/n/_meta/lock-sets/a/{id:x}").into()),
@@ -72,10 +72,10 @@ fn claim() -> impl Strategy<Value = Claim> {
         4 => Just(Enqueue::Enqueue { waiting_max: None }),
         1 => (0..3_u32).prop_map(|max| Enqueue::Enqueue { waiting_max: Some(max) }),
     ];
-    (1..=SESSIONS, places(), enqueue).prop_map(|(id, places, enqueue)| Claim {
+    (1..=SESSIONS, targets(), enqueue).prop_map(|(id, targets, enqueue)| Claim {
         session: Session::Existing(LeaseId::new(id)),
-        record: record_of(&places, id),
-        places,
+        record: record_of(&targets, id),
+        targets,
         enqueue,
         hold: Bytes::new(),
         meta: Bytes::new(),
@@ -85,17 +85,17 @@ fn claim() -> impl Strategy<Value = Claim> {
 
 fn step() -> impl Strategy<Value = Step> {
     let lease = || (1..=SESSIONS).prop_map(LeaseId::new);
-    let give_up = (1..=SESSIONS, places(), 0..3).prop_map(|(id, places, extent)| {
-        let record = record_of(&places, id).unwrap_or_else(|| places[0].key(LeaseId::new(id)));
+    let give_up = (1..=SESSIONS, targets(), 0..3).prop_map(|(id, targets, extent)| {
+        let record = record_of(&targets, id).unwrap_or_else(|| targets[0].key(LeaseId::new(id)));
         // Only the client knows how many permits it requested.
-        let is_known = places
+        let is_known = targets
             .iter()
-            .all(|place| !matches!(place, Place::Permits { .. }));
+            .all(|target| !matches!(target, ClaimTarget::Permits { .. }));
         Step::GiveUp(
             record,
             match extent {
                 0 => GiveUpExtent::IfUnseen,
-                1 if is_known => GiveUpExtent::IfWaiting(places),
+                1 if is_known => GiveUpExtent::IfWaiting(targets),
                 _ => GiveUpExtent::Whole,
             },
         )
@@ -116,7 +116,7 @@ fn step() -> impl Strategy<Value = Step> {
 struct Twins {
     store: MemoryLedger,
     twin: MemoryLedger,
-    /// The holders after the previous step: by line, their keys and create revisions.
+    /// The holders after the previous step: by wait queue, their keys and create revisions.
     held: BTreeMap<usize, Vec<(Bytes, Revision)>>,
 }
 
@@ -181,16 +181,16 @@ impl Twins {
     /// Checks counts and statuses against a scan. No holder loses its claim through another
     /// session's step.
     fn check(&mut self) {
-        let lines = [
+        let wait_queues = [
             mutex("/n/a/"),
             mutex("/n/b/"),
-            Place::Writer { prefix: RW.into() },
+            ClaimTarget::Writer { prefix: RW.into() },
             permits(1),
         ];
-        for (at, line) in lines.iter().enumerate() {
-            let holders = plain_claims::holders(&self.twin, line);
-            let Ok(claim_counts) = line.claim_counts(&mut self.store);
-            assert_eq!(claim_counts.holders, holders.len(), "{line:?}");
+        for (at, wait_queue) in wait_queues.iter().enumerate() {
+            let holders = plain_claims::holders(&self.twin, wait_queue);
+            let Ok(claim_counts) = wait_queue.claim_counts(&mut self.store);
+            assert_eq!(claim_counts.holders, holders.len(), "{wait_queue:?}");
             let now: Vec<_> = holders
                 .iter()
                 .map(|kv| (kv.key.clone(), kv.create_revision))
@@ -222,7 +222,9 @@ impl Twins {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn commands_and_plain_transactions_agree(steps in vec(step(), 1..80)) {

@@ -34,12 +34,12 @@ fn opening(id: i64) -> OpenSession {
 
 /// A claim on the lock whose keys begin with `prefix`.
 fn claim_on(prefix: &str, session: Session, enqueue: Enqueue) -> Claim {
-    let places = vec![Place::Mutex {
+    let targets = vec![ClaimTarget::Mutex {
         prefix: prefix.to_owned().into(),
     }];
     Claim {
         session,
-        places,
+        targets,
         record: None,
         enqueue,
         hold: Bytes::new(),
@@ -52,7 +52,7 @@ fn claim_of(session: Session, enqueue: Enqueue) -> Claim {
     claim_on(LOCK, session, enqueue)
 }
 
-/// Joins the line with an existing session.
+/// Joins the wait queue with an existing session.
 fn enqueue(ledger: &mut MemoryLedger, id: i64) -> ClaimOutcome {
     ledger.run(claim_of(existing(id), FOREVER))
 }
@@ -100,7 +100,7 @@ fn ahead(outcome: &ClaimOutcome) -> usize {
     }
 }
 
-/// The first claim in the line, for a claim that waits or was refused.
+/// The first claim in the wait queue, for a claim that waits or was refused.
 #[track_caller]
 fn holder(outcome: ClaimOutcome) -> KeyValue {
     match outcome {
@@ -122,7 +122,7 @@ fn holder(outcome: ClaimOutcome) -> KeyValue {
 }
 
 #[test]
-fn a_free_lock_is_granted_and_the_next_stand_in_line() {
+fn a_free_lock_is_granted_and_the_next_stand_in_the_wait_queue() {
     let mut ledger = with_leases(3);
     assert_eq!(token(&enqueue(&mut ledger, 1)), Revision::new(2));
     assert_eq!(ahead(&enqueue(&mut ledger, 2)), 1);
@@ -184,7 +184,7 @@ fn a_session_opens_once() {
 }
 
 #[test]
-fn a_line_takes_no_more_than_the_claimant_accepts() {
+fn a_wait_queue_takes_no_more_than_the_claimant_accepts() {
     let mut ledger = with_leases(4);
     let bounded = |max| Enqueue::Enqueue {
         waiting_max: Some(max),
@@ -202,7 +202,7 @@ fn a_line_takes_no_more_than_the_claimant_accepts() {
 }
 
 #[test]
-fn a_release_is_idempotent_and_gives_up_a_place_in_line_too() {
+fn a_release_is_idempotent_and_gives_up_a_position_in_the_wait_queue_too() {
     let mut ledger = with_leases(3);
     let [first, ..] = [1, 2, 3].map(|id| enqueue(&mut ledger, id));
     let released = ReleaseOutcome::Released {
@@ -426,7 +426,7 @@ fn a_claims_key_is_lower_case_hex_without_padding() {
 }
 
 #[test]
-fn a_contender_of_etcds_own_client_stands_in_the_same_line() {
+fn a_contender_of_etcds_own_client_stands_in_the_same_wait_queue() {
     let mut ledger = with_leases(3);
     enqueue(&mut ledger, 1);
     ledger.put_all([(key_of(2).into(), Bytes::new(), lease(2))]);

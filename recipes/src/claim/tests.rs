@@ -26,34 +26,38 @@ fn with_leases(count: i64) -> MemoryLedger {
     ledger
 }
 
-fn mutex(prefix: &str) -> Place {
-    Place::Mutex {
+fn mutex(prefix: &str) -> ClaimTarget {
+    ClaimTarget::Mutex {
         prefix: prefix.to_owned().into(),
     }
 }
 
-fn writer() -> Place {
-    Place::Writer { prefix: RW.into() }
+fn writer() -> ClaimTarget {
+    ClaimTarget::Writer { prefix: RW.into() }
 }
 
-fn reader() -> Place {
-    Place::Reader { prefix: RW.into() }
+fn reader() -> ClaimTarget {
+    ClaimTarget::Reader { prefix: RW.into() }
 }
 
-fn permits(permits: u32) -> Place {
-    Place::Permits {
+fn permits(permits: u32) -> ClaimTarget {
+    ClaimTarget::Permits {
         prefix: PERMITS.into(),
         limit: LIMIT.into(),
         permits,
     }
 }
 
-/// A claim on places, with a separate record where one is needed.
-fn claim(id: i64, places: &[Place]) -> Claim {
-    let apart = places.len() > 1 || matches!(places, [Place::Writer { .. } | Place::Reader { .. }]);
+/// A claim on targets, with a separate record where one is needed.
+fn claim(id: i64, targets: &[ClaimTarget]) -> Claim {
+    let apart = targets.len() > 1
+        || matches!(
+            targets,
+            [ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. }]
+        );
     Claim {
         session: Session::Existing(lease(id)),
-        places: places.to_vec(),
+        targets: targets.to_vec(),
         record: apart.then(|| format!("/ns/_meta/lock-sets/a/{id:x}").into()),
         enqueue: FOREVER,
         hold: Bytes::new(),
@@ -62,21 +66,21 @@ fn claim(id: i64, places: &[Place]) -> Claim {
     }
 }
 
-fn ask(ledger: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
+fn submit(ledger: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
     ledger.run(claim.clone())
 }
 
 #[track_caller]
 fn claimed(ledger: &mut MemoryLedger, claim: &Claim) -> Claimed {
-    match ask(ledger, claim) {
+    match submit(ledger, claim) {
         ClaimOutcome::Claimed { claim, .. } => claim,
         other => panic!("{other:?}"),
     }
 }
 
 #[track_caller]
-fn stands(ledger: &mut MemoryLedger, id: i64, places: &[Place]) -> ClaimStatus {
-    claimed(ledger, &claim(id, places)).status
+fn stands(ledger: &mut MemoryLedger, id: i64, targets: &[ClaimTarget]) -> ClaimStatus {
+    claimed(ledger, &claim(id, targets)).status
 }
 
 fn give_up(
@@ -152,7 +156,7 @@ fn asking_again_finds_the_same_place_and_from_the_second_time_on_writes_nothing(
 
 #[test]
 fn only_a_claim_that_no_other_request_has_seen_is_returned() {
-    for places in [
+    for targets in [
         vec![mutex(LOCK)],
         vec![writer()],
         vec![reader()],
@@ -160,7 +164,7 @@ fn only_a_claim_that_no_other_request_has_seen_is_returned() {
     ] {
         let mut ledger = with_leases(1);
         let before = ledger.clone();
-        let mine = claim(1, &places);
+        let mine = claim(1, &targets);
         let token = claimed(&mut ledger, &mine).token;
         assert_eq!(
             give_up(&mut ledger, &mine, Some(token), GiveUpExtent::IfUnseen),
@@ -190,15 +194,15 @@ fn only_a_claim_that_no_other_request_has_seen_is_returned() {
 /// Before a wait ends, another request can return that the claim holds.
 #[test]
 fn a_request_that_stops_waiting_gives_up_no_claim_that_holds() {
-    for places in [
+    for targets in [
         vec![mutex(LOCK)],
         vec![writer()],
         vec![mutex("a/"), mutex("b/")],
     ] {
         let mut ledger = with_leases(2);
-        let first = claim(1, &places);
-        let mine = claim(2, &places);
-        let waiting = || GiveUpExtent::IfWaiting(places.clone());
+        let first = claim(1, &targets);
+        let mine = claim(2, &targets);
+        let waiting = || GiveUpExtent::IfWaiting(targets.clone());
         claimed(&mut ledger, &first);
         let token = claimed(&mut ledger, &mine).token;
         assert_eq!(
@@ -227,10 +231,10 @@ fn a_request_that_stops_waiting_gives_up_no_claim_that_holds() {
 
 #[test]
 fn a_try_on_a_held_lock_writes_nothing_and_opens_no_session() {
-    for place in [mutex(LOCK), writer(), permits(2)] {
+    for target in [mutex(LOCK), writer(), permits(2)] {
         let mut ledger = with_leases(1);
         set_limit(&mut ledger, 2);
-        claimed(&mut ledger, &claim(1, std::slice::from_ref(&place)));
+        claimed(&mut ledger, &claim(1, std::slice::from_ref(&target)));
         let before = ledger.clone();
         let open = OpenSession {
             lease: lease(9),
@@ -240,10 +244,10 @@ fn a_try_on_a_held_lock_writes_nothing_and_opens_no_session() {
         let tried = Claim {
             session: Session::New(open),
             enqueue: Enqueue::TryOnly,
-            ..claim(9, &[place])
+            ..claim(9, &[target])
         };
         assert!(matches!(
-            ask(&mut ledger, &tried),
+            submit(&mut ledger, &tried),
             ClaimOutcome::Busy { holder: Some(_) }
         ));
         assert_eq!(ledger, before);
@@ -294,20 +298,20 @@ fn holds_are_bounded() {
         hold: "more".into(),
         ..claim(1, &[mutex(LOCK)])
     };
-    assert_eq!(ask(&mut ledger, &more), ClaimOutcome::TooManyHolds);
+    assert_eq!(submit(&mut ledger, &more), ClaimOutcome::TooManyHolds);
 }
 
 #[test]
-fn all_holders_are_at_the_front_of_the_line() {
+fn all_holders_are_at_the_front_of_the_wait_queue() {
     let mut ledger = with_leases(5);
-    for (id, place) in [
+    for (id, target) in [
         (1, reader()),
         (2, reader()),
         (3, writer()),
         (4, reader()),
         (5, writer()),
     ] {
-        claimed(&mut ledger, &claim(id, &[place]));
+        claimed(&mut ledger, &claim(id, &[target]));
     }
     let all = |ledger: &mut MemoryLedger| {
         [
@@ -329,14 +333,14 @@ fn all_holders_are_at_the_front_of_the_line() {
 }
 
 #[test]
-fn a_claim_has_one_place_in_each_line_and_none_in_a_line_below_another_one() {
+fn a_claim_has_one_position_in_each_wait_queue_and_none_in_a_wait_queue_below_another_one() {
     let mut ledger = with_leases(1);
-    for places in [
+    for targets in [
         [mutex("a/"), mutex("a/")],
         [mutex("a/"), mutex("a/b/")],
         [writer(), reader()],
     ] {
-        assert_eq!(claim(1, &places).check(), Err(Invalid::PlaceTwice));
+        assert_eq!(claim(1, &targets).check(), Err(Invalid::DuplicateTarget));
     }
     let contends = Claim {
         record: Some(format!("{RW}record").into()),
@@ -384,7 +388,7 @@ fn the_keys_of_a_read_write_lock_are_never_written_again() {
 }
 
 #[test]
-fn contenders_of_etcds_own_clients_stand_in_the_same_lines() {
+fn contenders_of_etcds_own_clients_stand_in_the_same_wait_queues() {
     let mut ledger = with_leases(2);
     ledger.put_all([(Bytes::from(format!("{RW}write/17")), Bytes::new(), lease(1))]);
     assert_eq!(stands(&mut ledger, 2, &[reader()]), queued(1));
@@ -393,15 +397,15 @@ fn contenders_of_etcds_own_clients_stand_in_the_same_lines() {
 }
 
 #[test]
-fn a_semaphore_gives_whole_claims_in_the_order_of_the_line() {
+fn a_semaphore_gives_whole_claims_in_the_order_of_the_wait_queue() {
     let mut ledger = with_leases(4);
     assert_eq!(
-        ask(&mut ledger, &claim(1, &[permits(1)])),
+        submit(&mut ledger, &claim(1, &[permits(1)])),
         ClaimOutcome::NoLimit
     );
     assert_eq!(set_limit(&mut ledger, 3).previous, None);
     assert_eq!(
-        ask(&mut ledger, &claim(1, &[permits(4)])),
+        submit(&mut ledger, &claim(1, &[permits(4)])),
         ClaimOutcome::LimitExceeded { limit: 3 }
     );
     assert_eq!(stands(&mut ledger, 1, &[permits(2)]), ClaimStatus::Granted);
@@ -412,7 +416,7 @@ fn a_semaphore_gives_whole_claims_in_the_order_of_the_line() {
         "it would fit, but it is not its turn"
     );
     assert_eq!(
-        ask(&mut ledger, &claim(2, &[permits(1)])),
+        submit(&mut ledger, &claim(2, &[permits(1)])),
         ClaimOutcome::OtherClaim
     );
     ledger.revoke(lease(1));
@@ -421,7 +425,7 @@ fn a_semaphore_gives_whole_claims_in_the_order_of_the_line() {
 }
 
 #[test]
-fn a_lower_limit_revokes_no_permit_and_grants_none_until_the_line_has_drained() {
+fn a_lower_limit_revokes_no_permit_and_grants_none_until_the_wait_queue_has_drained() {
     let mut ledger = with_leases(4);
     set_limit(&mut ledger, 4);
     for id in [1, 2] {
@@ -452,7 +456,7 @@ fn several_locks_are_taken_in_one_revision_or_not_at_all() {
         ..claim(2, &both)
     };
     assert!(matches!(
-        ask(&mut ledger, &tried),
+        submit(&mut ledger, &tried),
         ClaimOutcome::Busy { .. }
     ));
     assert_eq!(ledger, before);
@@ -473,11 +477,11 @@ fn several_locks_are_taken_in_one_revision_or_not_at_all() {
         queued(1)
     );
     assert_eq!(
-        ask(&mut ledger, &claim(2, &[mutex("a/"), mutex("c/")])),
+        submit(&mut ledger, &claim(2, &[mutex("a/"), mutex("c/")])),
         ClaimOutcome::OtherClaim
     );
     assert_eq!(
-        ask(
+        submit(
             &mut ledger,
             &Claim {
                 record: Some("/x".into()),
@@ -494,13 +498,13 @@ fn a_claim_in_pieces_is_not_taken_for_whole() {
     let both = claim(1, &[mutex("a/"), mutex("b/")]);
     claimed(&mut ledger, &both);
     ledger.delete_range(&KeyRange::Single("b/1".into()));
-    assert_eq!(ask(&mut ledger, &both), ClaimOutcome::Broken);
+    assert_eq!(submit(&mut ledger, &both), ClaimOutcome::Broken);
     assert!(matches!(
         give_up(&mut ledger, &both, None, GiveUpExtent::Whole),
         GiveUpOutcome::Gone { .. }
     ));
     assert!(matches!(
-        ask(&mut ledger, &both),
+        submit(&mut ledger, &both),
         ClaimOutcome::Claimed { is_new: true, .. }
     ));
 }
@@ -557,11 +561,11 @@ fn only_the_folders_of_separate_records_list_keys() {
 }
 
 #[test]
-fn the_value_of_a_place_names_neither_its_token_nor_other_keys() {
-    for (line, older) in [(LOCK, "/ns/_sessions/1"), ("app1/lock/", "app2/lock/1")] {
+fn the_value_of_a_position_names_neither_its_token_nor_other_keys() {
+    for (wait_queue, older) in [(LOCK, "/ns/_sessions/1"), ("app1/lock/", "app2/lock/1")] {
         let mut ledger = with_leases(1);
         ledger.put_all([(older.into(), Bytes::new(), lease(1))]);
-        let mine = claim(1, &[mutex(line)]);
+        let mine = claim(1, &[mutex(wait_queue)]);
         let token = claimed(&mut ledger, &mine).token;
         let forged = ClaimRecord {
             keys: vec![older.into()],
@@ -588,52 +592,58 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
         key: "/ns/_notices/1".into(),
         value: "why".into(),
     };
-    let tell = Notify {
+    let notify = Notify {
         record: mine.record_key(),
         token: Some(token),
         notice: notice.clone(),
     };
-    assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
+    assert_eq!(
+        ledger.run(notify.clone()),
+        NotifyOutcome::Notified { token }
+    );
     assert_eq!(
         ledger.get(b"/ns/_notices/1").unwrap(),
         None,
         "the lease has no session"
     );
     ledger.put_all([("/ns/_sessions/1".into(), "{}".into(), lease(1))]);
-    assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
+    assert_eq!(
+        ledger.run(notify.clone()),
+        NotifyOutcome::Notified { token }
+    );
     assert_eq!(
         give_up(&mut ledger, &mine, None, GiveUpExtent::Broken(notice)),
         GiveUpOutcome::Gone { token }
     );
-    let told = ledger.get(b"/ns/_notices/1").unwrap().unwrap();
-    assert_eq!((told.lease, told.version), (lease(1), 2));
+    let notice = ledger.get(b"/ns/_notices/1").unwrap().unwrap();
+    assert_eq!((notice.lease, notice.version), (lease(1), 2));
     assert_eq!(claimed(&mut ledger, &other).status, ClaimStatus::Granted);
     let of_record = Notify {
         record: "/ns/_sessions/1".into(),
         token: None,
-        ..tell.clone()
+        ..notify.clone()
     };
     assert_eq!(
         ledger.run(of_record),
         NotifyOutcome::NotHeld,
         "the record of a session is no claim"
     );
-    assert_eq!(ledger.run(tell), NotifyOutcome::NotHeld);
+    assert_eq!(ledger.run(notify), NotifyOutcome::NotHeld);
 }
 
 #[test]
 fn a_member_that_takes_over_grants_the_same() {
     let mut ledger = with_leases(3);
     set_limit(&mut ledger, 3);
-    for (id, place) in [(1, permits(2)), (2, permits(1)), (3, permits(1))] {
-        claimed(&mut ledger, &claim(id, &[place]));
+    for (id, target) in [(1, permits(2)), (2, permits(1)), (3, permits(1))] {
+        claimed(&mut ledger, &claim(id, &[target]));
     }
     let mut other = ledger.restarted();
-    for (id, place) in [(1, permits(2)), (2, permits(1)), (3, permits(1))] {
-        let place = [place];
+    for (id, target) in [(1, permits(2)), (2, permits(1)), (3, permits(1))] {
+        let target = [target];
         assert_eq!(
-            stands(&mut ledger, id, &place),
-            stands(&mut other, id, &place)
+            stands(&mut ledger, id, &target),
+            stands(&mut other, id, &target)
         );
     }
 }
@@ -643,11 +653,11 @@ fn a_member_that_takes_over_grants_the_same() {
 fn the_binary_forms_are_fixed() {
     let claim = Claim {
         session: Session::Existing(lease(7)),
-        places: vec![
-            Place::Writer {
+        targets: vec![
+            ClaimTarget::Writer {
                 prefix: "w/".into(),
             },
-            Place::Permits {
+            ClaimTarget::Permits {
                 prefix: "s/".into(),
                 limit: "l".into(),
                 permits: 3,
@@ -660,11 +670,11 @@ fn the_binary_forms_are_fixed() {
         is_dated: true,
     };
     let session = b"\x04\0\x07\0\0\0\0\0\0\0";
-    let places = b"\x02\x01\x02\0\0\0w/\x03\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0";
+    let targets = b"\x02\x01\x02\0\0\0w/\x03\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0";
     let rest = b"\x01\x01\0\0\0r\0\x01\0\0\0h\x02\0\0\0{}\x01";
     assert_eq!(
         Command::Claim(claim).encode(),
-        [&session[..], places, rest].concat()
+        [&session[..], targets, rest].concat()
     );
     let notice = Notice {
         key: "n".into(),
@@ -708,13 +718,13 @@ fn the_binary_forms_are_fixed() {
         Command::SetLimit(limit).encode(),
         &b"\x07\x02\0\0\0s/\x01\0\0\0l\x03\0\0\0"[..]
     );
-    let tell = Notify {
+    let notify = Notify {
         record: "r".into(),
         token: Some(Revision::new(5)),
         notice,
     };
     assert_eq!(
-        Command::Notify(tell).encode(),
+        Command::Notify(notify).encode(),
         &b"\x08\x01\0\0\0r\x01\x05\0\0\0\0\0\0\0\x01\0\0\0n\x01\0\0\0v"[..]
     );
 }

@@ -10,7 +10,7 @@ use model::{LeaseId, Revision};
 
 use super::*;
 use crate::config::*;
-use crate::{Enqueue, Place, Session, SessionRecord, ValueMetadata};
+use crate::{ClaimTarget, Enqueue, Session, SessionRecord, ValueMetadata};
 
 fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..40).prop_map(Bytes::from)
@@ -37,18 +37,20 @@ fn claim() -> impl Strategy<Value = Claim> {
         Just(Enqueue::TryOnly),
         option::of(any::<u32>()).prop_map(|waiting_max| Enqueue::Enqueue { waiting_max })
     ];
-    let place = prop_oneof![
-        bytes().prop_map(|prefix| Place::Mutex { prefix }),
-        bytes().prop_map(|prefix| Place::Reader { prefix }),
-        (bytes(), bytes(), any::<u32>()).prop_map(|(prefix, limit, permits)| Place::Permits {
-            prefix,
-            limit,
-            permits
+    let target = prop_oneof![
+        bytes().prop_map(|prefix| ClaimTarget::Mutex { prefix }),
+        bytes().prop_map(|prefix| ClaimTarget::Reader { prefix }),
+        (bytes(), bytes(), any::<u32>()).prop_map(|(prefix, limit, permits)| {
+            ClaimTarget::Permits {
+                prefix,
+                limit,
+                permits,
+            }
         }),
     ];
     (
         session(),
-        vec(place, 0..3),
+        vec(target, 0..3),
         option::of(bytes()),
         enqueue,
         bytes(),
@@ -56,9 +58,9 @@ fn claim() -> impl Strategy<Value = Claim> {
         any::<bool>(),
     )
         .prop_map(
-            |(session, places, record, enqueue, hold, meta, is_dated)| Claim {
+            |(session, targets, record, enqueue, hold, meta, is_dated)| Claim {
                 session,
-                places,
+                targets,
                 record,
                 enqueue,
                 hold,
@@ -304,12 +306,15 @@ proptest! {
     /// Each value has one binary form, so damaged bytes are refused or mean another command.
     #[test]
     fn damaged_bytes_never_panic_and_have_one_meaning(
-        noise in vec(any::<u8>(), 0..100), command in command(), at in any::<prop::sample::Index>(), byte: u8,
+        noise in vec(any::<u8>(), 0..100),
+        command in command(),
+        at in any::<prop::sample::Index>(),
+        byte: u8,
     ) {
-        let mut bent = command.encode().to_vec();
-        let at = at.index(bent.len());
-        bent[at] = byte;
-        for input in [noise, bent] {
+        let mut tampered = command.encode().to_vec();
+        let at = at.index(tampered.len());
+        tampered[at] = byte;
+        for input in [noise, tampered] {
             if let Ok(decoded) = Command::decode(input.clone().into()) {
                 prop_assert_eq!(decoded.encode(), input);
             }

@@ -58,7 +58,7 @@ wire! { AckStatus: 0 => Applied, 1 => Failed, 2 => Rejected }
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AckOutcome {
     /// The report is recorded.
-    Noted {
+    Recorded {
         /// Revision of the last write of the client's key.
         revision: Revision,
         /// Whether this is the client's first report in an open session.
@@ -127,7 +127,7 @@ impl Acknowledge {
             ledger.put(ack, Bytes::from_static(self.status.mark()), LeaseId::NONE)?;
             moved.write(ledger, &self.set)?;
         }
-        Ok(AckOutcome::Noted { revision, is_new })
+        Ok(AckOutcome::Recorded { revision, is_new })
     }
 
     /// The rollout after this report, if the release is being rolled out and the client has not
@@ -155,7 +155,7 @@ impl Acknowledge {
                 rollout.failed = rollout.failed.saturating_add(1)
             }
         }
-        rollout.forgiven = rollout.forgiven.min(rollout.failed);
+        rollout.ignored_failures = rollout.ignored_failures.min(rollout.failed);
         rollout.advance();
         Ok(Some((
             key,

@@ -80,7 +80,7 @@ impl DraftPart {
     /// client has deleted one of the two, or replaced it by one with too many changes. A draft that
     /// is too large to be published keeps all changes. So the work has a bound, and no limit
     /// refuses the end of a rollout.
-    pub(super) fn take_back<L: Ledger>(
+    pub(super) fn revert<L: Ledger>(
         &mut self,
         ledger: &L,
         set: &[u8],
@@ -108,7 +108,7 @@ impl DraftPart {
                 });
             }
         }
-        Ok(self.after.take_back(&release, &base))
+        Ok(self.after.revert(&release, &base))
     }
 
     /// Adds an item of the draft, unless the part has it already.

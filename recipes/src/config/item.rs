@@ -236,7 +236,7 @@ impl Content {
 
     /// Reverts `release`, whose changes are against `base`, in this content of a draft: where the
     /// draft equals the release, it gets the value of the base.
-    pub fn take_back(&mut self, release: &Self, base: &Self) -> TakenBack {
+    pub fn revert(&mut self, release: &Self, base: &Self) -> TakenBack {
         let mut taken_back = TakenBack::default();
         for key in release.difference(base) {
             let present = self.items.get(key);
@@ -397,7 +397,7 @@ mod tests {
         ] {
             draft.items.extend(content(&[(key, value)], None).items);
         }
-        let taken_back = draft.take_back(&release, &base);
+        let taken_back = draft.revert(&release, &base);
         assert_eq!(
             (taken_back.reverted, taken_back.kept),
             (

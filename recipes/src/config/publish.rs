@@ -121,12 +121,12 @@ impl Target {
     /// rollout moves its label.
     #[must_use]
     pub fn waits_for(&self, rollout: &Rollout) -> bool {
-        let is_in_the_way = match self {
+        let is_conflicting = match self {
             Self::Kept => false,
             Self::Label(label) => rollout.label.as_bytes() == label,
             Self::Rollout { .. } => true,
         };
-        is_in_the_way && rollout.state.is_active()
+        is_conflicting && rollout.state.is_active()
     }
 }
 
@@ -177,8 +177,8 @@ impl Publish {
         if self.expect.is_some_and(|expected| expected != latest) {
             return Ok(Some(PublishOutcome::Conflict { latest }));
         }
-        let in_the_way = earlier.filter(|rollout| self.target.waits_for(rollout));
-        if let Some(rollout) = in_the_way.filter(|rollout| self.aborts != Some(rollout.version)) {
+        let conflicting = earlier.filter(|rollout| self.target.waits_for(rollout));
+        if let Some(rollout) = conflicting.filter(|rollout| self.aborts != Some(rollout.version)) {
             return Ok(Some(PublishOutcome::RolloutActive {
                 version: rollout.version,
             }));
@@ -209,7 +209,7 @@ impl Publish {
             rollout.leave(ledger, set, &mut draft)?;
         }
         if let (Some(base), Some(version)) = (self.base, self.rollback_to) {
-            draft.take_back(ledger, set, base, version)?;
+            draft.revert(ledger, set, base, version)?;
         }
         let writes = draft.writes(ledger, set, &self.writes)?;
         let mut rollout = self.rollout(version, forgotten).or(aborted);

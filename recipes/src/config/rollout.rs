@@ -151,7 +151,7 @@ pub struct Rollout {
     /// Number of clients that failed to apply it or refused it.
     pub failed: u32,
     /// Number of failures that an operator has accepted by resuming the rollout.
-    pub forgiven: u32,
+    pub ignored_failures: u32,
     /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
@@ -298,7 +298,7 @@ impl Rollout {
             is_ready: false,
             applied: 0,
             failed: 0,
-            forgiven: 0,
+            ignored_failures: 0,
             plan,
             taken_back: TakenBack::default(),
             forgotten: String::new(),
@@ -368,7 +368,7 @@ impl Rollout {
         draft: &mut DraftPart,
     ) -> Result<(), L::Fault> {
         if let Some(base) = self.base {
-            self.taken_back = draft.take_back(ledger, set, self.version, base)?;
+            self.taken_back = draft.revert(ledger, set, self.version, base)?;
         }
         Ok(())
     }
@@ -442,7 +442,7 @@ impl Rollout {
             let Some(step) = self.plan.steps.get(self.step) else {
                 return self.end_step();
             };
-            if self.failed.saturating_sub(self.forgiven) > step.max_failures {
+            if self.failed.saturating_sub(self.ignored_failures) > step.max_failures {
                 self.state = match self.plan.on_failure {
                     OnFailure::Halt => RolloutState::Halted,
                     OnFailure::Rollback => RolloutState::RolledBack,

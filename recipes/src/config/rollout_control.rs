@@ -91,7 +91,7 @@ impl ControlRollout {
             ..before
         };
         match self.action {
-            RolloutAction::Resume => rollout.forgiven = rollout.failed,
+            RolloutAction::Resume => rollout.ignored_failures = rollout.failed,
             RolloutAction::Promote => rollout.begins_at_ms = None,
             RolloutAction::Pause | RolloutAction::Abort => {}
         }

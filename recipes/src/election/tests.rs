@@ -124,7 +124,7 @@ fn to_stand_again_returns_the_same_place_and_from_the_second_time_on_writes_noth
 }
 
 #[test]
-fn another_value_keeps_place_and_term() {
+fn another_value_keeps_position_and_term() {
     let mut ledger = with_leases(2);
     let first = term(&campaign(&mut ledger, candidate(1, "one")));
     let (second, _) = queued(&campaign(&mut ledger, candidate(2, "two")));
@@ -301,8 +301,10 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let id = || 1..=5_i64;
     prop_oneof![
-        8 => (id(), any::<bool>(), 0..3_u8).prop_map(|(id, is_new, value)| Step::Campaign(id, is_new, value)),
-        3 => (any::<bool>(), 0..3_u8).prop_map(|(is_current, value)| Step::Proclaim(is_current, value)),
+        8 => (id(), any::<bool>(), 0..3_u8)
+            .prop_map(|(id, is_new, value)| Step::Campaign(id, is_new, value)),
+        3 => (any::<bool>(), 0..3_u8)
+            .prop_map(|(is_current, value)| Step::Proclaim(is_current, value)),
         3 => id().prop_map(Step::Resign),
         3 => id().prop_map(Step::Grant),
         1 => id().prop_map(Step::Revoke),
@@ -326,25 +328,25 @@ fn apply_to_both(step: Step, store: &mut MemoryLedger, twin: &mut MemoryLedger) 
             } else {
                 Session::Existing(lease(id))
             };
-            let asked = Campaign {
+            let request = Campaign {
                 session,
                 value: vec![value].into(),
                 ..candidate(id, "")
             };
-            let expected = plain::campaign(twin, &asked);
-            assert_eq!(campaign(store, asked), expected);
+            let expected = plain::campaign(twin, &request);
+            assert_eq!(campaign(store, request), expected);
         }
         Step::Proclaim(is_current, value) => {
             let head = plain::first(twin, &below).map_or(Revision::ZERO, |kv| kv.create_revision);
             let term = if is_current { head } else { head.previous() };
-            let asked = Proclaim {
+            let request = Proclaim {
                 prefix: ELECTION.into(),
                 term,
                 value: vec![value].into(),
                 about: None,
             };
-            let expected = plain::proclaim(twin, &asked);
-            assert_eq!(store.run(asked), expected);
+            let expected = plain::proclaim(twin, &request);
+            assert_eq!(store.run(request), expected);
         }
         Step::Resign(id) => {
             let release = Release {
@@ -371,7 +373,9 @@ fn apply_to_both(step: Step, store: &mut MemoryLedger, twin: &mut MemoryLedger) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 400, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn commands_and_plain_transactions_agree(steps in vec(step(), 1..80)) {

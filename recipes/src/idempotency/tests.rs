@@ -1,4 +1,4 @@
-//! Repeated requests change nothing and get the original answer.
+//! Repeated requests change nothing and get the original response.
 
 use model::KeyRange;
 
@@ -243,7 +243,7 @@ fn an_outcome_of_another_command_belongs_to_another_request() {
     assert_eq!(ledger, after, "nothing was written");
 }
 
-/// A client cannot name the place that it took with a new session, so the repetition has to find
+/// A client cannot name the position that it took with a new session, so the repetition has to find
 /// it.
 #[test]
 fn a_position_that_was_taken_with_a_new_session_is_found_again() {
@@ -447,7 +447,7 @@ fn responses_go_with_their_lease() {
     ));
 }
 
-/// A repeated request returns the same message while its loan lasts, and no message afterwards.
+/// A repeated request returns the same message while its delivery lasts, and no message afterwards.
 #[test]
 fn a_message_is_returned_again_only_while_its_delivery_lasts() {
     let mut ledger = store();

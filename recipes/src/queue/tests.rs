@@ -96,14 +96,17 @@ proptest! {
                 },
             }
             check(&queue);
-            let flat: Vec<_> = queue.iter().map(|one| (one.create_revision, one.key.to_vec())).collect();
+            let flat: Vec<_> =
+                queue.iter().map(|one| (one.create_revision, one.key.to_vec())).collect();
             prop_assert!(flat.iter().eq(set.iter()));
             prop_assert_eq!(queue.head(), queue.iter().next());
             prop_assert_eq!(queue.is_empty(), set.is_empty());
             for at in [0, 20, 1000, newest / 2, newest, newest + 1] {
                 let position = (revision(at), b"k".to_vec());
                 prop_assert_eq!(queue.contains(position.0, &position.1), set.contains(&position));
-                prop_assert_eq!(queue.ahead_of(position.0, &position.1), set.range(..position).count());
+                prop_assert_eq!(
+                    queue.ahead_of(position.0, &position.1), set.range(..position).count()
+                );
             }
         }
     }

@@ -47,7 +47,7 @@ impl Join {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::to_take_part(&self.session)
+        RequiredPermission::to_participate(&self.session)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<JoinOutcome, L::Fault> {

@@ -8,7 +8,7 @@
 //! - Recipes have no clock. The leader proposes that the schedule was due at a time, and names its
 //!   next time. The command has an effect only if the time is the recorded one, so each time comes
 //!   once, even if the leader changes.
-//! - At most one message is open. While the last one is in the queue or on loan, further ones are
+//! - At most one message is open. While the last one is in the queue or in flight, further ones are
 //!   skipped and counted.
 //! - Only a client that may send to the queue can set the schedule. The queue is in the same
 //!   namespace. Other clients can rewrite the schedule but not its timer, so a schedule stops if it
@@ -56,7 +56,7 @@ pub struct ScheduleTimer {
 
 /// Definition of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Timetable {
+pub struct ScheduleSpec {
     /// See [`Schedule`].
     pub cron: String,
     /// See [`Schedule`].
@@ -70,7 +70,7 @@ pub struct Timetable {
     pub next_at_ms: u64,
 }
 
-wire!(Timetable {
+wire!(ScheduleSpec {
     cron,
     time_zone,
     queue,
@@ -84,10 +84,10 @@ pub struct SetSchedule {
     /// Its key.
     pub key: Bytes,
     /// `None` deletes it.
-    pub timetable: Option<Timetable>,
+    pub spec: Option<ScheduleSpec>,
 }
 
-wire!(SetSchedule { key, timetable });
+wire!(SetSchedule { key, spec });
 
 /// Records that a schedule was due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,10 +196,7 @@ fn set_timer<L: Ledger>(
 
 impl SetSchedule {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
-        let queue = self
-            .timetable
-            .as_ref()
-            .map_or("any", |timetable| timetable.queue.as_str());
+        let queue = self.spec.as_ref().map_or("any", |spec| spec.queue.as_str());
         let messages = messages(&self.key, queue).ok_or(Invalid::BadName)?;
         check_key(&below(&messages, &[b'0'; ID_BYTES]))?;
         check_key(&timer_key(&self.key))
@@ -208,7 +205,7 @@ impl SetSchedule {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {
         let timer = timer(ledger, &self.key)?;
         let before = ledger.get(&self.key)?;
-        let Some(timetable) = self.timetable.clone() else {
+        let Some(spec) = self.spec.clone() else {
             if before.is_some() {
                 ledger.delete(&self.key)?;
             }
@@ -219,13 +216,13 @@ impl SetSchedule {
             });
         };
         let known = before.and_then(|kv| Schedule::read(&kv.value));
-        let Timetable {
+        let ScheduleSpec {
             cron,
             time_zone,
             queue,
             paused,
             next_at_ms,
-        } = timetable;
+        } = spec;
         if let Some(messages) = messages(&self.key, &queue) {
             ledger.permit_to_take_part(&below(&messages, &[b'0'; ID_BYTES]))?;
         }

@@ -119,7 +119,9 @@ proptest! {
     /// Any command on any state respects the ledger's checks, such as that no key is written twice.
     #[test]
     fn no_command_breaks_the_ledger(
-        commands in vec(command(), 1..20), values in vec((bytes(), bytes()), 0..8), leases in vec(any::<i64>(), 0..4),
+        commands in vec(command(), 1..20),
+        values in vec((bytes(), bytes()), 0..8),
+        leases in vec(any::<i64>(), 0..4),
     ) {
         let mut ledger = MemoryLedger::default();
         for id in leases {

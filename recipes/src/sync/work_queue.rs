@@ -1,16 +1,16 @@
-//! The work queue: messages in order of arrival. Each is on loan to one consumer until that
+//! The work queue: messages in order of arrival. Each is in flight to one consumer until that
 //! consumer settles it.
 //!
 //! ```text
-//! <messages><id>   a message, raw; its version is one more than the number of its loans
-//! <holds><id>      prevents a loan: on the lease of the consumer that has the message, or of a delay that has not passed
+//! <messages><id>   a message, raw; its version is one more than the number of its deliveries
+//! <holds><id>      prevents a delivery: on the lease of the consumer that has the message, or of a delay that has not passed
 //! <dead><id>       a message of another queue, that of dead letters
 //! ```
 //!
-//! - Taking a message lends it. When the consumer's lease ends, the hold is deleted, and the
+//! - Taking a message delivers it. When the consumer's lease ends, the hold is deleted, and the
 //!   message can be taken again.
-//! - A loan has a token, the create revision of its hold. A consumer whose loan is over cannot
-//!   settle the message any more.
+//! - A delivery has a token, the create revision of its hold. A consumer whose delivery is over
+//!   cannot settle the message any more.
 //! - All times are those of leases, so the log alone decides when a message can be taken.
 //! - A message that was taken as often as the queue allows, and never settled, becomes a dead
 //!   letter when it would be taken again.
@@ -66,10 +66,10 @@ pub struct Take {
     pub holds: Bytes,
     /// Prefix of the keys of dead letters; not empty.
     pub dead: Bytes,
-    /// Key with the maximum number of loans of a message; without it there is no limit.
+    /// Key with the maximum number of deliveries of a message; without it there is no limit.
     pub attempts_max: Bytes,
-    /// The consumer: the loan lasts as long as this session, which may be a lease for this one
-    /// loan.
+    /// The consumer: the delivery lasts as long as this session, which may be a lease for this one
+    /// delivery.
     pub session: Session,
 }
 
@@ -81,14 +81,14 @@ wire!(Take {
     session
 });
 
-/// Settles a message on loan.
+/// Settles an in-flight message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settle {
     /// The message's key.
     pub message: Bytes,
     /// The hold's key.
     pub hold: Bytes,
-    /// The loan: create revision of the hold.
+    /// The delivery: create revision of the hold.
     pub token: Revision,
     /// The result.
     pub verdict: Verdict,
@@ -118,13 +118,13 @@ wire! { Verdict: 0 => Done, 1 delay => Return { delay } }
 /// Outcome of [`Take`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TakeOutcome {
-    /// A message is on loan.
+    /// A message is in flight.
     Taken {
         /// The message.
         message: KeyValue,
-        /// The hold: its create revision is the loan's token.
+        /// The hold: its create revision is the delivery's token.
         hold: KeyValue,
-        /// Number of the message's loans, this one included.
+        /// Number of the message's deliveries, this one included.
         attempt: u64,
     },
     /// No message is available.
@@ -134,8 +134,8 @@ pub enum TakeOutcome {
     },
     /// The session cannot take part. Nothing was written.
     NoSession(NoSession),
-    /// This request was answered before with a message whose loan is over: it was settled, or the
-    /// lease has ended.
+    /// This request was executed before with a message whose delivery is over: it was settled, or
+    /// the lease has ended.
     Over,
 }
 
@@ -144,11 +144,11 @@ pub enum TakeOutcome {
 pub enum SettleOutcome {
     /// The message is settled.
     Settled,
-    /// The loan is over: it was settled before, or its lease has ended. Nothing was written.
+    /// The delivery is over: it was settled before, or its lease has ended. Nothing was written.
     Lost,
 }
 
-/// Whether the value of a hold marks a delay, not a loan.
+/// Whether the value of a hold marks a delay, not a delivery.
 #[must_use]
 pub fn is_delay(value: &[u8]) -> bool {
     value == DELAY
@@ -237,7 +237,7 @@ impl Take {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::to_take_part(&self.session)
+        RequiredPermission::to_participate(&self.session)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<TakeOutcome, L::Fault> {
@@ -330,7 +330,7 @@ impl Take {
     }
 }
 
-/// The number of a message's loans: each one rewrites it.
+/// The number of a message's deliveries: each one rewrites it.
 fn times_taken(message: &KeyValue) -> u64 {
     u64::try_from(message.version - 1).unwrap_or(0)
 }

@@ -20,7 +20,7 @@ pub struct MemoryLedger {
     revision: Revision,
     /// Derived from `keys`, for each prefix that was requested.
     queues: BTreeMap<Bytes, Queue>,
-    /// The last answer about available messages.
+    /// The last result about available messages.
     available: Queue,
     /// Keys written since the last revision. Granting a lease writes no key.
     written: BTreeSet<Bytes>,

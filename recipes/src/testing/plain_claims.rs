@@ -1,21 +1,26 @@
-//! Claims of every kind as a client of etcd makes them: reads of whole lines, and transactions.
+//! Claims of every kind as a client of etcd makes them: reads of whole wait queues, and
+//! transactions.
 //!
 //! Over a network these steps would race; one after another they are an oracle. Holders are found
-//! by a scan of all keys of a line, without the crate's queue, place rules or commands.
+//! by a scan of all keys of a wait queue, without the crate's queue, position rules or commands.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
 use crate::testing::MemoryLedger;
 use crate::{
-    Claim, ClaimOutcome, ClaimRecord, ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent,
-    GiveUpOutcome, Ledger, Place, SemaphoreLimit, Session,
+    Claim, ClaimOutcome, ClaimRecord, ClaimStatus, ClaimTarget, Claimed, Enqueue, GiveUp,
+    GiveUpExtent, GiveUpOutcome, Ledger, SemaphoreLimit, Session,
 };
 
 /// Does the same as [`Claim`], for claims with one hold and without a description.
 pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
     let lease = claim.session.lease();
-    let keys: Vec<Bytes> = claim.places.iter().map(|place| place.key(lease)).collect();
+    let keys: Vec<Bytes> = claim
+        .targets
+        .iter()
+        .map(|target| target.key(lease))
+        .collect();
     let record_key = claim.record.clone().unwrap_or_else(|| keys[0].clone());
     if let Some(record) = read(store, &record_key) {
         let known = ClaimRecord::read(&record.value);
@@ -47,11 +52,11 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
         Session::New(_) => unreachable!("these histories open no sessions with claims"),
         Session::Existing(_) => {}
     }
-    for (place, key) in claim.places.iter().zip(&keys) {
+    for (target, key) in claim.targets.iter().zip(&keys) {
         if read(store, key).is_some() {
             return ClaimOutcome::OtherClaim;
         }
-        if let Place::Permits { limit, permits, .. } = place {
+        if let ClaimTarget::Permits { limit, permits, .. } = target {
             match read(store, limit).map(|kv| SemaphoreLimit::read(&kv.value).limit) {
                 None => return ClaimOutcome::NoLimit,
                 Some(limit) if limit < *permits => return ClaimOutcome::LimitExceeded { limit },
@@ -107,15 +112,15 @@ pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
     if give_up.extent == GiveUpExtent::IfUnseen && kv.version > 1 {
         return GiveUpOutcome::Stays { holds: 1 };
     }
-    if let GiveUpExtent::IfWaiting(places) = &give_up.extent {
-        let keys: Vec<Bytes> = places.iter().map(|place| place.key(kv.lease)).collect();
+    if let GiveUpExtent::IfWaiting(targets) = &give_up.extent {
+        let keys: Vec<Bytes> = targets.iter().map(|target| target.key(kv.lease)).collect();
         if keys.iter().any(|key| read(store, key).is_none()) {
             return GiveUpOutcome::Stale { current: token };
         }
-        if places
+        if targets
             .iter()
             .zip(&keys)
-            .all(|(place, key)| holders(store, place).iter().any(|kv| kv.key == *key))
+            .all(|(target, key)| holders(store, target).iter().any(|kv| kv.key == *key))
         {
             return GiveUpOutcome::Stays { holds: 1 };
         }
@@ -136,13 +141,13 @@ pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
     GiveUpOutcome::Gone { token }
 }
 
-/// The holders of a line, found by a scan from the front.
+/// The holders of a wait queue, found by a scan from the front.
 #[must_use]
-pub fn holders(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
-    let mut line = line(store, place);
-    let count = match place {
-        Place::Mutex { .. } => line.len().min(1),
-        Place::Writer { prefix } | Place::Reader { prefix } => {
+pub fn holders(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
+    let mut wait_queue = wait_queue(store, target);
+    let count = match target {
+        ClaimTarget::Mutex { .. } => wait_queue.len().min(1),
+        ClaimTarget::Writer { prefix } | ClaimTarget::Reader { prefix } => {
             let part =
                 |kv: &KeyValue, part: &str| kv.key[prefix.len()..].starts_with(part.as_bytes());
             let sharer = read_all(store, prefix)
@@ -153,16 +158,17 @@ pub fn holders(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
                     sharer.key.rsplit(|b| *b == b'/').next() == kv.key.rsplit(|b| *b == b'/').next()
                 })
             };
-            let first_writer = line.iter().position(|kv| part(kv, "write/"));
+            let first_writer = wait_queue.iter().position(|kv| part(kv, "write/"));
             let bars = |(at, kv): &(usize, &KeyValue)| {
                 part(kv, "write/") && !(Some(*at) == first_writer && shares(kv))
             };
-            line.iter()
+            wait_queue
+                .iter()
                 .enumerate()
                 .find(bars)
-                .map_or(line.len(), |(at, _)| at.max(1))
+                .map_or(wait_queue.len(), |(at, _)| at.max(1))
         }
-        Place::Permits { limit, .. } => {
+        ClaimTarget::Permits { limit, .. } => {
             let limit = read(store, limit)
                 .map(|kv| SemaphoreLimit::read(&kv.value))
                 .unwrap_or_default();
@@ -173,16 +179,17 @@ pub fn holders(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
                 left = if fits { left - permits } else { 0 };
                 fits
             };
-            let within = line.iter().take_while(fits).count();
+            let within = wait_queue.iter().take_while(fits).count();
             within.max(
-                line.iter()
+                wait_queue
+                    .iter()
                     .filter(|kv| kv.create_revision <= limit.settled())
                     .count(),
             )
         }
     };
-    line.truncate(count);
-    line
+    wait_queue.truncate(count);
+    wait_queue
 }
 
 fn read(store: &MemoryLedger, key: &[u8]) -> Option<KeyValue> {
@@ -197,28 +204,28 @@ fn read_all(store: &MemoryLedger, prefix: &Bytes) -> Vec<KeyValue> {
         .collect()
 }
 
-/// The places of a line, oldest first.
-fn line(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
-    let prefix = place.line();
-    let mut line = read_all(store, prefix);
-    if let Place::Writer { .. } | Place::Reader { .. } = place {
-        line.retain(|kv| !kv.key[prefix.len()..].starts_with(b"shared/"));
+/// The positions of a wait queue, oldest first.
+fn wait_queue(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
+    let prefix = target.wait_queue();
+    let mut wait_queue = read_all(store, prefix);
+    if let ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } = target {
+        wait_queue.retain(|kv| !kv.key[prefix.len()..].starts_with(b"shared/"));
     }
-    line.sort_by_key(|kv| kv.create_revision);
-    line
+    wait_queue.sort_by_key(|kv| kv.create_revision);
+    wait_queue
 }
 
 fn longest(store: &MemoryLedger, claim: &Claim) -> usize {
     let waiting = claim
-        .places
+        .targets
         .iter()
-        .map(|place| line(store, place).len() - holders(store, place).len());
+        .map(|target| wait_queue(store, target).len() - holders(store, target).len());
     waiting.max().unwrap_or(0)
 }
 
 fn permits_of(claim: &Claim) -> Option<u32> {
-    match &claim.places[..] {
-        [Place::Permits { permits, .. }] => Some(*permits),
+    match &claim.targets[..] {
+        [ClaimTarget::Permits { permits, .. }] => Some(*permits),
         _ => None,
     }
 }
@@ -247,28 +254,28 @@ fn write(store: &mut MemoryLedger, claim: &Claim, keys: &[Bytes], record_key: &B
     store.put_all(puts);
 }
 
-/// The status of a claim: that of the place with the most claims before it.
+/// The status of a claim: that of the target with the most claims before it.
 fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) -> ClaimOutcome {
     let lease = claim.session.lease();
     let mut worst: (Option<usize>, Option<KeyValue>) = (None, None);
     let mut token = Revision::ZERO;
-    for (at, place) in claim.places.iter().enumerate() {
-        let own = read(store, &place.key(lease)).expect("the place is there");
+    for (at, target) in claim.targets.iter().enumerate() {
+        let own = read(store, &target.key(lease)).expect("the place is there");
         if at == 0 {
             token = own.create_revision;
         }
-        if holders(store, place).iter().any(|kv| kv.key == own.key) {
+        if holders(store, target).iter().any(|kv| kv.key == own.key) {
             continue;
         }
-        let line = line(store, place);
-        let ahead = line
+        let wait_queue = wait_queue(store, target);
+        let ahead = wait_queue
             .iter()
             .filter(|kv| kv.create_revision < own.create_revision)
             .count();
         if worst.0.is_none_or(|known| ahead > known) {
             worst = (
                 Some(ahead),
-                read_all_sorted(store, place).into_iter().next(),
+                read_all_sorted(store, target).into_iter().next(),
             );
         }
     }
@@ -277,7 +284,7 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
         (Some(ahead), first) => (ClaimStatus::Queued { ahead }, first),
     };
     let value = read(store, record_key).expect("the record is there").value;
-    let key = claim.places[0].key(lease);
+    let key = claim.targets[0].key(lease);
     ClaimOutcome::Claimed {
         claim: Claimed {
             key,
@@ -291,8 +298,8 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
     }
 }
 
-fn read_all_sorted(store: &MemoryLedger, place: &Place) -> Vec<KeyValue> {
-    let mut keys = read_all(store, place.line());
+fn read_all_sorted(store: &MemoryLedger, target: &ClaimTarget) -> Vec<KeyValue> {
+    let mut keys = read_all(store, target.wait_queue());
     keys.sort_by_key(|kv| kv.create_revision);
     keys
 }

@@ -138,7 +138,7 @@ impl Quorate {
         let hold = format!("{:x}", random());
         self.take(
             format!("locks/{name}"),
-            json!({"hold": hold, "keep_place": !longest.is_zero()}),
+            json!({"hold": hold, "keep_position": !longest.is_zero()}),
             longest,
         )
         .await
@@ -278,7 +278,8 @@ impl Quorate {
     ///
     /// # Errors
     ///
-    /// [`Error::NotApplied`]: the first release does not fit `T`, or `apply` refused it; as [`Self::request`].
+    /// [`Error::NotApplied`]: the first release does not fit `T`, or `apply` refused it; as
+    /// [`Self::request`].
     pub async fn config<T, F>(
         &self,
         set: &str,

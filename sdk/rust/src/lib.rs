@@ -131,7 +131,7 @@ impl Quorate {
             token: options.token.clone(),
             tls: options.tls.clone(),
             request_timeout: options.timeout,
-            keep_alive_time: Duration::from_secs(5),
+            keep_alive_time: Some(Duration::from_secs(5)),
             keep_alive_timeout: Duration::from_secs(3),
             is_sticky: true,
             ..Config::at(options.endpoints.iter().cloned())
@@ -161,7 +161,8 @@ impl Quorate {
     ///
     /// # Errors
     ///
-    /// [`Error::Problem`]: a member refuses the request. [`Error::Answer`]: a member refuses the token. [`Error::TimedOut`]: no member answers.
+    /// [`Error::Problem`]: a member refuses the request. [`Error::Status`]: a member refuses the
+    /// token. [`Error::TimedOut`]: no member answers.
     pub async fn request(
         &self,
         request: Builder,

@@ -30,14 +30,15 @@ use crate::gateway::refusal;
 
 /// Request headers for pages of other sites: etcd's list, and those of the REST API.
 const HEADERS: HeaderValue = HeaderValue::from_static(
-    "accept, content-type, authorization, if-match, if-none-match, if-lock, idempotency-key, last-event-id",
+    "accept, content-type, authorization, if-match, if-none-match, if-lock, idempotency-key, \
+     last-event-id",
 );
 const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE, PATCH");
 
 /// Response headers for pages of other sites: all that the REST API sends.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "etag, location, revision, request-id, retry-after, config-version, ratelimit, ratelimit-policy, \
-     www-authenticate",
+    "etag, location, revision, request-id, retry-after, config-version, ratelimit, \
+     ratelimit-policy, www-authenticate",
 );
 
 /// Time in seconds for which a browser may cache these rules.
@@ -87,8 +88,8 @@ const OTHER_SITE: &str =
     "a page of another site has sent this request; --cors lists the sites that may";
 
 /// The reason for a request under a name that anyone could control.
-const UNKNOWN_NAME: &str = "authentication is off, and this member does not know the name in the Host header as its own; --host-whitelist \
-     lists the names that clients may use";
+const UNKNOWN_NAME: &str = "authentication is off, and this member does not know the name in the \
+    Host header as its own; --host-whitelist lists the names that clients may use";
 
 /// The header in which a browser states the origin of a request.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -257,7 +258,8 @@ fn host(request: &Request) -> &str {
 
 fn wrong_host(host: &str) -> Response {
     let text = format!(
-        "{host:?} is not an accepted name of this server. Add it to --host-whitelist, or use TLS, which needs no such list.\n"
+        "{host:?} is not an accepted name of this server. Add it to --host-whitelist, or use TLS, \
+         which needs no such list.\n"
     );
     (StatusCode::MISDIRECTED_REQUEST, text).into_response()
 }
@@ -314,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_are_told_by_what_browsers_say() {
+    fn pages_of_other_sites_are_identified_by_what_browsers_say() {
         let any = Access::default();
         for (uri, headers, is_refused) in [
             ("/v1/kv/a", &[][..], false),
@@ -424,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_sites_may_read_answers() {
+    fn only_listed_sites_may_read_responses() {
         let any = Access::default();
         let listed = Access {
             origins: only("https://a"),

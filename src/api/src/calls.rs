@@ -20,7 +20,7 @@ use prometheus_client::metrics::MetricType;
 use tonic::{Code, Response, Status};
 
 use crate::methods::Method;
-use crate::metrics::encode::{family, growing, read, spread};
+use crate::metrics::encode::{counter_sample, family, histogram_sample, read};
 
 /// Names of the codes in grpc-go, by the number of the code.
 const CODES: [&str; 17] = [
@@ -152,7 +152,7 @@ impl<M: Deref<Target = MethodCalls>> Call<M> {
 
 impl Call<&MethodCalls> {
     /// Ends the call with `result`, and returns the response.
-    pub(crate) fn answer<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
+    pub(crate) fn respond<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
         match &result {
             Ok(_) => {
                 self.sent();
@@ -205,7 +205,7 @@ impl Collector for Calls {
                 &mut encoder,
                 (name, help, MetricType::Counter),
                 rows,
-                growing,
+                counter_sample,
             )?;
         }
         let rows = self.by_method().flat_map(|(method, calls)| {
@@ -223,7 +223,7 @@ impl Collector for Calls {
                 MetricType::Counter,
             ),
             rows,
-            growing,
+            counter_sample,
         )?;
         let rows = self
             .by_method()
@@ -231,7 +231,7 @@ impl Collector for Calls {
         let help = "Duration of calls, for streams from beginning to end.";
         let described = ("grpc_server_handling_seconds", help, MetricType::Histogram);
         family(&mut encoder, described, rows, |durations, metric| {
-            spread(&durations, metric)
+            histogram_sample(&durations, metric)
         })
     }
 }
@@ -278,15 +278,15 @@ mod tests {
     }
 
     #[test]
-    fn outcomes_are_told_apart() {
+    fn outcomes_are_distinguished() {
         let calls = Calls::new(&Arc::default());
         calls
             .unary(Method::Put)
-            .answer(Ok(()))
+            .respond(Ok(()))
             .expect("it was fine");
         calls
             .unary(Method::Put)
-            .answer::<()>(Err(Status::not_found("")))
+            .respond::<()>(Err(Status::not_found("")))
             .expect_err("it was not");
         drop(calls.unary(Method::Put));
         let page = scrape(&calls);

@@ -17,11 +17,11 @@ pub(crate) const AT_ONCE_BYTES: usize = 256 * 1024;
 /// for the disk.
 static THREADS: Semaphore = Semaphore::const_new(6);
 
-/// Converts a message of `bytes` bytes, in the turn of the client with this pace.
+/// Converts a message of `bytes` bytes, with the permit of the client with this pace.
 ///
 /// # Cancel safety
 ///
-/// A conversion that has begun continues when the future is dropped, and occupies its place until
+/// A conversion that has begun continues when the future is dropped, and keeps its permit until
 /// it ends.
 pub async fn convert<T: Send + 'static>(
     pace: Arc<Pace>,
@@ -32,7 +32,7 @@ pub async fn convert<T: Send + 'static>(
         return conversion();
     }
     in_own_task(async {
-        let turn = Arc::clone(&pace.conversion)
+        let permit = Arc::clone(&pace.conversion)
             .acquire_owned()
             .await
             .expect("the semaphore is never closed");
@@ -42,8 +42,8 @@ pub async fn convert<T: Send + 'static>(
             .expect("the semaphore is never closed");
         let converted = spawn_blocking(move || {
             let converted = conversion();
-            // A user keeps the same turn only as long as its pace exists.
-            drop((thread, turn, pace));
+            // A user keeps the same permit only as long as its pace exists.
+            drop((thread, permit, pace));
             converted
         });
         output_of(converted.await).await
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_conversion_that_nobody_polls_keeps_no_turn() {
+    async fn a_conversion_that_nobody_polls_keeps_no_permit() {
         let mut stopped: Vec<_> = (0..1000)
             .map(|_| Box::pin(convert(pace(), usize::MAX, || ())))
             .collect();

@@ -76,9 +76,14 @@ const fn code_of_rejection(rejection: Rejection) -> Code {
         | Rejection::InvalidAuthManagement
         | Rejection::AuthOldRevision
         | Rejection::RequestTooLarge => Code::InvalidArgument,
-        Rejection::Compacted | Rejection::FutureRevision | Rejection::LeaseTtlTooLarge => Code::OutOfRange,
+        Rejection::Compacted
+        | Rejection::FutureRevision
+        | Rejection::LeaseTtlTooLarge => Code::OutOfRange,
         // The quota of a namespace is not among etcd's errors; the quota of the store is.
-        Rejection::NoSpace | Rejection::QuotaExceeded { .. } | Rejection::TooManyLeases | Rejection::NeedsTurn => Code::ResourceExhausted,
+        Rejection::NoSpace
+        | Rejection::QuotaExceeded { .. }
+        | Rejection::TooManyLeases
+        | Rejection::NeedsTurn => Code::ResourceExhausted,
         Rejection::Corrupt => Code::DataLoss,
         Rejection::LeaseNotFound => Code::NotFound,
         Rejection::LeaseExists

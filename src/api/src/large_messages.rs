@@ -5,7 +5,7 @@
 //! So a stream does not pass a large message to tonic, which would encode it at once, and keep its
 //! buffer until the stream ends. A task encodes it within the memory of the request's account and
 //! at the pace of its user, and the body of the response takes the result. It is a separate task,
-//! because the stream of a client that does not read is not polled, and would keep its turn.
+//! because the stream of a client that does not read is not polled, and would keep its permit.
 //!
 //! Small messages go to tonic. If they are compressed or translated afterwards, they count in the
 //! pace of their user too. So does each message that wakes the stream of an authenticated user, and
@@ -23,7 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::Body;
 use model::{Event, KeyValue};
-use node::{Selection, WatchEvents, beside_other_tasks};
+use node::{Selection, WatchEvents, block_in_place};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::task::yield_now;
@@ -33,7 +33,7 @@ use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Extensions, Response, Status};
 
 use crate::connection::account::Account;
-use crate::connection::response_memory::TurnOfLarge;
+use crate::connection::response_memory::LargeResponsePermit;
 use crate::gateway::JsonLines;
 use crate::user_pace::{LargeTurn, Pace, Paces, WAKE_WORK};
 
@@ -67,13 +67,13 @@ const EVENT_WORK: Duration = Duration::from_nanos(500);
 /// header.
 const FIELDS_BYTES: usize = 64;
 
-/// Longest time for which a message keeps the turn of its user while it waits for the turn of its
-/// address.
+/// Longest time for which a message keeps the permit of its user while it waits for the permit of
+/// its address.
 const ADDRESS_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Marks a response whose only message takes long to encode, in its extensions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LargeAnswer;
+pub(crate) struct LargeResponse;
 
 /// The way of large messages from a stream to the body of its response, which has it as an
 /// extension.
@@ -100,7 +100,7 @@ struct Shared {
 /// Encodes messages for tonic, which frames and compresses them.
 struct Protobuf<M>(PhantomData<M>);
 
-impl LargeAnswer {
+impl LargeResponse {
     /// Marks the response if its message is large.
     pub(crate) fn mark(response: &mut Response<impl Message>) {
         if response.get_ref().encoded_len() >= LONG_ENCODING_BYTES {
@@ -110,7 +110,7 @@ impl LargeAnswer {
 }
 
 impl LargeMessages {
-    /// The way for the answers to a request with these extensions. Its client is not identified
+    /// The way for the responses to a request with these extensions. Its client is not identified
     /// yet.
     pub(crate) fn new(
         extensions: &Extensions,
@@ -215,8 +215,8 @@ impl LargeMessages {
         self.0.json.is_some()
     }
 
-    /// Sends the messages of `make`, which runs when it is their turn. Returns their number when
-    /// the body has them.
+    /// Sends the messages of `make`, which runs when they have the permit. Returns their number
+    /// when the body has them.
     ///
     /// # Errors
     ///
@@ -272,18 +272,18 @@ impl Shared {
         is_due
     }
 
-    /// Waits for the pace of the user, and then for the turn of its pool at this address.
-    async fn turns<'a>(&'a self, pace: &'a Pace) -> (LargeTurn<'a>, TurnOfLarge<'a>) {
+    /// Waits for the pace of the user, and then for the permit of its pool at this address.
+    async fn turns<'a>(&'a self, pace: &'a Pace) -> (LargeTurn<'a>, LargeResponsePermit<'a>) {
         let memory = self.account.responses();
         loop {
             let paced = pace.large_turn().await;
-            if let Ok(turn) = timeout(ADDRESS_WAIT_MAX, memory.turn_of_large()).await {
+            if let Ok(turn) = timeout(ADDRESS_WAIT_MAX, memory.large_response_permit()).await {
                 return (paced, turn);
             }
-            // The clients of this address may never read. The user needs its turn at other
+            // The clients of this address may never read. The user needs its permit at other
             // addresses.
             drop(paced);
-            drop(memory.turn_of_large().await);
+            drop(memory.large_response_permit().await);
         }
     }
 
@@ -361,7 +361,7 @@ fn frame<M: Message>(
             .expect("the body of a client has no trailers"))
     };
     if is_long {
-        beside_other_tasks(encode)
+        block_in_place(encode)
     } else {
         encode()
     }
@@ -403,7 +403,7 @@ mod tests {
     async fn a_user_who_does_not_read_holds_up_no_other_user_of_the_address() {
         let paces = Paces::default();
         let address = AddressMemory::default();
-        let patience = Duration::from_secs(60);
+        let time_limit = Duration::from_secs(60);
         let stream = |user: &str| {
             let mut extensions = Extensions::new();
             extensions.insert(address.of_user(user));
@@ -411,21 +411,21 @@ mod tests {
             large.set_user(&paces, user);
             tokio::spawn(taken(large))
         };
-        // A message keeps this turn while the share is full.
+        // A message keeps this permit while the share is full.
         let slow = address.of_user("slow");
-        let _full = slow.responses().turn_of_large().await;
-        assert!(timeout(patience, stream("slow")).await.is_err());
-        timeout(patience, stream("other"))
+        let _full = slow.responses().large_response_permit().await;
+        assert!(timeout(time_limit, stream("slow")).await.is_err());
+        timeout(time_limit, stream("other"))
             .await
             .expect("room for another user")
             .unwrap();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_keeps_neither_turn_while_it_waits_long_for_the_other() {
+    async fn a_message_keeps_neither_permit_while_it_waits_long_for_the_other() {
         let paces = Paces::default();
         let account = Account::default();
-        let patience = Duration::from_secs(60);
+        let time_limit = Duration::from_secs(60);
         let mut address = Extensions::new();
         address.insert(account.clone());
         let large = LargeMessages::new(&address, None, &paces);
@@ -433,18 +433,18 @@ mod tests {
         let pace = paces.of("busy");
         let of_user = pace.large_turn().await;
         let mut waiting = tokio::spawn(taken(large));
-        assert!(timeout(patience, &mut waiting).await.is_err());
-        let of_address = timeout(patience, account.responses().turn_of_large())
+        assert!(timeout(time_limit, &mut waiting).await.is_err());
+        let of_address = timeout(time_limit, account.responses().large_response_permit())
             .await
             .expect("the turn of the address");
         drop(of_user);
         drop(
-            timeout(patience, pace.large_turn())
+            timeout(time_limit, pace.large_turn())
                 .await
                 .expect("the turn of the user"),
         );
         drop(of_address);
-        timeout(patience, waiting)
+        timeout(time_limit, waiting)
             .await
             .expect("both turns")
             .unwrap();
@@ -477,17 +477,17 @@ mod tests {
             })
         };
         let slow = address();
-        let patience = Duration::from_secs(60);
+        let time_limit = Duration::from_secs(60);
         let unread = stream(&slow).await.unwrap();
         let mut waiting: Vec<_> = (0..10).map(|_| stream(&slow)).collect();
         assert!(
-            timeout(patience, futures::future::select_all(&mut waiting))
+            timeout(time_limit, futures::future::select_all(&mut waiting))
                 .await
                 .is_err()
         );
         assert_eq!(made.load(Ordering::Relaxed), 2);
         assert_eq!(
-            timeout(patience, stream(&address()))
+            timeout(time_limit, stream(&address()))
                 .await
                 .expect("another address")
                 .unwrap(),
@@ -497,7 +497,7 @@ mod tests {
         let read = waiting
             .into_iter()
             .map(async |stream| stream.await.unwrap().len());
-        let lengths = timeout(patience, futures::future::join_all(read))
+        let lengths = timeout(time_limit, futures::future::join_all(read))
             .await
             .expect("no stream is left out");
         assert!(lengths.iter().all(|length| *length > LARGE_BYTES));

@@ -12,7 +12,6 @@ mod options;
 mod served_apis;
 mod server;
 mod signing_keys;
-mod socket;
 
 mod connection;
 mod draining;
@@ -46,7 +45,7 @@ mod ops;
 mod process;
 
 pub use access::{Names, RefusedPage, authority};
-pub use audit::{Audit, AuditPlace, AuditScope};
+pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
     AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant,
 };
@@ -59,7 +58,6 @@ pub use options::{Options, SecretKey};
 pub use served_apis::ServedApis;
 pub use server::{Port, RestRoutes, Server};
 pub use signing_keys::{ALGORITHM as FENCING_ALGORITHM, FencingKeyError, FencingKeys, PublicKey};
-pub use socket::Socket;
 pub use traces::{TraceOptions, Traces};
 pub use user_pace::{Pace, Paces};
 pub use user_rates::UserRates;

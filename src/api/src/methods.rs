@@ -10,7 +10,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 
 use crate::audit::Category::{Change, Read};
-use crate::audit::{AuditedAnswer, AuditedRequest, Category, Objects, category_of};
+use crate::audit::{AuditedRequest, AuditedResponse, Category, Objects, category_of};
 use crate::auth::callers::Callers;
 
 /// A row of the table.
@@ -23,10 +23,10 @@ struct Row {
     json_paths: &'static [&'static str],
 }
 
-/// Defines [`Method`], its rows, and the descriptions of requests and answers for the audit log.
+/// Defines [`Method`], its rows, and the descriptions of requests and responses for the audit log.
 macro_rules! methods {
     (|$request:ident, $on:ident| $($service:literal {$(
-        $kind:ident $method:ident $(($of:ty) -> $answer:ty)?:
+        $kind:ident $method:ident $(($of:ty) -> $response:ty)?:
             $callers:ident, [$($path:literal),*] $(, $category:expr $(, $describe:expr)*)?;
     )*})*) => {
         /// The gRPC methods of the server.
@@ -59,16 +59,19 @@ macro_rules! methods {
                 }
             }
 
-            impl AuditedAnswer for $answer {
+            impl AuditedResponse for $response {
                 fn revision(&self) -> Option<i64> {
-                    self.header.as_ref().map(|header| header.revision).filter(|revision| *revision > 0)
+                    self.header
+                        .as_ref()
+                        .map(|header| header.revision)
+                        .filter(|revision| *revision > 0)
                 }
             }
         )?)*)*
     };
 }
 
-// First line of a row: kind of call, name, request and answer. Second line: callers, paths below
+// First line of a row: kind of call, name, request and response. Second line: callers, paths below
 // `/v3/`, whether the audit log counts the call as a read or a change, and the objects that its
 // line names. A stream without a request shares it with another method, or is not in the log.
 methods! {
@@ -94,11 +97,13 @@ methods! {
         unary LeaseGrant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse:
             Users, ["lease/grant"], Change, on.add_id("lease", request.id.cast_unsigned());
         unary LeaseRevoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse:
-            Owners, ["lease/revoke", "kv/lease/revoke"], Change, on.add_id("lease", request.id.cast_unsigned());
+            Owners, ["lease/revoke", "kv/lease/revoke"], Change,
+            on.add_id("lease", request.id.cast_unsigned());
         bidi_stream LeaseKeepAlive: Owners, ["lease/keepalive"];
-        // The answer has the keys of the lease only for clients that may read them.
+        // The response has the keys of the lease only for clients that may read them.
         unary LeaseTimeToLive(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse:
-            Users, ["lease/timetolive", "kv/lease/timetolive"], Read, on.add_id("lease", request.id.cast_unsigned());
+            Users, ["lease/timetolive", "kv/lease/timetolive"], Read,
+            on.add_id("lease", request.id.cast_unsigned());
         unary LeaseLeases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse:
             Readers, ["lease/leases", "kv/lease/leases"], Read;
     }
@@ -110,13 +115,15 @@ methods! {
         unary MemberRemove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse:
             Admins, ["cluster/member/remove"], Change, on.add_id("member", request.id);
         unary MemberUpdate(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse:
-            Admins, ["cluster/member/update"], Change, on.add_id("member", request.id), on.add_urls(&request.peer_ur_ls);
+            Admins, ["cluster/member/update"], Change,
+            on.add_id("member", request.id), on.add_urls(&request.peer_ur_ls);
         unary MemberPromote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse:
             Admins, ["cluster/member/promote"], Change, on.add_id("member", request.id);
     }
     "etcdserverpb.Maintenance" {
         unary MoveLeader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse:
-            Admins, ["maintenance/transfer-leadership"], Change, on.add_id("member", request.target_id);
+            Admins, ["maintenance/transfer-leadership"], Change,
+            on.add_id("member", request.target_id);
         // Only administrators may raise or end an alarm.
         unary Alarm(pb::AlarmRequest) -> pb::AlarmResponse:
             Users, ["maintenance/alarm"],
@@ -152,12 +159,15 @@ methods! {
             Admins, ["auth/user/list"], Read;
         unary UserDelete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse:
             Admins, ["auth/user/delete"], Change, on.add("user", &request.name);
-        unary UserChangePassword(pb::AuthUserChangePasswordRequest) -> pb::AuthUserChangePasswordResponse:
+        unary UserChangePassword(pb::AuthUserChangePasswordRequest)
+            -> pb::AuthUserChangePasswordResponse:
             Admins, ["auth/user/changepw"], Change, on.add("user", &request.name);
         unary UserGrantRole(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse:
-            Admins, ["auth/user/grant"], Change, on.add("user", &request.user), on.add("role", &request.role);
+            Admins, ["auth/user/grant"], Change,
+            on.add("user", &request.user), on.add("role", &request.role);
         unary UserRevokeRole(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse:
-            Admins, ["auth/user/revoke"], Change, on.add("user", &request.name), on.add("role", &request.role);
+            Admins, ["auth/user/revoke"], Change,
+            on.add("user", &request.name), on.add("role", &request.role);
         unary RoleAdd(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse:
             Admins, ["auth/role/add"], Change, on.add("role", &request.name);
         unary RoleGet(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse:
@@ -166,11 +176,14 @@ methods! {
             Admins, ["auth/role/list"], Read;
         unary RoleDelete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse:
             Admins, ["auth/role/delete"], Change, on.add("role", &request.role);
-        unary RoleGrantPermission(pb::AuthRoleGrantPermissionRequest) -> pb::AuthRoleGrantPermissionResponse:
+        unary RoleGrantPermission(pb::AuthRoleGrantPermissionRequest)
+            -> pb::AuthRoleGrantPermissionResponse:
             Admins, ["auth/role/grant"], Change, on.add("role", &request.name),
             request.perm.iter().for_each(|granted| on.add_keys(&granted.key, &granted.range_end));
-        unary RoleRevokePermission(pb::AuthRoleRevokePermissionRequest) -> pb::AuthRoleRevokePermissionResponse:
-            Admins, ["auth/role/revoke"], Change, on.add("role", &request.role), on.add_keys(&request.key, &request.range_end);
+        unary RoleRevokePermission(pb::AuthRoleRevokePermissionRequest)
+            -> pb::AuthRoleRevokePermissionResponse:
+            Admins, ["auth/role/revoke"], Change,
+            on.add("role", &request.role), on.add_keys(&request.key, &request.range_end);
     }
     "v3lockpb.Lock" {
         unary Lock(lock::LockRequest) -> lock::LockResponse:
@@ -209,7 +222,7 @@ impl Method {
     }
 
     /// Whether a learner serves such a stream (etcd's rule). A backup can come from any member.
-    pub(crate) const fn suits_learner(self) -> bool {
+    pub(crate) const fn is_allowed_on_learner(self) -> bool {
         matches!(self, Self::Snapshot)
     }
 

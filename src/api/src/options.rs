@@ -47,7 +47,7 @@ pub struct Options {
     pub serves_gateway: bool,
     /// Accepted names of this server for HTTP without TLS.
     pub hosts: Names,
-    /// Sites whose pages may read answers over HTTP.
+    /// Sites whose pages may read responses over HTTP.
     pub origins: Names,
     /// Trusted external issuers of access tokens, while authentication is on.
     pub access_tokens: Option<AccessTokens>,

@@ -26,7 +26,7 @@ use crate::auth::caller::Caller;
 use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Charge};
 use crate::connection::activity::{ActiveRequest, Activity};
-use crate::connection::admission::is_one_too_many;
+use crate::connection::admission::exceeds_call_limit;
 use crate::connection::read_ahead::{ReadAhead, RequestBody};
 use crate::connection::request_memory::{MemoryShare, RequestMemory};
 use crate::connection::response_memory::{LIMIT_REACHED, Sending};
@@ -42,7 +42,7 @@ use crate::traffic::Traffic;
 use crate::wake_queue::WakeQueue;
 
 /// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes
-/// until the answer has ended.
+/// until the response has ended.
 const HEADERS_MAX: usize = 100;
 
 /// Routes the requests of one connection. Cheap to clone.
@@ -139,19 +139,19 @@ impl RequestRouter {
         }
     }
 
-    /// Checks the unknown JSON Web Token of a request, and then answers the request. So the request
-    /// of a user does not depend on the anonymous pools, which other clients can fill. The request
-    /// counts in no pool meanwhile, so it needs the `turn` of its connection.
-    async fn answer_after_check(
+    /// Checks the unknown JSON Web Token of a request, and then responds to the request. So the
+    /// request of a user does not depend on the anonymous pools, which other clients can fill. The
+    /// request counts in no pool meanwhile, so it needs the `permit` of its connection.
+    async fn respond_after_check(
         self,
         request: Request<Incoming>,
         credentials: Credentials,
-        turn: OwnedSemaphorePermit,
-    ) -> <Answer as Future>::Output {
+        permit: OwnedSemaphorePermit,
+    ) -> <ResponseFuture as Future>::Output {
         let Caller {
             memory, activity, ..
         } = &self.caller;
-        let checking = (turn, activity.begin());
+        let checking = (permit, activity.begin());
         let account = match credentials
             .checked_user(&self.routes.handle, self.routes.access_tokens.as_ref())
             .await
@@ -164,17 +164,17 @@ impl RequestRouter {
                 memory.anonymous(activity)
             }
         };
-        let answer = self.answer(request, true, &account);
+        let response = self.respond(request, true, &account);
         drop(checking);
-        answer.await
+        response.await
     }
 
-    fn answer(
+    fn respond(
         &self,
         mut request: Request<Incoming>,
         needs_authentication: bool,
         account: &Account,
-    ) -> Answer {
+    ) -> ResponseFuture {
         let routes = &*self.routes;
         self.caller
             .mark(&mut request, needs_authentication, account);
@@ -211,7 +211,7 @@ impl RequestRouter {
                 &request_memory,
             )
         };
-        Answer {
+        ResponseFuture {
             response,
             span,
             active_request,
@@ -229,7 +229,8 @@ impl std::fmt::Debug for RequestRouter {
 impl Service<Request<Incoming>> for RequestRouter {
     type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = future::Either<Answer, BoxFuture<'static, <Answer as Future>::Output>>;
+    type Future =
+        future::Either<ResponseFuture, BoxFuture<'static, <ResponseFuture as Future>::Output>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let needs_authentication = self.needs_authentication();
@@ -240,21 +241,21 @@ impl Service<Request<Incoming>> for RequestRouter {
         };
         if account.began_anonymous()
             && let Some(credentials) = Credentials::of_signed_token(request.headers())
-            && let Some(turn) = self.caller.activity.early_check()
+            && let Some(permit) = self.caller.activity.early_check()
         {
-            return future::Either::Right(Box::pin(self.clone().answer_after_check(
+            return future::Either::Right(Box::pin(self.clone().respond_after_check(
                 request,
                 credentials,
-                turn,
+                permit,
             )));
         }
-        future::Either::Left(self.answer(request, needs_authentication, &account))
+        future::Either::Left(self.respond(request, needs_authentication, &account))
     }
 }
 
 impl Routes {
-    /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if its pool
-    /// has too many requests.
+    /// Responds to a gRPC call. `share` is the memory for its incomplete messages; `None` if its
+    /// pool has too many requests.
     fn call_grpc(
         &self,
         mut request: Request<RequestBody>,
@@ -263,7 +264,7 @@ impl Routes {
     ) -> Pending {
         let Traffic { received, sent } = &self.traffic;
         let path = request.uri().path().to_owned();
-        let admitted = if is_one_too_many(&path, request.extensions_mut()) {
+        let admitted = if exceeds_call_limit(&path, request.extensions_mut()) {
             Err(too_many_requests())
         } else {
             settle_encoding(request.headers_mut())
@@ -286,7 +287,7 @@ impl Routes {
                     .grpc
                     .call(request.map(|body| inbound(body, share).inflating(inflater.clone())));
                 Box::pin(async move {
-                    // The inflated request counts until the service has answered.
+                    // The inflated request counts until the service has responded.
                     let _counted = inflater;
                     response.await
                 })
@@ -378,7 +379,7 @@ fn with_one_slash(uri: &Uri) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-/// The answer to HTTP requests on a socket for gRPC only.
+/// The response to HTTP requests on a socket for gRPC only.
 fn only_grpc() -> Response<axum::body::Body> {
     let text =
         "This address only serves gRPC. HTTP has its own address (--listen-client-http-urls).\n";
@@ -409,7 +410,7 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 }
 
 /// A pending response.
-pub(crate) struct Answer {
+pub(crate) struct ResponseFuture {
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
@@ -427,7 +428,7 @@ enum Pending {
     Http(BoxFuture<'static, Result<Response<axum::body::Body>, Infallible>>),
 }
 
-impl Future for Answer {
+impl Future for ResponseFuture {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -439,7 +440,7 @@ impl Future for Answer {
             } => response.as_mut().poll(cx).map_ok(|response| {
                 Outbound::of(with_reason(path, response), sent.clone()).map(Content::Left)
             }),
-            Pending::Http(answer) => answer
+            Pending::Http(response) => response
                 .as_mut()
                 .poll(cx)
                 .map_ok(|response| response.map(Content::Right)),
@@ -451,7 +452,7 @@ impl Future for Answer {
         if let Some(span) = &mut span {
             match response.body() {
                 Content::Left(_) => span.ended(response.headers()),
-                Content::Right(_) => span.answered(response.status()),
+                Content::Right(_) => span.record_status(response.status()),
             }
         }
         let charge = self.charge.take();
@@ -468,7 +469,7 @@ impl Future for Answer {
 }
 
 /// Adds the first frame of the body to the response, if it is ready. Then the connection can
-/// compute the length of a short answer. Later frames are only made when the client reads.
+/// compute the length of a short response. Later frames are only made when the client reads.
 fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response<ResponseBody> {
     let body = response.body_mut();
     if body.is_end_stream() {
@@ -543,7 +544,7 @@ impl Drop for ResponseBody {
     }
 }
 
-/// Ends an answer whose address has reached the memory limit.
+/// Ends a response whose address has reached the memory limit.
 fn refusal(content: &Content) -> Result<Frame<Sending>, Error> {
     match content {
         Content::Left(_) => {
@@ -618,10 +619,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_nobody_reads_are_bounded() {
-        // Two requests count as 8 KiB each, so 10 bytes are left for their answers.
+    async fn responses_that_nobody_reads_are_bounded() {
+        // Two requests count as 8 KiB each, so 10 bytes are left for their responses.
         let account = Account::with_limit(16 * 1024 + 10);
-        let answer = |text: &'static str| {
+        let response = |text: &'static str| {
             let content = Content::Right(text.into());
             let charge = account.charge(false);
             let body = ResponseBody {
@@ -634,10 +635,10 @@ mod tests {
             };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
         };
-        let read = async |answer: Response<ResponseBody>| {
-            let length = answer.body().size_hint().exact();
-            let status = answer.status();
-            let body = answer
+        let read = async |response: Response<ResponseBody>| {
+            let length = response.body().size_hint().exact();
+            let status = response.status();
+            let body = response
                 .into_body()
                 .collect()
                 .await
@@ -646,20 +647,20 @@ mod tests {
             assert_eq!(length, Some(body.len() as u64));
             (status, body)
         };
-        let unread = answer("one answer of any length");
+        let unread = response("one response of any length");
         assert_eq!(
-            read(answer("another")).await,
+            read(response("another")).await,
             (StatusCode::TOO_MANY_REQUESTS, LIMIT_REACHED.into())
         );
         assert_eq!(
             read(unread).await,
-            (StatusCode::OK, "one answer of any length".into())
+            (StatusCode::OK, "one response of any length".into())
         );
         assert_eq!(
-            read(answer("another")).await,
+            read(response("another")).await,
             (StatusCode::OK, "another".into())
         );
-        assert!(answer("").body().is_end_stream());
+        assert!(response("").body().is_end_stream());
     }
 
     /// Event streams rely on this when they wait for permits that other clients need.
@@ -686,9 +687,9 @@ mod tests {
             .body(http_body_util::Empty::<Bytes>::new())
             .unwrap();
         let _unread = sender.send_request(request).await.unwrap();
-        let patience = Duration::from_secs(60);
+        let timeout = Duration::from_secs(60);
         assert_eq!(
-            tokio::time::timeout(patience, finished.recv())
+            tokio::time::timeout(timeout, finished.recv())
                 .await
                 .unwrap(),
             Some(())
@@ -711,7 +712,7 @@ mod tests {
     }
 
     #[test]
-    fn grpc_is_told_by_version_method_and_content_type() {
+    fn grpc_is_identified_by_version_method_and_content_type() {
         for content_type in [
             "application/grpc",
             "application/grpc+proto",

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use futures::future::BoxFuture;
+use net::socket::Socket;
 use node::Handle;
 use tls::Acceptor;
 use tokio::net::TcpListener;
@@ -23,7 +24,6 @@ use crate::options::Options;
 use crate::process;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
-use crate::socket::Socket;
 use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
@@ -144,11 +144,11 @@ impl Server {
             draining,
             self.options.drain_deadline,
         );
-        let told = async {
+        let notified = async {
             Draining::new(stop).begun().await;
             self.drain.send_replace(true);
         };
-        tokio::join!(serving, told);
+        tokio::join!(serving, notified);
     }
 }
 

@@ -1,5 +1,5 @@
 //! Traces for OpenTelemetry: one span for each request of gRPC, JSON or REST, from its arrival to
-//! the end of its answer. It belongs to the client's trace (`traceparent`).
+//! the end of its response. It belongs to the client's trace (`traceparent`).
 //!
 //! The library queues spans up to a limit, and sends them in batches over gRPC. Spans that the
 //! collector does not accept are dropped. Without traces, a request has almost no extra cost.
@@ -141,7 +141,7 @@ pub(crate) struct RequestSpan(Box<Span>);
 
 impl RequestSpan {
     /// Records the status of an HTTP response.
-    pub(crate) fn answered(&mut self, status: StatusCode) {
+    pub(crate) fn record_status(&mut self, status: StatusCode) {
         self.0.set_attribute(KeyValue::new(
             "http.response.status_code",
             i64::from(status.as_u16()),

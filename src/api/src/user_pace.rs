@@ -1,7 +1,7 @@
 //! Pauses in the work for the streams and requests of one user. Here, all subjects of one
 //! [tenant](model::Identity::tenant) are one user.
 //!
-//! One write can wake thousands of them, and each renders its own answer. Together they would
+//! One write can wake thousands of them, and each renders its own response. Together they would
 //! occupy the threads for many seconds, and all other requests would wait. So they pause after each
 //! slice of work, and the member serves other clients meanwhile.
 //!
@@ -18,7 +18,7 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use futures::StreamExt;
-use node::{WeakMap, beside_other_tasks, in_own_task};
+use node::{WeakMap, block_in_place, in_own_task};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::yield_now;
@@ -33,13 +33,13 @@ const SLICE: Duration = Duration::from_millis(20);
 /// Ratio of the work to the pause after it. No pause is longer than a slice.
 const WORK_PER_PAUSE: u32 = 8;
 
-/// Size in bytes from which the sending of an answer counts as work.
+/// Size in bytes from which the sending of a response counts as work.
 const COSTLY_BYTES: u64 = 16 * 1024;
 
 /// Work for each KiB that a connection sends. The system may have to provide new memory for it.
 const SENT_KIB_WORK: Duration = Duration::from_micros(4);
 
-/// Work for waking a request or a stream, and for sending its small answer.
+/// Work for waking a request or a stream, and for sending its small response.
 pub(crate) const WAKE_WORK: Duration = Duration::from_micros(50);
 
 /// Time after its start in which a stream reads its snapshot or the history. Later steps are short,
@@ -81,9 +81,9 @@ pub(crate) struct LargeTurn<'a> {
 enum Step {
     /// At the same time as other steps of the user.
     Concurrent,
-    /// With the turn of the user, so one at a time.
+    /// With the permit of the user, so one at a time.
     Exclusive,
-    /// With the turn of the user, while another thread runs the other tasks.
+    /// With the permit of the user, while another thread runs the other tasks.
     BesideOtherTasks,
 }
 
@@ -116,9 +116,9 @@ impl Paces {
         }
         let pace = self.of(user);
         // On the heap, because each request has this future.
-        let answer = Box::pin(pace.drive(request, || Step::Concurrent)).await;
+        let response = Box::pin(pace.drive(request, || Step::Concurrent)).await;
         pace.count_ahead(WAKE_WORK);
-        answer
+        response
     }
 }
 
@@ -162,7 +162,7 @@ impl Pace {
 
     /// Counts the work for bytes that a connection is about to send. The next step of the user
     /// makes the pause. The bytes must not wait for it: no limit of memory counts them yet, and
-    /// thousands of other answers can be rendered meanwhile.
+    /// thousands of other responses can be rendered meanwhile.
     fn count_sending(&self, bytes: u64) {
         if bytes >= COSTLY_BYTES {
             self.count_ahead(SENT_KIB_WORK * u32::try_from(bytes / 1024).unwrap_or(u32::MAX));
@@ -189,7 +189,7 @@ impl Pace {
 
     /// Waits for a pause that is due, and counts work of a gRPC stream that cannot be measured. A
     /// separate task waits for the pause, because the stream of a client that does not read is not
-    /// polled, and would keep the turn.
+    /// polled, and would keep the permit.
     pub(crate) async fn announce_for_stream(self: Arc<Self>, work: Duration) {
         if self.pause_due().is_none() {
             return self.count_ahead(work);
@@ -225,7 +225,7 @@ impl Pace {
             let polled = poll_fn(|context| {
                 let mut poll = || future.as_mut().poll(context);
                 Poll::Ready(if step == Step::BesideOtherTasks {
-                    beside_other_tasks(poll)
+                    block_in_place(poll)
                 } else {
                     poll()
                 })
@@ -362,24 +362,24 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn large_answers_count_as_work_although_they_are_ready() {
+    async fn large_responses_count_as_work_although_they_are_ready() {
         for (bytes, has_pauses) in [(100, false), (1 << 20, true)] {
             let pace = Paces::default().of("busy");
             let begun = Instant::now();
-            let answer = || async move { Response::new(Body::from(vec![0; bytes])) };
-            futures::future::join_all((0..20).map(|_| pace.run(answer()))).await;
+            let response = || async move { Response::new(Body::from(vec![0; bytes])) };
+            futures::future::join_all((0..20).map(|_| pace.run(response()))).await;
             assert_eq!(begun.elapsed() > Duration::ZERO, has_pauses);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_rendered_answer_does_not_wait_for_a_pause() {
+    async fn a_rendered_response_does_not_wait_for_a_pause() {
         let pace = Paces::default().of("busy");
-        let answer = async {
+        let response = async {
             pace.count_ahead(SLICE);
             Response::new(Body::from(vec![0; 1 << 20]))
         };
-        assert!(pace.run(answer).now_or_never().is_some());
+        assert!(pace.run(response).now_or_never().is_some());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

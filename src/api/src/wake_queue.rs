@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::wake_scheduler::{NextRound, Rank, WakeScheduler};
 
 /// Maximum number of woken tasks of one user that the runtime has at a time.
-const TURNS_MAX: usize = 16;
+const PERMITS_MAX: usize = 16;
 
 /// Age from which a request needs the scheduler. Younger requests are few, so one write cannot wake
 /// many of them.
@@ -34,48 +34,48 @@ tokio::task_local! {
 /// The woken tasks of one user.
 #[derive(Debug, Default)]
 pub(crate) struct WakeQueue {
-    line: Mutex<Line>,
+    wait_queue: Mutex<WaitQueue>,
     scheduler: Arc<WakeScheduler>,
     next_round: NextRound,
 }
 
 #[derive(Debug, Default)]
-struct Line {
-    /// Number of tasks that have a turn.
-    turns: usize,
+struct WaitQueue {
+    /// Number of tasks that have a permit.
+    permits: usize,
     waiting: VecDeque<Arc<Task>>,
 }
 
-/// A task of the runtime, and its place in a queue. The sources of its events get it as their
+/// A task of the runtime, and its position in a queue. The sources of its events get it as their
 /// waker.
 #[derive(Debug)]
 struct Task {
     /// The waker of the runtime.
     waker: Waker,
-    place: Mutex<Place>,
+    position: Mutex<QueuePosition>,
 }
 
 #[derive(Debug, Default)]
-struct Place {
+struct QueuePosition {
     queue: Option<Arc<WakeQueue>>,
     /// The time from which the task needs the scheduler of its queue.
     scheduled_from: Option<Instant>,
-    /// Whether the task waits in a queue, or has a turn.
+    /// Whether the task waits in a queue, or has a permit.
     is_queued: bool,
-    turn: Option<Turn>,
+    permit: Option<Permit>,
     has_ended: bool,
 }
 
-/// The right of a task to one poll. Dropping it passes the turn on.
+/// The right of a task to one poll. Dropping it passes the permit on.
 #[derive(Debug)]
-struct Turn(Arc<WakeQueue>);
+struct Permit(Arc<WakeQueue>);
 
-/// Ends the place of a task when its future is dropped.
+/// Ends the position of a task when its future is dropped.
 struct Membership(Arc<Task>);
 
 pin_project! {
     /// The whole future of a task that can [join](WakeQueue::join) a queue. The runtime always
-    /// polls it after a wake, so it never keeps a turn.
+    /// polls it after a wake, so it never keeps a permit.
     pub(crate) struct Queueable<F> {
         #[pin]
         future: F,
@@ -87,7 +87,7 @@ pin_project! {
 impl WakeQueue {
     pub(crate) fn new(scheduler: Arc<WakeScheduler>) -> Self {
         Self {
-            line: Mutex::default(),
+            wait_queue: Mutex::default(),
             scheduler,
             next_round: NextRound::default(),
         }
@@ -106,9 +106,9 @@ impl WakeQueue {
 
     fn join_for(self: &Arc<Self>, unscheduled: Duration) {
         _ = CURRENT.try_with(|task| {
-            let mut place = task.place.lock();
-            place.queue = Some(Arc::clone(self));
-            place
+            let mut position = task.position.lock();
+            position.queue = Some(Arc::clone(self));
+            position
                 .scheduled_from
                 .get_or_insert_with(|| Instant::now() + unscheduled);
         });
@@ -117,26 +117,26 @@ impl WakeQueue {
     /// Lets the running task leave its queue.
     pub(crate) fn leave() {
         _ = CURRENT.try_with(|task| {
-            let mut place = task.place.lock();
-            (place.queue, place.scheduled_from) = (None, None);
+            let mut position = task.position.lock();
+            (position.queue, position.scheduled_from) = (None, None);
         });
     }
 
-    /// Gives a free turn to the first task that has not ended.
-    fn give_turn(self: &Arc<Self>) {
+    /// Gives a free permit to the first task that has not ended.
+    fn grant_permit(self: &Arc<Self>) {
         loop {
-            let mut line = self.line.lock();
-            if line.turns == TURNS_MAX {
+            let mut wait_queue = self.wait_queue.lock();
+            if wait_queue.permits == PERMITS_MAX {
                 return;
             }
-            let Some(task) = line.waiting.pop_front() else {
+            let Some(task) = wait_queue.waiting.pop_front() else {
                 return;
             };
-            let mut place = task.place.lock();
-            if !place.has_ended {
-                line.turns += 1;
-                place.turn = Some(Turn(Arc::clone(self)));
-                drop((place, line));
+            let mut position = task.position.lock();
+            if !position.has_ended {
+                wait_queue.permits += 1;
+                position.permit = Some(Permit(Arc::clone(self)));
+                drop((position, wait_queue));
                 return task.waker.wake_by_ref();
             }
         }
@@ -145,38 +145,38 @@ impl WakeQueue {
 
 impl Wake for Task {
     fn wake(self: Arc<Self>) {
-        let mut place = self.place.lock();
-        let Some(queue) = place.queue.clone() else {
-            drop(place);
+        let mut position = self.position.lock();
+        let Some(queue) = position.queue.clone() else {
+            drop(position);
             return self.waker.wake_by_ref();
         };
-        let was_queued = std::mem::replace(&mut place.is_queued, true);
-        drop(place);
+        let was_queued = std::mem::replace(&mut position.is_queued, true);
+        drop(position);
         if !was_queued {
-            queue.line.lock().waiting.push_back(self);
-            queue.give_turn();
+            queue.wait_queue.lock().waiting.push_back(self);
+            queue.grant_permit();
         }
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.0.line.lock().turns -= 1;
-        self.0.give_turn();
+        self.0.wait_queue.lock().permits -= 1;
+        self.0.grant_permit();
     }
 }
 
 impl Drop for Membership {
     fn drop(&mut self) {
-        // The lock must be free when the turn passes on.
-        let place = std::mem::replace(
-            &mut *self.0.place.lock(),
-            Place {
+        // The lock must be free when the permit passes on.
+        let position = std::mem::replace(
+            &mut *self.0.position.lock(),
+            QueuePosition {
                 has_ended: true,
-                ..Place::default()
+                ..QueuePosition::default()
             },
         );
-        drop(place);
+        drop(position);
     }
 }
 
@@ -198,18 +198,18 @@ impl<F: Future> Future for Queueable<F> {
         let new = || {
             Membership(Arc::new(Task {
                 waker: context.waker().clone(),
-                place: Mutex::default(),
+                position: Mutex::default(),
             }))
         };
         let Membership(task) = this.membership.get_or_insert_with(new);
-        let mut place = task.place.lock();
-        let turn = place.turn.take();
-        place.is_queued &= turn.is_none();
-        let is_scheduled = place
+        let mut position = task.position.lock();
+        let permit = position.permit.take();
+        position.is_queued &= permit.is_none();
+        let is_scheduled = position
             .scheduled_from
             .is_some_and(|from| from <= Instant::now());
-        let scheduled = place.queue.as_ref().filter(|_| is_scheduled).cloned();
-        drop(place);
+        let scheduled = position.queue.as_ref().filter(|_| is_scheduled).cloned();
+        drop(position);
         let waker = Waker::from(Arc::clone(task));
         let poll = || {
             CURRENT.sync_scope(Arc::clone(task), || {
@@ -278,7 +278,7 @@ mod tests {
                 .await
                 .unwrap()
         });
-        assert!(other.await.unwrap() <= TURNS_MAX);
+        assert!(other.await.unwrap() <= PERMITS_MAX);
         futures::future::try_join_all(tasks).await.unwrap();
         assert_eq!(ran.load(Ordering::Relaxed), TASKS);
     }
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tasks_that_end_with_a_turn_or_in_the_queue_keep_no_turn() {
+    async fn tasks_that_end_with_a_permit_or_in_the_queue_keep_no_permit() {
         let queue = Arc::default();
         let change = watch::Sender::new(());
         let ran = Arc::default();
@@ -316,7 +316,7 @@ mod tests {
         tasks.iter().step_by(2).for_each(JoinHandle::abort);
         futures::future::join_all(tasks).await;
         assert_eq!(
-            (ran.load(Ordering::Relaxed), queue.line.lock().turns),
+            (ran.load(Ordering::Relaxed), queue.wait_queue.lock().permits),
             (TASKS / 2, 0)
         );
     }

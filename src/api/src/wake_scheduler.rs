@@ -2,7 +2,8 @@
 //!
 //! One write can wake the tasks of hundreds of tenants. Each tenant has a [pace](crate::Pace), but
 //! together they would still occupy the runtime for seconds. So these tasks run in slices. Between
-//! two slices, the runtime serves its sockets and its other tasks. The tenants take turns.
+//! two slices, the runtime serves its sockets and its other tasks. The tenants are served
+//! round-robin.
 //!
 //! A task can move its work to another thread. The scheduler runs only a few such tasks at a time,
 //! so that the runtime keeps its share of the processors.
@@ -52,7 +53,7 @@ struct Schedule {
     is_dispatching: bool,
 }
 
-/// The place of a task in the schedule. A tenant has at most one task in each round, and skips
+/// The position of a task in the schedule. A tenant has at most one task in each round, and skips
 /// rounds after long steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
@@ -158,8 +159,8 @@ impl WakeScheduler {
             }
             drop(schedule);
             woken.into_iter().for_each(|(_, waker)| waker.wake());
-            // The runtime runs the last woken task first. This empty task takes that place, so the
-            // others keep their order.
+            // The runtime runs the last woken task first. This empty task takes that position, so
+            // the others keep their order.
             tokio::spawn(async {});
         }
     }

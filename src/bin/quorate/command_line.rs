@@ -68,7 +68,7 @@ pub(crate) enum Task {
         task: ImportTask,
     },
     /// Makes a new cluster of one member and its data at the member's next start, after the old
-    /// cluster has lost its majority for good. Like --force-new-cluster, for members that share
+    /// cluster has lost its majority permanently. Like --force-new-cluster, for members that share
     /// their flags.
     Recover {
         /// Name of the member

@@ -15,11 +15,11 @@ mod environment;
 mod file;
 mod go_flags;
 pub(crate) mod ignored_flags;
+mod maintenance;
 mod port;
 mod secrets;
 mod settings;
 mod traces;
-mod upkeep;
 
 use std::path::PathBuf;
 
@@ -29,12 +29,12 @@ use audit::AuditFlags;
 use certificates::TlsFlags;
 use cluster::MembershipFlags;
 use discovery::DiscoveryFlags;
+use maintenance::MaintenanceFlags;
 use port::PortFlags;
 use secrets::SecretFlags;
 use traces::TraceFlags;
-use upkeep::UpkeepFlags;
 
-pub(crate) use address::{Listen, Place, Url, flag_of, is_peer_url_secured};
+pub(crate) use address::{Listen, ListenAddress, Url, flag_of, is_peer_url_secured};
 pub(crate) use cluster::parse_members;
 pub(crate) use environment::{Variables, is_known_variable, of_environment, variables};
 pub(crate) use file::with_file;
@@ -96,20 +96,51 @@ pub(crate) struct ServerFlags {
     pub(crate) config_file: Option<PathBuf>,
     /// URLs to serve clients on: gRPC, JSON, REST, API docs and metrics on one port. Also
     /// unix://PATH and, with TLS, unixs://PATH
-    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set, default_value = "http://localhost:2379")]
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_LISTEN_CLIENT_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = "http://localhost:2379"
+    )]
     listen_client_urls: Vec<String>,
     /// URLs to serve HTTP without gRPC on; --listen-client-urls then serves only gRPC
-    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_CLIENT_HTTP_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_LISTEN_CLIENT_HTTP_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set
+    )]
     listen_client_http_urls: Vec<String>,
     /// Additional URLs that serve only metrics and health checks
-    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_METRICS_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_LISTEN_METRICS_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set
+    )]
     listen_metrics_urls: Vec<String>,
     /// Client URLs of this member in the member list [default: --listen-client-urls]
-    #[arg(long, help_heading = "Addresses", env = "ETCD_ADVERTISE_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_ADVERTISE_CLIENT_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set
+    )]
     advertise_client_urls: Vec<String>,
     /// URLs to serve other members on. Also unix://PATH and, with TLS, unixs://PATH [default:
     /// http://localhost:2380; a single member also starts if this port is in use]
-    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_PEER_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_LISTEN_PEER_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set
+    )]
     listen_peer_urls: Vec<String>,
     /// URLs at which the other members reach this one. Without --initial-cluster, the default is
     /// --listen-peer-urls
@@ -124,7 +155,13 @@ pub(crate) struct ServerFlags {
     initial_advertise_peer_urls: Vec<String>,
     /// Members of the cluster as NAME=URL,..., the same list on every member. A new member joins
     /// their cluster; if there is none, they create it [default: this member alone]
-    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        env = "ETCD_INITIAL_CLUSTER",
+        value_delimiter = ',',
+        action = ArgAction::Set
+    )]
     initial_cluster: Vec<String>,
     #[command(flatten, next_help_heading = "Cluster")]
     discovery: DiscoveryFlags,
@@ -138,7 +175,7 @@ pub(crate) struct ServerFlags {
     )]
     initial_cluster_state: ClusterState,
     /// Makes a new cluster of this member alone, with its data, after the old cluster has lost its
-    /// majority for good. Works once, and not while the old cluster is alive
+    /// majority permanently. Works once, and not while the old cluster is alive
     #[arg(long, help_heading = "Cluster", env = "ETCD_FORCE_NEW_CLUSTER")]
     force_new_cluster: bool,
     /// Name that tells clusters with the same peer URLs apart; the same on every member
@@ -256,7 +293,7 @@ pub(crate) struct ServerFlags {
     )]
     watch_progress_notify_interval: String,
     #[command(flatten, next_help_heading = "Storage")]
-    upkeep: UpkeepFlags,
+    maintenance: MaintenanceFlags,
     #[command(flatten, next_help_heading = "Authentication and keys")]
     secrets: SecretFlags,
     #[command(flatten, next_help_heading = "Authentication and keys")]
@@ -284,7 +321,14 @@ pub(crate) struct ServerFlags {
     )]
     log_format: LogFormat,
     /// Destinations of log lines: default (stderr), stderr, stdout, discard, or files to append to
-    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_OUTPUTS", value_delimiter = ',', action = ArgAction::Set, default_value = "default")]
+    #[arg(
+        long,
+        help_heading = "Logs",
+        env = "ETCD_LOG_OUTPUTS",
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = "default"
+    )]
     log_outputs: Vec<String>,
 }
 

@@ -41,10 +41,10 @@ pub(crate) fn read(
     let file = cli
         .server_flags()
         .and_then(|flags| flags.config_file.as_deref());
-    let (Some(file), Some(said)) = (file, of_server(&matches)) else {
+    let (Some(file), Some(given)) = (file, of_server(&matches)) else {
         return Ok((cli, sorted.warnings));
     };
-    let (arguments, without_effect) = config::with_file(sorted.arguments, said, file)?;
+    let (arguments, without_effect) = config::with_file(sorted.arguments, given, file)?;
     let with_file =
         ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
     let matches = without_variables(Cli::command()).try_get_matches_from(with_file.arguments);

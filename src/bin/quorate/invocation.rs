@@ -30,7 +30,9 @@ const OFFLINE: [&str; 2] = ["status", "restore"];
 const DATA_DIR: &str = "--data-dir";
 
 /// Returns the arguments for the command line of clients. None if they are for this program.
-pub(crate) fn of_a_client(arguments: impl IntoIterator<Item = OsString>) -> Option<Vec<String>> {
+pub(crate) fn client_arguments(
+    arguments: impl IntoIterator<Item = OsString>,
+) -> Option<Vec<String>> {
     let mut arguments: Vec<String> = arguments
         .into_iter()
         .map(|one| one.to_string_lossy().into_owned())
@@ -58,7 +60,7 @@ pub(crate) fn of_a_client(arguments: impl IntoIterator<Item = OsString>) -> Opti
 
 /// Returns the arguments for the command line of this program. Removes the flags before a client's
 /// command, which are about a server. Only the output format is kept.
-pub(crate) fn of_itself(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn server_arguments(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let texts: Vec<String> = arguments
         .iter()
@@ -71,9 +73,9 @@ pub(crate) fn of_itself(arguments: impl IntoIterator<Item = OsString>) -> Vec<Os
         texts[1..at]
             .iter()
             .enumerate()
-            .find_map(|(place, flag)| match flag.split_once('=') {
+            .find_map(|(index, flag)| match flag.split_once('=') {
                 Some(("-w" | "--write-out", format)) => Some(format.to_owned()),
-                None if flag == "-w" || flag == "--write-out" => texts.get(place + 2).cloned(),
+                None if flag == "-w" || flag == "--write-out" => texts.get(index + 2).cloned(),
                 Some(_) | None => None,
             });
     let format = format.map(|format| format!("--write-out={format}").into());
@@ -149,7 +151,7 @@ mod tests {
     use super::*;
 
     fn client(arguments: &[&str]) -> Option<String> {
-        of_a_client(arguments.iter().map(OsString::from)).map(|arguments| arguments.join(" "))
+        client_arguments(arguments.iter().map(OsString::from)).map(|arguments| arguments.join(" "))
     }
 
     #[test]
@@ -230,9 +232,9 @@ mod tests {
             ),
         ] {
             let called = || called.split(' ').map(OsString::from);
-            assert_eq!(of_a_client(called()), None);
+            assert_eq!(client_arguments(called()), None);
             assert_eq!(
-                of_itself(called()).join(std::ffi::OsStr::new(" ")),
+                server_arguments(called()).join(std::ffi::OsStr::new(" ")),
                 OsString::from(own)
             );
         }

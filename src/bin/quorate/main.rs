@@ -136,7 +136,8 @@ fn recover(data_dir: &Path) -> Result<()> {
     let data_dir = data_dir.display();
     writeln!(
         out,
-        "the member in {data_dir} will make a new cluster at its next start, unless the old cluster is alive"
+        "the member in {data_dir} will make a new cluster at its next start, unless the old \
+         cluster is alive"
     )?;
     Ok(())
 }

@@ -35,7 +35,11 @@ pub(crate) fn raise_open_files() {
             },
         )
     {
-        tracing::warn!(%error, ?limit, "cannot raise the limit of open files, which limits the number of clients");
+        tracing::warn!(
+            %error,
+            ?limit,
+            "cannot raise the limit of open files, which limits the number of clients"
+        );
     }
 }
 

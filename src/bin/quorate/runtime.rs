@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use api::{Audit, AuditPlace, AuditScope, Port, Socket, Traces};
+use api::{Audit, AuditScope, AuditTarget, Port, Traces};
+use net::socket::{Socket, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
 use tls::Acceptor;
@@ -15,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch as latest;
 
 use crate::banner::banner;
-use crate::config::{Place, Settings, flag_of};
+use crate::config::{ListenAddress, Settings, flag_of};
 
 /// Maximum number of connections that wait in the kernel to be accepted.
 const BACKLOG: u32 = 1024;
@@ -123,7 +124,10 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
     }
     let urls = urls.join(",");
     if !is_ready {
-        tracing::warn!(%urls, "serving clients before this member is ready: requests that need a majority may fail");
+        tracing::warn!(
+            %urls,
+            "serving clients before this member is ready: requests that need a majority may fail"
+        );
     }
     let ready = node.ready();
     let ready = async {
@@ -142,7 +146,7 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
             Ok(())
         }
         fault = node.failed() => {
-            node.note_end(&fault);
+            node.record_end(&fault);
             Err(fault)
         }
         ended = ready => ended,
@@ -236,15 +240,15 @@ impl Bound {
 /// effects. Returns each socket with its URL.
 fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
     let bound = settings.listen.iter().map(|listen| {
-        let (socket, place) = match &listen.place {
-            Place::Address(address) => {
+        let (socket, address) = match &listen.address {
+            ListenAddress::Address(address) => {
                 let socket = bind_address(*address)?;
-                let place = Place::Address(socket.local_addr()?);
-                (Bound::Tcp(socket), place)
+                let address = ListenAddress::Address(socket.local_addr()?);
+                (Bound::Tcp(socket), address)
             }
-            Place::Path(path) => (Bound::Unix(node::bind_unix(path)?), listen.place.clone()),
+            ListenAddress::Path(path) => (Bound::Unix(bind_unix(path)?), listen.address.clone()),
         };
-        Ok((socket, listen.url(&place)))
+        Ok((socket, listen.url(&address)))
     });
     let named = bound
         .zip(&settings.listen)
@@ -253,7 +257,7 @@ fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
                 format!(
                     "{}: cannot listen on {}",
                     flag_of(listen.apis),
-                    listen.place
+                    listen.address
                 )
             })
         });
@@ -271,12 +275,12 @@ fn bind_address(address: SocketAddr) -> std::io::Result<TcpSocket> {
     Ok(socket)
 }
 
-fn open_audit((place, scope): (AuditPlace, AuditScope)) -> Result<Audit> {
-    let name = match &place {
-        AuditPlace::Stderr => "stderr".to_owned(),
-        AuditPlace::File(path) => path.display().to_string(),
+fn open_audit((address, scope): (AuditTarget, AuditScope)) -> Result<Audit> {
+    let name = match &address {
+        AuditTarget::Stderr => "stderr".to_owned(),
+        AuditTarget::File(path) => path.display().to_string(),
     };
-    Audit::open(place, scope).with_context(|| format!("--audit-log: cannot write {name}"))
+    Audit::open(address, scope).with_context(|| format!("--audit-log: cannot write {name}"))
 }
 
 /// Signals of a member. The handlers are installed before the start, so that a signal is not lost

@@ -68,7 +68,12 @@ pub(crate) struct RestoreFlags {
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// URLs at which the other members reach this one; the member's id is derived from them
-    #[arg(long, value_delimiter = ',', action = ArgAction::Set, default_value = "http://localhost:2380")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = "http://localhost:2380"
+    )]
     initial_advertise_peer_urls: Vec<String>,
     /// Members of the new cluster as NAME=URL,..., including this one [default: this member alone]
     #[arg(long, value_delimiter = ',', action = ArgAction::Set)]
@@ -167,11 +172,17 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
     let number = u32::from_be_bytes([first, second, third, fourth]);
     let text = match format {
         Format::Simple => format!(
-            "hash      {hash}\nrevision  {revision}\ncompacted {compact_revision}\nkeys      {keys}\nsize      {bytes}\n"
+            "hash      {hash}\nrevision  {revision}\ncompacted {compact_revision}\nkeys      \
+             {keys}\nsize      {bytes}\n"
         ),
         Format::Json => {
             let revision = revision.get();
-            let status = json!({ "hash": number, "revision": revision, "totalKey": keys, "totalSize": bytes });
+            let status = json!({
+                "hash": number,
+                "revision": revision,
+                "totalKey": keys,
+                "totalSize": bytes
+            });
             format!("{status}\n")
         }
         Format::Table => ctl::table(
@@ -201,7 +212,8 @@ fn restore(file: &Path, config: &RestoreConfig) -> Result<()> {
     )?;
     if config.bump.is_some() {
         eprintln!(
-            "If clients have seen a higher revision, for example after an earlier restore, restore again with a larger --bump-revision"
+            "If clients have seen a higher revision, for example after an earlier restore, \
+             restore again with a larger --bump-revision"
         );
     }
     Ok(())
@@ -219,7 +231,7 @@ pub(crate) enum ImportTask {
 ///
 /// # Errors
 ///
-/// As [`run`].
+/// Contradictory flags, an invalid snapshot, or a directory that cannot be created.
 pub(crate) fn import(task: &ImportTask) -> Result<()> {
     let ImportTask::EtcdSnapshot(flags) = task;
     let config = flags.config(RevisionBump(0))?;

@@ -16,14 +16,16 @@ use tracing_subscriber::registry::LookupSpan;
 use crate::config::LogFormat;
 
 /// Filter for libraries whose log lines help only their own developers. openraft logs a warning for
-/// each call that a member does not answer. It logs an error if two members change the membership
-/// at once, although one of them only has to retry, and if a call arrives while the member stops.
-const QUIET: &str = "openraft=error,openraft::raft::api::management=off,openraft::raft::raft_inner=off,fjall=warn,lsm_tree=warn";
+/// each call that a member does not respond to. It logs an error if two members change the
+/// membership at once, although one of them only has to retry, and if a call arrives while the
+/// member stops.
+const QUIET: &str = "openraft=error,openraft::raft::api::management=off,\
+    openraft::raft::raft_inner=off,fjall=warn,lsm_tree=warn";
 
 /// Handle to change the log level while the program runs.
-pub(crate) struct Level(Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>);
+pub(crate) struct LogLevelHandle(Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>);
 
-impl Level {
+impl LogLevelHandle {
     /// Changes the log level to `level`.
     ///
     /// # Errors
@@ -40,7 +42,7 @@ impl Level {
 /// # Errors
 ///
 /// `level` is invalid, or an output cannot be opened.
-pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Result<Level> {
+pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Result<LogLevelHandle> {
     let outputs = Outputs::open(outputs)?;
     let with_colours = outputs.is_terminal();
     let lines = tracing_subscriber::fmt()
@@ -55,7 +57,9 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
                 .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
-            Ok(Level(Box::new(move |filter| Ok(handle.reload(filter)?))))
+            Ok(LogLevelHandle(Box::new(move |filter| {
+                Ok(handle.reload(filter)?)
+            })))
         }
         LogFormat::Console => {
             let lines = lines
@@ -64,7 +68,9 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
                 .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
-            Ok(Level(Box::new(move |filter| Ok(handle.reload(filter)?))))
+            Ok(LogLevelHandle(Box::new(move |filter| {
+                Ok(handle.reload(filter)?)
+            })))
         }
     }
 }
@@ -81,7 +87,8 @@ fn filter(level: &str) -> Result<EnvFilter> {
         let is_level = word.parse::<LevelFilter>().is_ok();
         ensure!(
             is_level,
-            "--log-level {level:?}: it is debug, info, warn or error, or a filter such as info,watch=debug"
+            "--log-level {level:?}: it is debug, info, warn or error, or a filter such as \
+             info,watch=debug"
         );
     }
     EnvFilter::try_new(format!("{QUIET},{level}")).with_context(|| format!("--log-level {level:?}"))

@@ -5,7 +5,8 @@
 pub enum BoltError {
     /// The file is not a bbolt file.
     #[error(
-        "it is not a bbolt file: both of its heads are damaged or missing; if a member of Quorate saved it, use `quorate snapshot restore`"
+        "it is not a bbolt file: both of its heads are damaged or missing; if a member of Quorate \
+         saved it, use `quorate snapshot restore`"
     )]
     Foreign,
     /// The checksum at the end of the file does not match.

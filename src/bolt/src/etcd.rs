@@ -31,7 +31,7 @@ pub struct EtcdSnapshot {
 pub struct EtcdEvent {
     /// Its revision.
     pub revision: i64,
-    /// Its place within the revision.
+    /// Its position within the revision.
     pub sub: u32,
     /// Whether it deletes the key. Then only the key of `kv` is known.
     pub is_delete: bool,
@@ -74,7 +74,7 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn events(&self) -> Result<Vec<EtcdEvent>, BoltError> {
         self.tree
             .bucket(b"key")?
@@ -87,7 +87,7 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn compact_revision(&self) -> Result<i64, BoltError> {
         let meta = self.tree.bucket(b"meta")?;
         let names: [&[u8]; 2] = [b"scheduledCompactRev", b"finishedCompactRev"];
@@ -103,7 +103,7 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn applied(&self) -> Result<(u64, u64), BoltError> {
         let meta = self.tree.bucket(b"meta")?;
         let number = |name: &[u8]| {
@@ -120,7 +120,7 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn leases(&self) -> Result<Vec<EtcdLease>, BoltError> {
         decoded(self.tree.bucket(b"lease")?, "a lease")
     }
@@ -129,7 +129,7 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn auth(&self) -> Result<EtcdAuth, BoltError> {
         let auth = self.tree.bucket(b"auth")?;
         let value = |name: &[u8]| {
@@ -168,19 +168,19 @@ where
 }
 
 fn event(key: &[u8], value: Bytes) -> Result<EtcdEvent, BoltError> {
-    let (place, is_delete) = match key.split_at_checked(17) {
-        Some((place, b"")) => (place, false),
-        Some((place, b"t")) => (place, true),
+    let (position, is_delete) = match key.split_at_checked(17) {
+        Some((position, b"")) => (position, false),
+        Some((position, b"t")) => (position, true),
         Some(_) | None => return Err(BoltError::Damaged("the key of an event")),
     };
-    let (revision, sub) = revision(place)?;
+    let (revision, sub) = revision(position)?;
     let kv = KeyValue::decode(value).map_err(|_| BoltError::Damaged("an event"))?;
     if kv.key.is_empty()
         || (!is_delete
             && (kv.mod_revision != revision || !(1..=revision).contains(&kv.create_revision)))
     {
         return Err(BoltError::Damaged(
-            "an event with another revision than its place",
+            "an event with another revision than its key",
         ));
     }
     Ok(EtcdEvent {

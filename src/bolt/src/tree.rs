@@ -20,7 +20,7 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Foreign`].
+    /// [`BoltError::Foreign`]: the file has no valid bbolt header. Use a snapshot that etcd saved.
     pub fn open(file: Bytes) -> Result<Self, BoltError> {
         let meta = Meta::newest(&file)?;
         Ok(Self { file, meta })
@@ -30,7 +30,7 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Damaged`].
+    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn bucket(&self, name: &[u8]) -> Result<Vec<(Bytes, Bytes)>, BoltError> {
         let buckets = self.elements(self.meta.root)?;
         let Some(bucket) = buckets

@@ -106,7 +106,8 @@ pub fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "there are at most {LABELS_MAX} labels, of names and values of at most {LABEL_BYTES_MAX} bytes without control characters"
+        "there are at most {LABELS_MAX} labels, of names and values of at most {LABEL_BYTES_MAX} \
+         bytes without control characters"
     )))
 }
 

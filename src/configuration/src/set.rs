@@ -96,7 +96,8 @@ pub fn check_name(what: &str, name: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "{what} has a name of 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
+        "{what} has a name of 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and begins \
+         with a letter or a digit"
     )))
 }
 
@@ -114,7 +115,8 @@ pub fn check_item(key: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "an item's key has 1 to {KEY_BYTES_MAX} bytes and no control characters; no part between slashes is empty, '.' or '..'"
+        "an item's key has 1 to {KEY_BYTES_MAX} bytes and no control characters; no part between \
+         slashes is empty, '.' or '..'"
     )))
 }
 

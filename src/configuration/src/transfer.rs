@@ -33,7 +33,11 @@ const SET_BYTES: usize = 1024;
 /// Sets of a namespace.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"sets": [{"app": "shop", "env": "prod", "values": {"colour": "red", "pool.size": 50}}]}))]
+#[schema(example = json!({"sets": [{
+    "app": "shop",
+    "env": "prod",
+    "values": {"colour": "red", "pool.size": 50}
+}]}))]
 pub struct Transfer {
     /// The sets, each at most once.
     pub sets: Vec<TransferredSet>,

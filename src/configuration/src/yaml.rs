@@ -122,9 +122,18 @@ mod tests {
                 .iter()
                 .map(|key| ((*key).to_owned(), item.clone()))
                 .collect();
-            let schema = serde_json::json!({"properties": {"a": {"maximum": 1.5, "enum": [text, 7, null, true]}}});
+            let schema = serde_json::json!({"properties": {"a": {
+                "maximum": 1.5,
+                "enum": [text, 7, null, true]
+            }}});
             let values: serde_json::Value = keys.iter().map(|key| (*key, *text)).collect();
-            let set = serde_json::json!({"app": "shop", "env": "1", "values": values, "items": items, "schema": schema});
+            let set = serde_json::json!({
+                "app": "shop",
+                "env": "1",
+                "values": values,
+                "items": items,
+                "schema": schema
+            });
             let sets = serde_json::json!({"sets": [set]});
             let sent = transfer(&sets.to_string());
             let yaml = write_yaml(&sent).unwrap();

@@ -9,7 +9,7 @@ use openraft::{SnapshotPolicy, StepDownPolicy};
 
 use crate::{Error, MemberInfo, Reconfiguration};
 
-/// Minimum timeout of a question. If members are far apart, it is half an election timeout.
+/// Minimum timeout of a request. If members are far apart, it is half an election timeout.
 const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Log entries kept behind a snapshot, so that a member that was absent briefly catches up without
@@ -114,14 +114,14 @@ impl Config {
         }
     }
 
-    /// Maximum time that a follower waits for its leader before an election. A leader without an
-    /// answer from a quorum for as long may have been replaced. It exceeds the minimum by at least
-    /// half a heartbeat, so that members do not all become candidates at once.
+    /// Maximum time that a follower waits for its leader before an election. A leader without a
+    /// response from a quorum for as long may have been replaced. It exceeds the minimum by at
+    /// least half a heartbeat, so that members do not all become candidates at once.
     pub(crate) fn lease(&self) -> Duration {
         (self.election_timeout * 3 / 10).max(self.shortest_timeout() + self.heartbeat / 2)
     }
 
-    /// Timeout of a question to a member.
+    /// Timeout of a request to a member.
     pub(crate) fn response_timeout(&self) -> Duration {
         RESPONSE_TIMEOUT_MIN.max(self.election_timeout / 2)
     }

@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::Arc;
 
-use model::{ClusterId, LogId, LogIndex, MemberId, UnsupportedLevel};
+use model::{ClusterId, LogId, LogIndex, MemberId, UnsupportedClusterVersion};
 use thiserror::Error;
 
 /// The consensus cannot start or continue. The owner has to end the process, because nothing after
@@ -16,8 +16,14 @@ pub enum Error {
     #[error("consensus settings: {0}")]
     Config(String),
     /// The data directory belongs to another member or cluster.
-    #[error("data directory of member {found_member:x} of cluster {found_cluster:x}, started as member {member:x} of cluster {cluster:x}",
-        found_member = found_member.get(), found_cluster = found_cluster.get(), member = member.get(), cluster = cluster.get())]
+    #[error(
+        "data directory of member {found_member:x} of cluster {found_cluster:x}, started as member \
+         {member:x} of cluster {cluster:x}",
+        found_member = found_member.get(),
+        found_cluster = found_cluster.get(),
+        member = member.get(),
+        cluster = cluster.get()
+    )]
     ForeignData {
         /// Cluster that wrote the WAL.
         found_cluster: ClusterId,
@@ -30,7 +36,10 @@ pub enum Error {
     },
     /// The state has entries that the log lacks: one of the two directories was replaced, restored
     /// alone or lost.
-    #[error("the state has applied entry {applied}, but the log ends at {}", last.map_or("nothing".to_owned(), |id| id.to_string()))]
+    #[error(
+        "the state has applied entry {applied}, but the log ends at {}",
+        last.map_or("nothing".to_owned(), |id| id.to_string())
+    )]
     StateAheadOfLog {
         /// Last entry in the state.
         applied: LogId,
@@ -38,7 +47,10 @@ pub enum Error {
         last: Option<LogId>,
     },
     /// The log begins after the end of the state, so entries are missing.
-    #[error("the state has applied {}, but the log begins at entry {first}", applied.map_or("nothing".to_owned(), |id| id.to_string()))]
+    #[error(
+        "the state has applied {}, but the log begins at entry {first}",
+        applied.map_or("nothing".to_owned(), |id| id.to_string())
+    )]
     LogBehindState {
         /// Last entry in the state.
         applied: Option<LogId>,
@@ -61,10 +73,10 @@ pub enum Error {
         /// The entry of the log at that index.
         found: LogId,
     },
-    /// The log, or the cluster as another member reports it, is at a level that this build does not
-    /// support. Start the release that the text names.
+    /// The log, or the cluster as another member reports it, is at a cluster version that this
+    /// build does not support. Start the release that the text names.
     #[error(transparent)]
-    UnsupportedLevel(#[from] UnsupportedLevel),
+    UnsupportedClusterVersion(#[from] UnsupportedClusterVersion),
     /// Data with a valid checksum but an invalid form.
     #[error("corrupt data: {0}")]
     Corrupt(&'static str),
@@ -84,30 +96,32 @@ pub enum Error {
     /// The log lacks entries that this member had acknowledged to the leader. Continuing could lose
     /// them for the whole cluster.
     #[error(
-        "the log of this member lacks entry {0}, which it had acknowledged: its disk was lost, or put back to an earlier \
-         state"
+        "the log of this member lacks entry {0}, which it had acknowledged: its disk was lost, or \
+         put back to an earlier state"
     )]
     LostLog(LogId),
     /// The leader lacks committed entries that this member has. So most members have lost data, and
     /// this one may have the only copy.
     #[error(
-        "the other members have lost entries up to {0}, which were committed and which this member has: disks were lost, or put back to \
-         an earlier state. This member stops, and keeps its data"
+        "the other members have lost entries up to {0}, which were committed and which this member \
+         has: disks were lost, or put back to an earlier state. This member stops, and keeps its \
+         data"
     )]
     CommittedEntryReplaced(LogId),
     /// This member and others have founded two clusters, and only the other one has a leader.
     #[error(
-        "this member has founded a cluster that never had a leader, while cluster {:x} has one: --initial-cluster must \
-         be the same on all members", .0.get()
+        "this member has founded a cluster that never had a leader, while cluster {:x} has one: \
+         --initial-cluster must be the same on all members", .0.get()
     )]
-    OtherFounders(ClusterId),
+    OtherInitialMembers(ClusterId),
     /// The cluster had lost its majority, and another member continued as a new cluster, with all
     /// data of this member.
     #[error("{0} has continued this member's cluster alone, with all data of this member")]
     Succeeded(String),
     /// This member has continued as a new cluster, but its former cluster was only unreachable.
     #[error(
-        "the former cluster of this member is alive, led by {0}. This member stops; its data are kept"
+        "the former cluster of this member is alive, led by {0}. This member stops; its data are \
+         kept"
     )]
     FormerClusterAlive(String),
     /// openraft stopped by itself.
@@ -123,7 +137,7 @@ impl Error {
         match self {
             Self::Removed
             | Self::LostLog(_)
-            | Self::OtherFounders(_)
+            | Self::OtherInitialMembers(_)
             | Self::Succeeded(_)
             | Self::Corrupt(_)
             | Self::StateAheadOfLog { .. }
@@ -133,7 +147,7 @@ impl Error {
             | Self::ForeignData { .. }
             | Self::LogBehindState { .. }
             | Self::StateNotFetched { .. }
-            | Self::UnsupportedLevel(_)
+            | Self::UnsupportedClusterVersion(_)
             | Self::Thread(_)
             | Self::State(_)
             | Self::CommittedEntryReplaced(_)
@@ -200,7 +214,7 @@ pub enum ReadIndexError {
     /// There was no leader until the deadline.
     #[error("no leader")]
     NoLeader,
-    /// The deadline passed: too few members answered, or this one is behind.
+    /// The deadline passed: too few members responded, or this one is behind.
     #[error("timed out")]
     Timeout,
     /// This member is shutting down.
@@ -232,7 +246,7 @@ pub enum MembersError {
     /// Too few started voters would remain: start the members that were added first.
     #[error("re-configuration failed due to not enough started members")]
     NotEnoughStarted,
-    /// Too few voters answer the leader: repair the cluster first.
+    /// Too few voters respond to the leader: repair the cluster first.
     #[error("unhealthy cluster")]
     Unhealthy,
     /// Until the deadline, or until this member stopped, there was no leader or another change was

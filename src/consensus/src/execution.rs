@@ -54,7 +54,7 @@ impl Execution {
     ///
     /// # Errors
     ///
-    /// [`Error::Thread`].
+    /// [`Error::Thread`]: the operating system cannot start a thread. Fail the start.
     pub(crate) fn write_log(
         &self,
         log: wal::Log,

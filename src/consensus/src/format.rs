@@ -8,7 +8,7 @@
 //! stored membership  = 0x01 present:u8 [term:u64 index:u64] membership     log id of the entry that set it, if any did
 //! membership         = configs:list(config) nodes:list(node)
 //! config             = list(member:u64)                 voters; two configs while a change is in its joint phase
-//! node               = member:u64 newest_level:u32 name:text peer_urls:list(text) client_urls:list(text) role:u8
+//! node               = member:u64 max_cluster_version:u32 name:text peer_urls:list(text) client_urls:list(text) role:u8
 //! role               = 0 spare | 1 learner | 2 voter
 //! list               = count:u32 items
 //! text               = length:u32 UTF-8                 integers are little-endian
@@ -33,7 +33,7 @@ const MEMBERSHIP: u8 = 2;
 const STORED_MEMBERSHIP: u8 = 1;
 
 wire!(MemberInfo {
-    newest_level,
+    max_cluster_version,
     name,
     peer_urls,
     client_urls,
@@ -86,7 +86,7 @@ pub(crate) fn encode_stored_membership(stored: &StoredMembership) -> Bytes {
 ///
 /// # Errors
 ///
-/// [`Error::Corrupt`].
+/// [`Error::Corrupt`]: the bytes are not a membership. Do not use this state.
 pub(crate) fn decode_stored_membership(mut input: Bytes) -> Result<StoredMembership, Error> {
     if input.is_empty() {
         return Ok(StoredMembership::default());
@@ -123,7 +123,7 @@ fn put_membership(membership: &Membership, out: &mut BytesMut) {
 ///
 /// # Errors
 ///
-/// [`Error::Corrupt`].
+/// [`Error::Corrupt`]: the bytes are not a valid membership. Refuse the frame.
 pub(crate) fn decode_membership(mut input: Bytes) -> Result<Membership, Error> {
     let configs = Vec::<BTreeSet<u64>>::get(&mut input)?;
     let nodes = BTreeMap::<u64, MemberInfo>::decode(input)?;
@@ -142,7 +142,7 @@ impl From<CodecError> for Error {
 
 #[cfg(test)]
 mod tests {
-    use model::Level;
+    use model::ClusterVersion;
 
     use super::*;
 
@@ -155,7 +155,7 @@ mod tests {
             ],
             client_urls: vec![format!("http://127.0.0.1:{port}/")],
             voting_role: VotingRole::Spare,
-            newest_level: Level::new(port.into()),
+            max_cluster_version: ClusterVersion::new(port.into()),
         };
         let nodes = BTreeMap::from([
             (1, peer(1)),

@@ -1,6 +1,6 @@
 //! The API for the crates above: proposals, linearizable reads, leadership, and membership. Each
 //! call is implemented in the file of its subject (`propose`, `read_index`, `members`, `transfer`,
-//! `ask_leader`).
+//! `leader_requests`).
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -17,7 +17,7 @@ use crate::apply::machine::{self, Raft};
 use crate::apply::watermark::Watermark;
 use crate::leader::keepalives::Keepalive;
 use crate::leader::leadership::LeaderLease;
-use crate::leader::lease_authority::LeaseAuthority;
+use crate::leader::lease_source::LeaseSource;
 use crate::membership::refused_joins::RefusedJoins;
 use crate::membership::roster::Roster;
 use crate::membership::silent_members::SilentMembers;
@@ -48,7 +48,7 @@ pub struct Shared {
     pub(crate) raft: Raft,
     pub(crate) peers: Peers,
     pub(crate) applied: Applied,
-    /// Number of consecutive checks at which members have not answered this leader.
+    /// Number of consecutive checks at which members have not responded to this leader.
     pub(crate) silent_members: SilentMembers,
     pub(crate) refused_joins: RefusedJoins,
     /// The members of the cluster that have called this one since the last check.
@@ -60,7 +60,7 @@ pub struct Shared {
     pub(crate) reads: mpsc::Sender<ReadWaiter>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) leader_lease: LeaderLease,
-    pub(crate) lease_authority: OnceLock<Arc<dyn LeaseAuthority>>,
+    pub(crate) lease_source: OnceLock<Arc<dyn LeaseSource>>,
     pub(crate) hash_source: OnceLock<Arc<dyn HashSource>>,
     pub(crate) report_source: OnceLock<Arc<dyn ReportSource>>,
     pub(crate) server: ServerMetrics,
@@ -97,7 +97,7 @@ pub struct RaftStatus {
     /// Its term.
     pub term: Term,
     /// The leader, if it is known. None when this member has had no message from a leader for a
-    /// while, or when it leads and has had no answer from a quorum.
+    /// while, or when it leads and has had no response from a quorum.
     pub leader: Option<MemberId>,
     /// Whether it is the leader.
     pub is_leader: bool,
@@ -111,7 +111,7 @@ pub struct RaftStatus {
 
 impl Handle {
     /// Notes that this member stops, so that others do not hand the leadership over to it.
-    pub(crate) fn note_stop(&self) {
+    pub(crate) fn record_stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
@@ -186,8 +186,8 @@ impl Handle {
     /// Whether a flush waits for space on the disk. If writes continue, this member will soon stop
     /// applying them.
     #[must_use]
-    pub fn lacks_room(&self) -> bool {
-        self.applied.flushed.borrow().lacks_room
+    pub fn lacks_capacity(&self) -> bool {
+        self.applied.flushed.borrow().lacks_capacity
     }
 
     /// The last entry of the log.

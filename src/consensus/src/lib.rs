@@ -5,14 +5,14 @@
 //! linearizable reads through a [`Handle`]. Every applied batch goes to an [`ApplySink`].
 //!
 //! A reply means that the entry is on the disks of a quorum and applied here. A confirmed read
-//! includes every write answered before it. The error of a proposal shows whether the write may
+//! includes every write acknowledged before it. The error of a proposal shows whether the write may
 //! have happened. After a crash the log is replayed. openraft is configured in one place
 //! (`config`), because some of its defaults lose data.
 //!
 //! Every member accepts proposals and linearizable reads. A follower lets its leader decide, and
-//! answers from its own state.
+//! serves from its own state.
 //!
-//! Other crates interpret commands (`state`), serve watches, expire leases ([`LeaseAuthority`]),
+//! Other crates interpret commands (`state`), serve watches, expire leases ([`LeaseSource`]),
 //! and transport messages (`transport`). The owner ends the process after a fault, and deletes data
 //! that have become useless.
 
@@ -40,19 +40,19 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use apply::machine::{ApplySink, beside_other_tasks};
+pub use apply::machine::{ApplySink, block_in_place};
 pub use config::{CATCH_UP_ENTRIES, Config, JoinPolicy};
 pub use error::{Error, MembersError, ProposeError, ReadIndexError};
 pub use execution::{Execution, SyncDelay};
 pub use fault::OnFault;
 pub use handle::{Handle, RaftStatus};
 pub use leader::leadership::Leadership;
-pub use leader::lease_authority::{KeepaliveResult, LeaseAuthority, NotLeading};
+pub use leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
 pub use leader::transfer::TransferError;
-pub use log::opened_log::{LogPlace, OpenedLog};
+pub use log::opened_log::{LogLocation, OpenedLog};
 pub use log::owner::Owner;
 pub use membership::bootstrap::{Bootstrap, NewMember, Serve, find_cluster};
-pub use membership::probe::give_way;
+pub use membership::probe::yield_to_successor;
 pub use membership::reconfiguration::{MemberChange, Reconfiguration};
 pub use membership::refused_joins::WaitingMember;
 pub use membership::roster::Member;
@@ -62,7 +62,7 @@ pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;
 pub use propose::PROPOSAL_BYTES_MAX;
 pub use proto::quoratepb::{
-    DiskSpace, LeaseLife, ReportResponse as Report, SilentMember, TrafficStep,
+    DiskSpace, LeaseLifetime, ReportResponse as Report, SilentMember, TrafficStep,
 };
 pub use runtime::{SimProcess, by_clock, in_sim_process, secret};
 pub use snapshot::recover::{OtherVoters, RecoveredState};

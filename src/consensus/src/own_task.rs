@@ -1,7 +1,7 @@
-//! Waits for a permit, or for room in an inbox, that other clients also need.
+//! Waits for a permit, or for capacity in an inbox, that other clients also need.
 //!
-//! A future can be left unpolled: a gRPC stream sends its earlier answers while the next one waits,
-//! and its client may never read them. Such a future would get the permit and keep it. So a
+//! A future can be left unpolled: a gRPC stream sends its earlier responses while the next one
+//! waits, and its client may never read them. Such a future would get the permit and keep it. So a
 //! separate task waits in its place. A client can also hang up, so a separate task finishes work
 //! that holds a permit.
 
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_sender_that_nobody_polls_keeps_no_room_in_an_inbox() {
+    async fn a_sender_that_nobody_polls_keeps_no_capacity_in_an_inbox() {
         let (inbox, mut messages) = mpsc::channel(1);
         send_to_shared(&inbox, 1)
             .now_or_never()

@@ -83,8 +83,8 @@ pub struct Started {
 ///
 /// # Errors
 ///
-/// [`Error`]: no task is left running. Only [`Error::Config`] can be fixed in the settings; the others concern the
-/// data.
+/// [`Error`]: no task is left running. Only [`Error::Config`] can be fixed in the settings; the
+/// others concern the data.
 pub fn start(config: Config, parts: Parts) -> BoxFuture<'static, Result<Started, Error>> {
     Box::pin(start_parts(config, parts))
 }
@@ -255,7 +255,7 @@ impl Storage {
     }
 }
 
-/// Spawns the tasks that answer callers, and returns the handle.
+/// Spawns the tasks that serve callers, and returns the handle.
 fn serve(
     config: &Config,
     tasks: &mut Tasks,
@@ -375,9 +375,9 @@ fn durable(machine: &Machine) -> Result<Option<Durable>, Error> {
     }))
 }
 
-/// The very first start founds the cluster, like that of every founder, unless this member joins
-/// one. At a later start, the only voter of its cluster becomes a candidate at once. openraft does
-/// that by itself only if the member's last vote was for itself.
+/// The very first start founds the cluster, like that of every initial member, unless this member
+/// joins one. At a later start, the only voter of its cluster becomes a candidate at once. openraft
+/// does that by itself only if the member's last vote was for itself.
 async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> {
     if is_new && config.members.is_empty() {
         return Ok(());
@@ -389,7 +389,7 @@ async fn begin(raft: &Raft, config: &Config, is_new: bool) -> Result<(), Error> 
             .map(|(member, info)| (member.get(), info.clone()))
             .collect();
         return match raft.initialize(members).await {
-            // Another founder may have been faster, with the same members.
+            // Another initial member may have been faster, with the same members.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(not_a_member()),
             Err(error) => Err(Error::Stopped(error.to_string())),

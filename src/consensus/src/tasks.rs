@@ -102,7 +102,7 @@ impl Tasks {
     }
 
     /// Stops in reverse order. A leader hands over, so that the cluster continues without an
-    /// election. Then new proposals are refused, those in progress are answered, and the state is
+    /// election. Then new proposals are refused, those in progress are completed, and the state is
     /// flushed, so that the next start has nothing to replay. At last openraft, the tasks and the
     /// log's thread end. This takes at most about three seconds; nothing runs afterwards.
     ///
@@ -117,7 +117,7 @@ impl Tasks {
     async fn end(mut self) -> Result<(), Error> {
         let deadline = Instant::now() + GRACE;
         if let Some(handle) = self.handle.take() {
-            handle.note_stop();
+            handle.record_stop();
             handle.hand_over(|_| true, Instant::now() + HAND_OVER).await;
         }
         let _ = timeout_at(deadline, self.admission.drained()).await;

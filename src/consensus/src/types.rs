@@ -75,8 +75,8 @@ impl fmt::Display for Command {
     }
 }
 
-/// Receives openraft's answer to a proposal, and keeps the proposal's place in the pipeline until
-/// then.
+/// Receives openraft's response to a proposal, and keeps the proposal's permit in the pipeline
+/// until then.
 pub(crate) struct ProposalResponder<T> {
     waiting: oneshot::Sender<Result<T, ProposeError>>,
     _permit: Admitted,
@@ -103,13 +103,13 @@ impl<T> ProposalResponder<T> {
         }
     }
 
-    /// Answers that the proposal was not submitted.
+    /// Responds that the proposal was not submitted.
     pub(crate) fn refuse(self, error: ProposeError) {
         let _ = self.waiting.send(Err(error));
     }
 }
 
-/// openraft's answer to a proposal.
+/// openraft's result to a proposal.
 pub(crate) type Outcome = ClientWriteResult<TypeConfig>;
 
 /// A proposal that was committed and applied on this member.
@@ -121,7 +121,7 @@ pub struct Committed {
     pub reply: state::Reply,
 }
 
-/// The state machine's answer to a proposal; an error if it is lost.
+/// The state machine's result to a proposal; an error if it is lost.
 pub(crate) type ProposeResult = Result<Committed, ProposeError>;
 
 /// Data of a member in the replicated membership.
@@ -135,16 +135,16 @@ pub struct MemberInfo {
     pub client_urls: Vec<String>,
     /// Its eligibility to vote.
     pub voting_role: VotingRole,
-    /// Newest level that its build supports, as announced at its last start; 0 until it has
-    /// started.
+    /// Newest cluster version that its build supports, as announced at its last start; 0 until it
+    /// has started.
     pub max_cluster_version: ClusterVersion,
 }
 
 /// Eligibility of a member to vote. Raft's configuration has the present voters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VotingRole {
-    /// A member that gets a vote when that makes the cluster stronger: a founder, or one that
-    /// joined by itself.
+    /// A member that gets a vote when that makes the cluster stronger: an initial member, or one
+    /// that joined by itself.
     #[default]
     Spare,
     /// A member that gets no vote unless an operator promotes it.

@@ -61,7 +61,8 @@ impl ChildProcess {
     pub(crate) async fn wait(&mut self) -> Result<(), Exit> {
         loop {
             let signal = tokio::select! {
-                status = self.child.wait() => return Exit::of_status(status.map_err(|error| Exit::io(&error))?),
+                status = self.child.wait() =>
+                    return Exit::of_status(status.map_err(|error| Exit::io(&error))?),
                 signal = self.interrupts.next() => signal,
             };
             // In a terminal, the kernel sends SIGINT to the command as well.

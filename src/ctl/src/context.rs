@@ -2,7 +2,7 @@
 
 use etcd_client::Client;
 
-use crate::flags::Turn;
+use crate::flags::ClaimFlags;
 use crate::namespace::Namespace;
 use crate::show::Printer;
 
@@ -13,5 +13,5 @@ pub(crate) struct Context {
     pub(crate) out: Printer,
     /// Namespace of locks and elections. None for etcdctl.
     pub(crate) namespace: Option<Namespace>,
-    pub(crate) turn: Turn,
+    pub(crate) claim_flags: ClaimFlags,
 }

@@ -1,6 +1,6 @@
 //! Discovery of endpoints by DNS: `--discovery-srv` replaces `--endpoints`.
 
-use srv::{Resolver, Scheme, Service, ServiceKind};
+use net::srv::{Resolver, Scheme, Service, ServiceKind};
 
 use crate::exit::Exit;
 use crate::flags::Global;

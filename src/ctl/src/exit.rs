@@ -14,7 +14,7 @@ const ABSENT: u8 = 7;
 const TOO_LATE: u8 = 124;
 
 /// Exit code for all other errors of a command that runs a user's program.
-const BESIDE_A_PROGRAM: u8 = 125;
+const WITH_CHILD_PROCESS: u8 = 125;
 
 /// Exit code if the arguments cannot be used.
 const BAD_ARGS: u8 = 128;
@@ -93,7 +93,8 @@ impl Exit {
             .map(|errors| format!(": {errors}"))
             .unwrap_or_default();
         let hint = if problem.code() == "rollout-active" {
-            "; \"config rollout\" shows it, its action \"promote\" gives that release to all clients, and --abort-rollout withdraws it with its changes"
+            "; \"config rollout\" shows it, its action \"promote\" gives that release to all \
+             clients, and --abort-rollout withdraws it with its changes"
         } else {
             ""
         };
@@ -116,13 +117,13 @@ impl Exit {
     }
 
     /// Sets this program's exit codes apart from those of a user's program.
-    pub(crate) fn beside_a_program(self) -> Self {
+    pub(crate) fn with_child_process(self) -> Self {
         let is_distinct = self.is_passed_on || matches!(self.code, TOO_LATE | BAD_ARGS);
         if is_distinct {
             self
         } else {
             Self {
-                code: BESIDE_A_PROGRAM,
+                code: WITH_CHILD_PROCESS,
                 ..self
             }
         }
@@ -148,7 +149,7 @@ impl Exit {
     }
 
     /// The command failed, and has already printed the reason.
-    pub(crate) fn said() -> Self {
+    pub(crate) fn already_reported() -> Self {
         Self {
             code: 1,
             ..Self::default()
@@ -163,7 +164,7 @@ impl From<Error> for Exit {
             Error::Problem(problem) => Self::refused(problem),
             // etcdctl logs in while it connects, so a refused login counts as a failed connection.
             Error::Config(_) | Error::LeaseExpired => Self::bad_connection(text),
-            Error::Answer { .. } if text.starts_with("etcdserver: authentication failed") => {
+            Error::Status { .. } if text.starts_with("etcdserver: authentication failed") => {
                 Self::bad_connection(text)
             }
             Error::TimedOut { .. } => Self {
@@ -179,7 +180,7 @@ impl From<Error> for Exit {
 pub(crate) fn text_of(error: &Error) -> String {
     match error {
         Error::TimedOut { .. } => "context deadline exceeded".to_owned(),
-        Error::Answer { code, message } if !message.starts_with("etcdserver: ") => {
+        Error::Status { code, message } if !message.starts_with("etcdserver: ") => {
             format!("rpc error: code = {code:?} desc = {message}")
         }
         _ => error.to_string(),

@@ -4,9 +4,8 @@
 //!
 //! Outputs equal those of etcdctl 3.5 byte for byte, except etcdctl's log lines.
 //! `tests/it/etcdctl.rs` of the whole project compares the two. This crate parses arguments and
-//! prints answers. [`client`] sends the requests.
+//! prints responses. [`client`] sends the requests.
 
-mod duration;
 mod exit;
 mod flags;
 mod interrupts;

@@ -52,7 +52,8 @@ impl Namespace {
             return Ok(Self(text.to_owned()));
         }
         Err(format!(
-            "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
+            "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and \
+             begins with a letter or a digit"
         ))
     }
 
@@ -75,12 +76,14 @@ impl Namespace {
             || is_dots
         {
             return Err(Exit::bad_args(format!(
-                "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
+                "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither \
+                 '.' nor '..'"
             )));
         }
         if name.starts_with('/') {
             return Err(Exit::bad_args(format!(
-                "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: --raw"
+                "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: \
+                 --raw"
             )));
         }
         Ok(format!(

@@ -43,7 +43,7 @@ pub fn main(arguments: Vec<String>) -> ExitCode {
         let passes_on = ctl.passes_on_exit_code();
         execute(&name, ctl).map_err(|exit| {
             if passes_on {
-                exit.beside_a_program()
+                exit.with_child_process()
             } else {
                 exit
             }
@@ -67,8 +67,8 @@ fn parse(name: &str, arguments: Vec<String>) -> Result<Ctl, Exit> {
             let _ = error.print();
             Exit::default()
         }
-        _ if name == ETCDCTL => Exit::failed(sentence(&error, name)),
-        _ => Exit::bad_args(sentence(&error, name)),
+        _ if name == ETCDCTL => Exit::failed(error_message(&error, name)),
+        _ => Exit::bad_args(error_message(&error, name)),
     };
     let matches = parsed(
         &commands(name).bin_name(name),
@@ -79,7 +79,7 @@ fn parse(name: &str, arguments: Vec<String>) -> Result<Ctl, Exit> {
 }
 
 /// Returns the text for an error in the arguments: etcdctl's text if it has one, else clap's.
-fn sentence(error: &clap::Error, name: &str) -> String {
+fn error_message(error: &clap::Error, name: &str) -> String {
     use clap::error::{ContextKind, ContextValue};
     let context = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
@@ -125,7 +125,7 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
         global,
         command,
         namespace,
-        turn,
+        claim_flags,
     } = ctl;
     match command {
         Command::Version => return version(name),
@@ -152,7 +152,7 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
                 config,
                 out,
                 namespace,
-                turn,
+                claim_flags,
             },
             command,
         )

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::thread;
 
-use crate::LOOK_EVERY;
+use crate::CHECK_INTERVAL;
 
 /// Space of a disk, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub fn wait_for_free_space(path: &Path, bytes: u64, is_over: impl Fn() -> bool) 
         if is_over() {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(CHECK_INTERVAL);
     }
     Ok(())
 }
@@ -68,12 +68,15 @@ mod tests {
     fn waiting_for_space_ends_when_it_is_over() {
         let directory = tempfile::tempdir().unwrap();
         wait_for_free_space(directory.path(), 1, || true).unwrap();
-        let looks = Cell::new(0);
+        let checks = Cell::new(0);
         let is_over = || {
-            looks.set(looks.get() + 1);
-            looks.get() == 2
+            checks.set(checks.get() + 1);
+            checks.get() == 2
         };
         let error = wait_for_free_space(directory.path(), u64::MAX, is_over).unwrap_err();
-        assert_eq!((error.kind(), looks.get()), (io::ErrorKind::StorageFull, 2));
+        assert_eq!(
+            (error.kind(), checks.get()),
+            (io::ErrorKind::StorageFull, 2)
+        );
     }
 }

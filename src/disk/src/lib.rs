@@ -27,10 +27,10 @@ mod disk_space;
 const STEP_BYTES: u64 = 4 << 20;
 
 /// Time between two steps, in which others can use the disk.
-const PAUSE: Duration = Duration::from_millis(5);
+const STEP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time between two checks whether a file is deleted, or a disk has enough free space.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time limit of a search for deleted files. It is longer than a merge of large tables takes.
 const SEARCH_LIMIT: Duration = Duration::from_secs(600);
@@ -66,7 +66,8 @@ pub fn found_by(search: impl FnMut() -> Option<Vec<File>> + Send + 'static) {
 ///
 /// # Errors
 ///
-/// Those of [`fs::remove_dir_all`].
+/// The directory is missing, or an entry cannot be deleted. A part of the contents may be gone; a
+/// retry is safe.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
     let mut files = Vec::new();
     // Files that cannot be listed or opened are deleted anyway.
@@ -114,7 +115,7 @@ fn run(inbox: &Receiver<Task>) {
             let Ok(task) = inbox.recv() else { return };
             waiting.push(task);
         } else {
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(CHECK_INTERVAL);
         }
         waiting.extend(inbox.try_iter());
         waiting = waiting.into_iter().flat_map(advance).collect();
@@ -147,7 +148,7 @@ fn shorten(file: &File, mut bytes: u64) {
         if file.set_len(bytes).is_err() {
             return;
         }
-        thread::sleep(PAUSE);
+        thread::sleep(STEP_INTERVAL);
     }
 }
 
@@ -163,7 +164,7 @@ mod tests {
                 begun.elapsed() < Duration::from_secs(60),
                 "it keeps its space"
             );
-            thread::sleep(PAUSE);
+            thread::sleep(STEP_INTERVAL);
         }
     }
 
@@ -194,11 +195,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("late");
         let late = create(&path);
-        let mut looks = 0;
+        let mut checks = 0;
         let found = late.try_clone().unwrap();
         found_by(move || {
-            looks += 1;
-            (looks > 2).then(|| vec![found.try_clone().unwrap()])
+            checks += 1;
+            (checks > 2).then(|| vec![found.try_clone().unwrap()])
         });
         fs::remove_file(&path).unwrap();
         wait_until_short(&late);

@@ -21,7 +21,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn auth_enable(&self) -> Result<AuthEnableResponse, Error> {
         let request = AuthEnableRequest {};
         self.write(request, |channel, request| async move {
@@ -34,7 +35,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn auth_disable(&self) -> Result<AuthDisableResponse, Error> {
         let request = AuthDisableRequest {};
         self.write(request, |channel, request| async move {
@@ -47,7 +49,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn auth_status(&self) -> Result<AuthStatusResponse, Error> {
         let request = AuthStatusRequest {};
         self.read(request, |channel, request| async move {
@@ -60,7 +63,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn user_add(
         &self,
         request: AuthUserAddRequest,
@@ -75,7 +79,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn user_get(&self, name: &str) -> Result<AuthUserGetResponse, Error> {
         let request = AuthUserGetRequest {
             name: name.to_owned(),
@@ -90,7 +95,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn user_list(&self) -> Result<AuthUserListResponse, Error> {
         let request = AuthUserListRequest {};
         self.read(request, |channel, request| async move {
@@ -103,7 +109,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn user_delete(&self, name: &str) -> Result<AuthUserDeleteResponse, Error> {
         let request = AuthUserDeleteRequest {
             name: name.to_owned(),
@@ -118,7 +125,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn user_change_password(
         &self,
         request: AuthUserChangePasswordRequest,
@@ -133,7 +141,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn user_grant_role(
         &self,
         user: &str,
@@ -153,7 +162,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn user_revoke_role(
         &self,
         user: &str,
@@ -173,7 +183,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn role_add(&self, name: &str) -> Result<AuthRoleAddResponse, Error> {
         let request = AuthRoleAddRequest {
             name: name.to_owned(),
@@ -188,7 +199,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn role_get(&self, role: &str) -> Result<AuthRoleGetResponse, Error> {
         let request = AuthRoleGetRequest {
             role: role.to_owned(),
@@ -203,7 +215,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn role_list(&self) -> Result<AuthRoleListResponse, Error> {
         let request = AuthRoleListRequest {};
         self.read(request, |channel, request| async move {
@@ -216,7 +229,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn role_delete(&self, role: &str) -> Result<AuthRoleDeleteResponse, Error> {
         let request = AuthRoleDeleteRequest {
             role: role.to_owned(),
@@ -231,7 +245,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn role_grant_permission(
         &self,
         request: AuthRoleGrantPermissionRequest,
@@ -248,7 +263,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn role_revoke_permission(
         &self,
         request: AuthRoleRevokePermissionRequest,

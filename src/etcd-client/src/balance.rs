@@ -1,5 +1,6 @@
-//! Load balancing: chooses the member for each request. By default the members take turns. A sticky
-//! client stays with one member until it fails. Members that have just failed come last.
+//! Load balancing: chooses the member for each request. By default the members are used
+//! round-robin. A sticky client stays with one member until it fails. Members that have just failed
+//! come last.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -103,14 +104,16 @@ pub fn random() -> u64 {
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     let dial = Dial::to(endpoint, config, &["h2"])?;
     let origin = dial.url.origin()?;
-    let endpoint = Endpoint::from_shared(format!(
+    let mut endpoint = Endpoint::from_shared(format!(
         "http://{}",
         origin.authority().map_or("", |a| a.as_str())
     ))
     .map_err(|error| Error::Config(format!("{endpoint:?}: {error}")))?
     .origin(origin)
-    .http2_keep_alive_interval(config.keep_alive_time)
     .keep_alive_timeout(config.keep_alive_timeout);
+    if let Some(interval) = config.keep_alive_time {
+        endpoint = endpoint.http2_keep_alive_interval(interval);
+    }
     Ok(Target {
         channel: endpoint.connect_with_connector_lazy(dial),
         avoided_until: Mutex::new(None),

@@ -1,4 +1,4 @@
-//! Sends a request until a member answers it: chooses members, adds the token, repeats failed
+//! Sends a request until a member responds to it: chooses members, adds the token, repeats failed
 //! attempts, and ends at the deadline.
 //!
 //! A request that could take effect twice is repeated only if no member can have received it.
@@ -18,7 +18,7 @@ use crate::error::Failure;
 use crate::token::{METADATA, TokenCell, is_stale};
 use crate::{Config, Error};
 
-/// First pause after all members have failed. It doubles up to [`BACKOFF_MAX`].
+/// First backoff after all members have failed. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
@@ -55,7 +55,7 @@ pub(crate) struct Caller {
     token: TokenCell,
 }
 
-/// Pause before the next attempt, with exponential growth.
+/// Exponential backoff between attempts.
 #[derive(Debug)]
 pub(crate) struct Backoff(Duration);
 
@@ -158,11 +158,11 @@ impl Caller {
             };
             attempt.is_sent = was_sent;
             attempt.reason = Some(failure.reason());
-            if failure.is_passing() {
+            if failure.is_transient() {
                 self.avoid(&chosen);
             }
             match &failure {
-                Failure::Answer(status)
+                Failure::Status(status)
                     if is_stale(status)
                         && self.config.renews_tokens()
                         && renewals < RENEWALS_MAX =>
@@ -172,12 +172,12 @@ impl Caller {
                     continue;
                 }
                 Failure::NeverSent(_) => {}
-                Failure::Lost(_) | Failure::Answer(_)
-                    if replay != Replay::Unsafe && failure.is_passing() =>
+                Failure::Lost(_) | Failure::Status(_)
+                    if replay != Replay::Unsafe && failure.is_transient() =>
                 {
                     attempt.is_sent |= replay == Replay::Once;
                 }
-                Failure::Lost(_) | Failure::Answer(_) => return Err(failure.into_error()),
+                Failure::Lost(_) | Failure::Status(_) => return Err(failure.into_error()),
             }
             if number % self.balance.len() == 0 {
                 backoff.wait().await;
@@ -214,7 +214,7 @@ impl Caller {
             }
             return Ok(());
         };
-        let ask = AuthenticateRequest {
+        let request = AuthenticateRequest {
             name: user.name.clone(),
             password: user.password.clone(),
         };
@@ -224,11 +224,11 @@ impl Caller {
             number += 1;
             let chosen = self.choose();
             let failure = match AuthClient::new(chosen.channel.clone())
-                .authenticate(ask.clone())
+                .authenticate(request.clone())
                 .await
             {
-                Ok(answer) => {
-                    self.token.put(Some(sendable(answer.into_inner().token)?));
+                Ok(response) => {
+                    self.token.put(Some(sendable(response.into_inner().token)?));
                     return Ok(());
                 }
                 Err(status) if is_switched_off(&status) => {
@@ -237,7 +237,7 @@ impl Caller {
                 }
                 Err(status) => Failure::of(status),
             };
-            if !failure.is_passing() {
+            if !failure.is_transient() {
                 return Err(failure.into_error());
             }
             self.avoid(&chosen);

@@ -39,7 +39,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::new`].
+    /// [`Error::Config`]: the endpoint or a TLS file cannot be used. Correct the settings.
     pub fn only(&self, endpoint: &str) -> Result<Self, Error> {
         Self::new(Config {
             endpoints: vec![endpoint.to_owned()],

@@ -14,7 +14,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn member_list(
         &self,
         request: MemberListRequest,
@@ -29,7 +30,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn member_add(&self, request: MemberAddRequest) -> Result<MemberAddResponse, Error> {
         self.write(request, |channel, request| async move {
             ClusterClient::new(channel).member_add(request).await
@@ -41,7 +43,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn member_remove(&self, id: u64) -> Result<MemberRemoveResponse, Error> {
         let request = MemberRemoveRequest { id };
         self.write(request, |channel, request| async move {
@@ -54,7 +57,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn member_update(
         &self,
         request: MemberUpdateRequest,
@@ -69,7 +73,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn member_promote(&self, id: u64) -> Result<MemberPromoteResponse, Error> {
         let request = MemberPromoteRequest { id };
         self.write(request, |channel, request| async move {

@@ -20,7 +20,7 @@ pub struct Config {
     pub token: Option<Token>,
     /// Settings of TLS. If they are set, an endpoint without a scheme is taken as `https`.
     pub tls: Option<Tls>,
-    /// Prefix that the client adds to each key in requests and removes from each key in answers.
+    /// Prefix that the client adds to each key in requests and removes from each key in responses.
     /// Empty: none.
     pub namespace: Bytes,
     /// Timeout of a connection attempt.
@@ -29,9 +29,9 @@ pub struct Config {
     /// a lock.
     pub request_timeout: Duration,
     /// Time without data after which a connection with open requests is pinged. Servers refuse
-    /// pings more often than every 5 s.
-    pub keep_alive_time: Duration,
-    /// Time without an answer to a ping after which the connection counts as lost.
+    /// pings more often than every 5 s. `None` turns pings off.
+    pub keep_alive_time: Option<Duration>,
+    /// Time without a response to a ping after which the connection counts as lost.
     pub keep_alive_timeout: Duration,
     /// Maximum size of a request in bytes.
     pub request_bytes_max: usize,
@@ -41,7 +41,7 @@ pub struct Config {
     /// member.
     pub require_leader: bool,
     /// Sends all requests to one member until it fails, and then to the next. By default, the
-    /// members take turns.
+    /// members are used round-robin.
     pub is_sticky: bool,
 }
 
@@ -89,7 +89,7 @@ impl Config {
             namespace: Bytes::new(),
             connect_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(5),
-            keep_alive_time: Duration::from_secs(10),
+            keep_alive_time: Some(Duration::from_secs(10)),
             keep_alive_timeout: Duration::from_secs(6),
             request_bytes_max: 2 * 1024 * 1024,
             response_bytes_max: i32::MAX as usize,

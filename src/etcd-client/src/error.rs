@@ -14,9 +14,9 @@ pub enum Error {
     /// The settings of the client are invalid. Nothing was sent.
     #[error("{0}")]
     Config(String),
-    /// A member answered with an error.
+    /// A member responded with an error.
     #[error("{message}")]
-    Answer {
+    Status {
         /// Status code of gRPC.
         code: Code,
         /// Error text. It is part of etcd's API.
@@ -25,8 +25,11 @@ pub enum Error {
     /// The connection was lost after a write was sent.
     #[error("the connection was lost, and the request may have taken effect: {0}")]
     Interrupted(String),
-    /// No member answered in time.
-    #[error("no answer within {waited:?}{}", reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default())]
+    /// No member responded in time.
+    #[error(
+        "no response within {waited:?}{}",
+        reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default()
+    )]
     TimedOut {
         /// Time that the client has waited.
         waited: Duration,
@@ -74,14 +77,14 @@ pub enum Error {
 /// Reason why a member refused a request. The page `/problems/CODE` of any member explains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Status of the answer.
+    /// Status of the response.
     pub status: StatusCode,
-    /// The whole problem document. If the answer has no JSON, its text.
+    /// The whole problem document. If the response has no JSON, its text.
     pub document: Value,
 }
 
 impl Problem {
-    /// Returns the stable code of the problem, such as `config-not-found`. Empty if the answer is
+    /// Returns the stable code of the problem, such as `config-not-found`. Empty if the response is
     /// not from a member.
     #[must_use]
     pub fn code(&self) -> &str {
@@ -97,7 +100,7 @@ impl Problem {
             .filter(|text| !text.is_empty());
         detail
             .or(self.status.canonical_reason())
-            .unwrap_or("the answer has no text")
+            .unwrap_or("the response has no text")
     }
 }
 
@@ -109,7 +112,7 @@ impl Error {
         match self {
             Self::Interrupted(_) => true,
             Self::TimedOut { is_sent, .. } => *is_sent,
-            Self::Answer { code, .. } => matches!(
+            Self::Status { code, .. } => matches!(
                 code,
                 Code::Unavailable
                     | Code::Unknown
@@ -136,18 +139,18 @@ impl Error {
         matches!(self, Self::Problem(problem) if problem.code() == code)
     }
 
-    /// Returns the gRPC status code, if a member has answered.
+    /// Returns the gRPC status code, if a member has responded.
     #[must_use]
     pub const fn code(&self) -> Option<Code> {
-        if let Self::Answer { code, .. } = self {
+        if let Self::Status { code, .. } = self {
             Some(*code)
         } else {
             None
         }
     }
 
-    pub(crate) fn answer(status: &Status) -> Self {
-        Self::Answer {
+    pub(crate) fn from_status(status: &Status) -> Self {
+        Self::Status {
             code: status.code(),
             message: status.message().to_owned(),
         }
@@ -161,14 +164,14 @@ pub(crate) enum Failure {
     NeverSent(String),
     /// The connection was lost after the request was sent.
     Lost(String),
-    /// A member answered with an error.
-    Answer(Status),
+    /// A member responded with an error.
+    Status(Status),
 }
 
 impl Failure {
     pub(crate) fn of(status: Status) -> Self {
         let Some(source) = status.source() else {
-            return Self::Answer(status);
+            return Self::Status(status);
         };
         let mut cause = Some(source);
         let mut is_sent = true;
@@ -187,24 +190,24 @@ impl Failure {
 
     /// Whether a retry can succeed, at another member or later. Only requests that may be executed
     /// twice are retried.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NeverSent(_) | Self::Lost(_) => true,
-            Self::Answer(status) => status.code() == Code::Unavailable,
+            Self::Status(status) => status.code() == Code::Unavailable,
         }
     }
 
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::NeverSent(reason) | Self::Lost(reason) => reason.clone(),
-            Self::Answer(status) => status.message().to_owned(),
+            Self::Status(status) => status.message().to_owned(),
         }
     }
 
     pub(crate) fn into_error(self) -> Error {
         match self {
             Self::NeverSent(reason) | Self::Lost(reason) => Error::Interrupted(reason),
-            Self::Answer(status) => Error::answer(&status),
+            Self::Status(status) => Error::from_status(&status),
         }
     }
 }

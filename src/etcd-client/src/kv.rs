@@ -26,7 +26,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Answer`], [`Error::TimedOut`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
         self.namespace
             .range(&mut request.key, &mut request.range_end);
@@ -44,7 +45,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Answer`], [`Error::TimedOut`], [`Error::Interrupted`]: see [`Error::may_have_happened`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn put(&self, mut request: PutRequest) -> Result<PutResponse, Error> {
         self.namespace.key(&mut request.key);
         let kv = self.kv();
@@ -61,7 +63,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn delete(
         &self,
         mut request: DeleteRangeRequest,
@@ -83,7 +86,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Error> {
         let is_read = request.success.iter().chain(&request.failure).all(is_read);
         self.namespace.txn(&mut request);
@@ -105,7 +109,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse, Error> {
         let kv = self.kv();
         let send = |channel, request| {

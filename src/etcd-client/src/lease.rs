@@ -1,6 +1,6 @@
 //! Requests for leases, and the task that renews a lease ([`KeepAlive`]).
 //!
-//! The task counts the TTL from the moment at which it sent the last answered renewal. So the
+//! The task counts the TTL from the moment at which it sent the last acknowledged renewal. So the
 //! client takes a lease as lost before the cluster ends it.
 
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub struct KeepAlive {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// The newest answer, and the earliest time at which the lease can end.
+    /// The newest response, and the earliest time at which the lease can end.
     Renewed(LeaseKeepAliveResponse, Instant),
     Ended(Error),
 }
@@ -51,7 +51,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn lease_grant(&self, ttl_secs: i64, id: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl: ttl_secs, id };
         self.write(request, |channel, request| async move {
@@ -64,7 +65,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse, Error> {
         let request = LeaseRevokeRequest { id };
         self.write(request, |channel, request| async move {
@@ -77,7 +79,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn lease_time_to_live(
         &self,
         request: LeaseTimeToLiveRequest,
@@ -97,7 +100,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
         let send =
             |channel, request| async move { LeaseClient::new(channel).lease_leases(request).await };
@@ -108,36 +112,38 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::LeaseExpired`]; as [`Self::range`].
+    /// [`Error::LeaseExpired`]: the lease has ended; grant a new one. [`Error::Status`]: a member
+    /// refused the request. [`Error::TimedOut`]: no member responded in time. A retry is safe.
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         let send = |channel, request: tonic::Request<LeaseKeepAliveRequest>| async move {
             let (metadata, extensions, message) = request.into_parts();
             let stream = tokio_stream::once(message);
             let request = tonic::Request::from_parts(metadata, extensions, stream);
-            let mut answers = LeaseClient::new(channel)
+            let mut responses = LeaseClient::new(channel)
                 .lease_keep_alive(request)
                 .await?
                 .into_inner();
-            let answer = answers
+            let response = responses
                 .message()
                 .await?
                 .ok_or_else(|| Status::unavailable("the stream ended"))?;
-            Ok(tonic::Response::new(answer))
+            Ok(tonic::Response::new(response))
         };
-        let answer = self.read(LeaseKeepAliveRequest { id }, send).await?;
-        if answer.ttl <= 0 {
+        let response = self.read(LeaseKeepAliveRequest { id }, send).await?;
+        if response.ttl <= 0 {
             Err(Error::LeaseExpired)
         } else {
-            Ok(answer)
+            Ok(response)
         }
     }
 
-    /// Starts a task that renews a lease three times within its TTL, at any member that answers. It
-    /// ends when the returned handle is dropped.
+    /// Starts a task that renews a lease three times within its TTL, at any member that responds.
+    /// It ends when the returned handle is dropped.
     ///
     /// # Errors
     ///
-    /// As [`Self::keep_alive_once`], for the first renewal.
+    /// The first renewal failed, and no task runs. [`Error::LeaseExpired`]: grant a new lease.
+    /// After other errors, a retry is safe.
     pub async fn keep_alive(&self, id: i64) -> Result<KeepAlive, Error> {
         let sent = Instant::now();
         let first = self.keep_alive_once(id).await?;
@@ -163,8 +169,8 @@ impl KeepAlive {
     ///
     /// # Errors
     ///
-    /// The renewals have ended: [`Error::LeaseExpired`], also if no member has answered within the
-    /// TTL; [`Error::Answer`].
+    /// The renewals have ended: [`Error::LeaseExpired`], also if no member has responded within the
+    /// TTL; [`Error::Status`].
     ///
     /// # Cancel safety
     ///
@@ -184,7 +190,7 @@ impl KeepAlive {
     /// # Cancel safety
     ///
     /// Nothing is lost.
-    pub async fn runs_out(&mut self) -> (Error, Instant) {
+    pub async fn expiring(&mut self) -> (Error, Instant) {
         loop {
             let (expires, margin) = match &*self.state.borrow_and_update() {
                 State::Renewed(response, expires) => {
@@ -224,7 +230,8 @@ struct Renewal {
     client: Client,
     id: i64,
     period: Duration,
-    /// Earliest time at which the lease can end: its TTL after the last answered renewal was sent.
+    /// Earliest time at which the lease can end: its TTL after the last acknowledged renewal was
+    /// sent.
     expires: Instant,
     report: watch::Sender<State>,
 }
@@ -257,7 +264,7 @@ impl Renewal {
         let _ = requests.try_send(LeaseKeepAliveRequest { id: self.id });
         let sent = Instant::now();
         let failed = match timeout_at(self.expires, client.lease_keep_alive(request)).await {
-            Ok(Ok(answers)) => self.exchange(&requests, sent, answers.into_inner()).await,
+            Ok(Ok(responses)) => self.exchange(&requests, sent, responses.into_inner()).await,
             Ok(Err(status)) => Failed::Status(status),
             Err(_) => Failed::Expired,
         };
@@ -271,8 +278,8 @@ impl Renewal {
         }
         caller.avoid(&chosen);
         match Failure::of(status) {
-            Failure::Answer(status) if is_final(status.code()) => Err(Error::answer(&status)),
-            Failure::NeverSent(_) | Failure::Lost(_) | Failure::Answer(_) => Ok(()),
+            Failure::Status(status) if is_final(status.code()) => Err(Error::from_status(&status)),
+            Failure::NeverSent(_) | Failure::Lost(_) | Failure::Status(_) => Ok(()),
         }
     }
 
@@ -280,25 +287,25 @@ impl Renewal {
         &mut self,
         requests: &mpsc::Sender<LeaseKeepAliveRequest>,
         mut sent: Instant,
-        mut answers: Streaming<LeaseKeepAliveResponse>,
+        mut responses: Streaming<LeaseKeepAliveResponse>,
     ) -> Failed {
         let mut ticks = interval_at(sent + self.period, self.period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = sleep_until(self.expires) => return Failed::Expired,
-                answer = answers.message() => match answer {
-                    Ok(Some(answer)) if answer.ttl <= 0 => return Failed::Expired,
-                    Ok(Some(answer)) => {
-                        self.expires = sent + seconds(answer.ttl);
-                        self.report.send_replace(State::Renewed(answer, self.expires));
+                response = responses.message() => match response {
+                    Ok(Some(response)) if response.ttl <= 0 => return Failed::Expired,
+                    Ok(Some(response)) => {
+                        self.expires = sent + seconds(response.ttl);
+                        self.report.send_replace(State::Renewed(response, self.expires));
                     }
                     Ok(None) => return Failed::Status(Status::unavailable("the stream ended")),
                     Err(status) => return Failed::Status(status),
                 },
                 _ = ticks.tick() => {
-                    // If the queue is full, the previous renewal is still unsent, and its answer is
-                    // enough.
+                    // If the queue is full, the previous renewal is still unsent, and its response
+                    // is enough.
                     if requests.try_send(LeaseKeepAliveRequest { id: self.id }).is_ok() {
                         sent = Instant::now();
                     }

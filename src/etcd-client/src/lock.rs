@@ -19,8 +19,8 @@ use crate::request::{
 };
 use crate::{Client, Error, KeepAlive};
 
-/// Pause after a failed watch.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Backoff after a failed watch.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A lease that a task renews, for claims. Call [`Session::end`], so that other clients need not
 /// wait until the lease expires.
@@ -45,7 +45,8 @@ impl Session {
     ///
     /// # Errors
     ///
-    /// As [`Client::lease_grant`] and [`Client::keep_alive`].
+    /// The grant or the first renewal was refused or got no response. A retry is safe: a lease that
+    /// was granted expires after its TTL.
     pub async fn new(client: &Client, ttl_secs: i64) -> Result<Self, Error> {
         let lease = client.lease_grant(ttl_secs, 0).await?.id;
         let keep_alive = client.keep_alive(lease).await?;
@@ -79,23 +80,24 @@ impl Session {
     /// # Cancel safety
     ///
     /// Nothing is lost.
-    pub async fn runs_out(&mut self) -> (Error, Instant) {
-        self.keep_alive.runs_out().await
+    pub async fn expiring(&mut self) -> (Error, Instant) {
+        self.keep_alive.expiring().await
     }
 
     /// Joins the queue for `name`. If this session is already in the queue, returns its claim.
     ///
     /// # Errors
     ///
-    /// As [`Client::txn`].
+    /// A member refused the claim, or no response arrived. If [`Error::may_have_happened`], the
+    /// claim may exist: retry, or end the session.
     pub async fn claim(&self, name: &[u8], value: impl Into<Bytes>) -> Result<Claim, Error> {
         let prefix = Bytes::from([name, b"/"].concat());
         let key = Bytes::from([name, format!("/{:x}", self.lease).as_bytes()].concat());
-        let mut place = put(key.clone(), value);
-        place.lease = self.lease;
+        let mut claim = put(key.clone(), value);
+        claim.lease = self.lease;
         let request = txn(
             [create_revision_is(key.clone(), 0)],
-            [then_put(place)],
+            [then_put(claim)],
             [then_range(get(key.clone()))],
         );
         let response = self.client.txn(request).await?;
@@ -122,7 +124,8 @@ impl Session {
     ///
     /// # Errors
     ///
-    /// As [`Client::lease_revoke`]. After an error, the lease ends when its TTL has passed.
+    /// A member refused the revocation, or no response arrived. No retry is needed: the lease ends
+    /// when its TTL has passed.
     pub async fn end(self) -> Result<(), Error> {
         drop(self.keep_alive);
         self.client.lease_revoke(self.lease).await.map(drop)
@@ -147,7 +150,8 @@ impl Claim {
     ///
     /// # Errors
     ///
-    /// [`Error::ClaimLost`] when the key is gone; as [`Client::range`] and [`Client::watch`].
+    /// [`Error::ClaimLost`]: the key is gone; make a new claim. After other errors, a read or a
+    /// watch has failed, and the claim may still be queued: wait again, or leave.
     ///
     /// # Cancel safety
     ///
@@ -184,7 +188,7 @@ impl Claim {
         let mut from = self.revision + 1;
         loop {
             if self.wait_for_deletion(&self.key, from).await.is_err() {
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_BACKOFF).await;
             }
             // The key may have been deleted, or only compacted.
             if let Ok(own) = self.client.range(get(self.key.clone())).await {
@@ -204,7 +208,8 @@ impl Claim {
     ///
     /// # Errors
     ///
-    /// As [`Client::delete`].
+    /// A member refused the delete, or no response arrived. The claim may remain: end the session
+    /// to release it.
     pub async fn leave(self) -> Result<(), Error> {
         self.client.delete(delete(self.key.clone())).await.map(drop)
     }

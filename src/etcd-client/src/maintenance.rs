@@ -18,7 +18,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         let request = StatusRequest {};
         self.read(request, |channel, request| async move {
@@ -31,7 +32,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
         self.read(request, |channel, request| async move {
@@ -44,7 +46,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn defragment(&self) -> Result<DefragmentResponse, Error> {
         let request = DefragmentRequest {};
         self.write(request, |channel, request| async move {
@@ -57,7 +60,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Error> {
         self.write(request, |channel, request| async move {
             MaintenanceClient::new(channel).alarm(request).await
@@ -69,7 +73,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn move_leader(&self, target_id: u64) -> Result<MoveLeaderResponse, Error> {
         let request = MoveLeaderRequest { target_id };
         self.write(request, |channel, request| async move {
@@ -82,7 +87,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::put`].
+    /// A member refused the request, or no response arrived. If [`Error::may_have_happened`], it
+    /// may still take effect: check before a retry.
     pub async fn downgrade(&self, request: DowngradeRequest) -> Result<DowngradeResponse, Error> {
         self.write(request, |channel, request| async move {
             MaintenanceClient::new(channel).downgrade(request).await
@@ -101,7 +107,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let send = |channel, request| async move {
             MaintenanceClient::new(channel).snapshot(request).await
@@ -115,7 +122,7 @@ impl Snapshot {
     ///
     /// # Errors
     ///
-    /// [`Error::Answer`]; [`Error::Interrupted`]: the file is incomplete.
+    /// [`Error::Status`]; [`Error::Interrupted`]: the file is incomplete.
     pub async fn next(&mut self) -> Result<Option<SnapshotResponse>, Error> {
         self.0
             .message()

@@ -23,7 +23,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Answer`] if the member cannot be reached or has no metrics at this endpoint;
+    /// [`Error::Status`] if the member cannot be reached or has no metrics at this endpoint;
     /// [`Error::TimedOut`].
     pub async fn metrics(&self) -> Result<String, Error> {
         let config = &self.caller.config;
@@ -59,7 +59,7 @@ async fn fetch(dial: Dial) -> Result<String, Error> {
     let response = sender.send_request(request).await.map_err(unavailable)?;
     if response.status() != StatusCode::OK {
         return Err(unavailable(format!(
-            "/metrics is answered with {}",
+            "/metrics responded with {}",
             response.status()
         )));
     }
@@ -72,7 +72,7 @@ async fn fetch(dial: Dial) -> Result<String, Error> {
 
 /// Makes the gRPC error for an unavailable member.
 fn unavailable(reason: impl ToString) -> Error {
-    Error::Answer {
+    Error::Status {
         code: Code::Unavailable,
         message: reason.to_string(),
     }

@@ -1,5 +1,5 @@
 //! Namespace of a client: a prefix that the client adds to all keys in requests, and removes from
-//! all keys in answers. The caller never sees it.
+//! all keys in responses. The caller never sees it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use proto::etcdserverpb::request_op::Request;

@@ -24,8 +24,8 @@ use crate::{BoxError, Client, Error, Problem};
 const JSON: &str = "application/json";
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Answer of a member in the type that `call.rs` expects for all APIs.
-type Answer<T> = Result<Response<http::Response<T>>, Status>;
+/// Response of a member in the type that `call.rs` expects for all APIs.
+type RestResponse<T> = Result<Response<http::Response<T>>, Status>;
 
 /// A stream of JSON lines.
 #[derive(Debug)]
@@ -59,14 +59,14 @@ impl Lines {
 }
 
 impl Client {
-    /// Sends a request whose URI is a path, such as `/v1/sessions`. The body of the answer is
+    /// Sends a request whose URI is a path, such as `/v1/sessions`. The body of the response is
     /// parsed as JSON, or is a string if it is not JSON. Only a `GET` is repeated at the next
-    /// member if a member cannot answer now (status 503).
+    /// member if a member cannot respond now (status 503).
     ///
     /// # Errors
     ///
-    /// [`Error::Problem`] if a member refuses the request; otherwise as [`Self::range`] for `GET`,
-    /// as [`Self::put`] for all other methods.
+    /// [`Error::Problem`]: a member refused the request; its code says why. After a timeout or a
+    /// lost connection, a write may still commit: check before a retry. A `GET` is safe to retry.
     pub async fn rest(
         &self,
         request: http::Request<Bytes>,
@@ -78,7 +78,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::rest`].
+    /// [`Error::Problem`]: a member refused the request; its code says why. After a timeout or a
+    /// lost connection, a write may still commit: check before a retry. A `GET` is safe to retry.
     pub async fn rest_wait(
         &self,
         request: http::Request<Bytes>,
@@ -86,13 +87,16 @@ impl Client {
         self.exchange(TimeLimit::Endless, request).await
     }
 
-    /// Repeats a request until a member gives a final answer: a success, or a problem that a retry
-    /// cannot solve. A `POST` has an idempotency key, so all attempts together take effect once. A
-    /// body that is a string is sent as plain text. The answer is parsed as [`Self::rest`] does.
+    /// Repeats a request until a member gives a final response: a success, or a problem that a
+    /// retry cannot solve. A `POST` has an idempotency key, so all attempts together take effect
+    /// once. A body that is a string is sent as plain text. The response is parsed as
+    /// [`Self::rest`] does.
     ///
     /// # Errors
     ///
-    /// [`Error::Problem`]: a member refuses the request. [`Error::Answer`]: a member refuses the token. [`Error::TimedOut`]: no member answers.
+    /// [`Error::Problem`]: a member refused the request; its code says why. [`Error::Status`]: a
+    /// member refused the credentials. [`Error::TimedOut`]: no final response arrived in time, and
+    /// a write may still commit.
     pub async fn request(
         &self,
         request: Builder,
@@ -106,7 +110,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Self::request`].
+    /// [`Error::Problem`]: a member refused the request; its code says why. [`Error::Status`]: a
+    /// member refused the credentials. [`Error::TimedOut`]: no final response arrived in time, and
+    /// a write may still commit.
     pub async fn request_within(
         &self,
         request: Builder,
@@ -162,13 +168,13 @@ impl Client {
                 .await
                 .map_err(lost)?
         };
-        let answer = self
+        let response = self
             .caller
             .call(Replay::Unsafe, TimeLimit::Connected, request, send)
             .await?;
-        match answer.status() {
+        match response.status() {
             StatusCode::OK => Ok(Lines {
-                body: answer.into_body(),
+                body: response.into_body(),
                 text: Vec::new(),
                 silence_max,
             }),
@@ -193,8 +199,8 @@ impl Client {
     }
 }
 
-/// Sends a request, and returns as soon as the head of the answer is there.
-async fn open(mut channel: Channel, request: Request<http::Request<Bytes>>) -> Answer<Body> {
+/// Sends a request, and returns as soon as the head of the response is there.
+async fn open(mut channel: Channel, request: Request<http::Request<Bytes>>) -> RestResponse<Body> {
     let (metadata, _, request) = request.into_parts();
     let mut request = request.map(|body| Body::new(Full::new(body)));
     if let Some(token) = metadata.into_headers().remove(METADATA) {
@@ -206,7 +212,7 @@ async fn open(mut channel: Channel, request: Request<http::Request<Bytes>>) -> A
     Ok(Response::new(channel.call(request).await.map_err(lost)?))
 }
 
-async fn send(channel: Channel, request: Request<http::Request<Bytes>>) -> Answer<Bytes> {
+async fn send(channel: Channel, request: Request<http::Request<Bytes>>) -> RestResponse<Bytes> {
     let is_read = request.get_ref().method() == Method::GET;
     let has_token = request.metadata().contains_key(METADATA);
     let (head, body) = open(channel, request).await?.into_inner().into_parts();
@@ -216,49 +222,49 @@ async fn send(channel: Channel, request: Request<http::Request<Bytes>>) -> Answe
             Err(Status::unauthenticated("etcdserver: invalid auth token"))
         }
         StatusCode::SERVICE_UNAVAILABLE if is_read => {
-            Err(Status::unavailable("the member cannot answer now"))
+            Err(Status::unavailable("the member cannot respond now"))
         }
         _ => Ok(Response::new(http::Response::from_parts(head, body))),
     }
 }
 
-/// Parses the body of an answer as JSON, or as a string if it is not JSON. A status from 400 on is
+/// Parses the body of a response as JSON, or as a string if it is not JSON. A status from 400 on is
 /// a problem.
-fn parsed(answer: http::Response<Bytes>) -> Result<http::Response<Value>, Problem> {
-    let kind = answer
+fn parsed(response: http::Response<Bytes>) -> Result<http::Response<Value>, Problem> {
+    let kind = response
         .headers()
         .get(CONTENT_TYPE)
         .and_then(|kind| kind.to_str().ok());
     let is_json = kind.is_some_and(|kind| kind.contains("json"));
-    let answer = answer.map(|body| match serde_json::from_slice(&body) {
+    let response = response.map(|body| match serde_json::from_slice(&body) {
         Ok(json) if is_json => json,
         _ => String::from_utf8_lossy(&body).into(),
     });
-    if answer.status().as_u16() < 400 {
-        return Ok(answer);
+    if response.status().as_u16() < 400 {
+        return Ok(response);
     }
     Err(Problem {
-        status: answer.status(),
-        document: answer.into_body(),
+        status: response.status(),
+        document: response.into_body(),
     })
 }
 
-/// Parses an answer. Returns an error for a problem that a retry can solve.
+/// Parses a response. Returns an error for a problem that a retry can solve.
 async fn decided(
-    answer: http::Response<Bytes>,
+    response: http::Response<Bytes>,
 ) -> Result<Response<Result<http::Response<Value>, Problem>>, Status> {
-    let problem = match parsed(answer) {
-        Ok(answer) => return Ok(Response::new(Ok(answer))),
+    let problem = match parsed(response) {
+        Ok(response) => return Ok(Response::new(Ok(response))),
         Err(problem) => problem,
     };
-    // Answers of proxies have no problem document.
-    let is_passing = problem.document["retryable"]
+    // Responses of proxies have no problem document.
+    let is_transient = problem.document["retryable"]
         .as_bool()
         .unwrap_or(matches!(problem.status.as_u16(), 502..=504));
     if problem.status == StatusCode::UNAUTHORIZED {
         return Err(Status::unauthenticated(problem.detail()));
     }
-    if !is_passing {
+    if !is_transient {
         return Ok(Response::new(Err(problem)));
     }
     sleep(seconds(&problem.document["retry_after"])).await;
@@ -271,7 +277,7 @@ pub fn escaped(name: &str) -> PercentEncode<'_> {
     utf8_percent_encode(name, NON_ALPHANUMERIC)
 }
 
-/// Parses a duration in an answer, such as "6.666s". Returns zero if there is none.
+/// Parses a duration in a response, such as "6.666s". Returns zero if there is none.
 #[must_use]
 pub fn seconds(duration: &Value) -> Duration {
     let seconds = duration

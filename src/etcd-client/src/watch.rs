@@ -49,7 +49,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::TimedOut`] when no member can be reached; [`Error::Answer`], [`Error::Compacted`],
+    /// [`Error::TimedOut`] when no member can be reached; [`Error::Status`], [`Error::Compacted`],
     /// [`Error::WatchCanceled`].
     pub async fn watch(&self, mut request: WatchCreateRequest) -> Result<Watcher, Error> {
         if request.key.is_empty() && !self.caller.config.namespace.is_empty() {
@@ -83,7 +83,7 @@ impl Watcher {
     /// # Errors
     ///
     /// [`Error::Compacted`] if the next events were compacted; [`Error::WatchCanceled`],
-    /// [`Error::Answer`]. All later calls return the same error.
+    /// [`Error::Status`]. All later calls return the same error.
     ///
     /// # Cancel safety
     ///
@@ -100,9 +100,9 @@ impl Watcher {
         next
     }
 
-    /// Requests the revision up to which the watch has received all events. The answer comes
+    /// Requests the revision up to which the watch has received all events. The response comes
     /// through [`Self::next`] as a response without events. A server that still has many old events
-    /// to send may not answer.
+    /// to send may not respond.
     pub fn request_progress(&self) {
         if let Some(stream) = &self.stream {
             let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest {}));
@@ -128,7 +128,7 @@ impl Watcher {
                 Ok(None) => self.stream = None,
                 Err(status) => {
                     self.stream = None;
-                    judge(status)?;
+                    check_status(status)?;
                 }
             }
         }
@@ -198,10 +198,10 @@ impl Watcher {
             Ok((_, None)) => Ok(Opened::Failed),
             Err(status) if is_stale(&status) => Ok(Opened::Stale {
                 generation,
-                refused: Error::answer(&status),
+                refused: Error::from_status(&status),
             }),
             Err(status) => {
-                judge(status)?;
+                check_status(status)?;
                 self.client.caller.avoid(&chosen);
                 Ok(Opened::Failed)
             }
@@ -265,14 +265,14 @@ enum Opened {
 
 /// Returns an error if it ends the watch. After all others, the watch resumes. The rule is that of
 /// etcd's own client.
-fn judge(status: Status) -> Result<(), Error> {
+fn check_status(status: Status) -> Result<(), Error> {
     match Failure::of(status) {
         Failure::NeverSent(_) | Failure::Lost(_) => Ok(()),
-        Failure::Answer(status)
+        Failure::Status(status)
             if matches!(status.code(), Code::Unavailable | Code::Internal) || is_stale(&status) =>
         {
             Ok(())
         }
-        Failure::Answer(status) => Err(Error::answer(&status)),
+        Failure::Status(status) => Err(Error::from_status(&status)),
     }
 }

@@ -3,6 +3,7 @@
 //! Only this crate uses the library directly. Each function here first installs ring as the
 //! provider of the library. Keys, claims and rules belong to the callers.
 
+pub mod issuers;
 mod provider;
 
 use jsonwebtoken::crypto;
@@ -26,7 +27,7 @@ pub mod jwk {
     /// # Errors
     ///
     /// The key does not fit the algorithm, or cannot be read.
-    pub fn public_half(key: &EncodingKey, algorithm: Algorithm) -> Result<Jwk, errors::Error> {
+    pub fn public_key_of(key: &EncodingKey, algorithm: Algorithm) -> Result<Jwk, errors::Error> {
         provider::install();
         Jwk::from_encoding_key(key, algorithm)
     }
@@ -37,7 +38,7 @@ pub mod jwk {
 /// # Errors
 ///
 /// The key does not fit the algorithm, or cannot be read.
-pub fn verifying_half(
+pub fn verifying_key_of(
     key: &EncodingKey,
     algorithm: Algorithm,
 ) -> Result<DecodingKey, errors::Error> {
@@ -46,7 +47,7 @@ pub fn verifying_half(
         AlgorithmFamily::Ed => {
             provider::ed_public(key.as_bytes()).map(|public| DecodingKey::from_ed_der(&public))
         }
-        _ => DecodingKey::from_jwk(&jwk::public_half(key, algorithm)?),
+        _ => DecodingKey::from_jwk(&jwk::public_key_of(key, algorithm)?),
     }
 }
 
@@ -69,7 +70,7 @@ pub fn encode<T: Serialize>(
 ///
 /// # Errors
 ///
-/// The first rule that the token breaks.
+/// The token is invalid; the error names the first rule that it breaks. Refuse the token.
 pub fn decode<T: DeserializeOwned>(
     token: &str,
     key: &DecodingKey,

@@ -18,7 +18,7 @@ fn tokens() -> impl Iterator<Item = (Algorithm, &'static str, DecodingKey)> {
             .replace("KEY-----M", "KEY-----\nM")
             .replace("-----END", "\n-----END");
         let key = match algorithm.family() {
-            AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(key.as_bytes())),
+            AlgorithmFamily::Hmac => DecodingKey::from_secret(key.as_bytes()),
             AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(pem.as_bytes()),
             AlgorithmFamily::Ec => DecodingKey::from_ec_pem(pem.as_bytes()),
             AlgorithmFamily::Ed => DecodingKey::from_ed_pem(pem.as_bytes()),
@@ -60,7 +60,7 @@ fn a_changed_claim_breaks_the_signature() {
 
 #[test]
 fn the_public_half_checks_what_the_private_one_signed() {
-    let rsa = include_bytes!("../../issuers/src/tests/rsa.pem");
+    let rsa = testkit::RSA_KEY.as_bytes();
     let new = |kind| {
         rcgen::KeyPair::generate_for(kind)
             .expect("a key")
@@ -89,7 +89,7 @@ fn the_public_half_checks_what_the_private_one_signed() {
             key,
         )
         .expect("a token");
-        let public = jwt::verifying_half(key, algorithm).expect("its public half");
+        let public = jwt::verifying_key_of(key, algorithm).expect("its public half");
         let decoded = jwt::decode::<Value>(&token, &public, &Validation::new(algorithm));
         assert_eq!(decoded.expect("a valid token").header.alg, algorithm);
     }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use crate::grant::{DIGEST_DIGITS, TENANT_DIGITS};
 use crate::{
-    AlarmChange, AuthCommand, ClusterNote, DeleteRequest, Grant, LeaseId, Level, PutRequest,
-    Revision, SetQuota, TxnRequest,
+    AlarmChange, AuthCommand, ClusterRecord, ClusterVersion, DeleteRequest, Grant, LeaseId,
+    PutRequest, Revision, SetQuota, TxnRequest,
 };
 
 /// A change of the replicated state. A changed behaviour arrives as a new variant, never as a new
@@ -91,13 +91,13 @@ pub enum Command {
         target: Option<Bytes>,
     },
     /// Keep a note about the cluster itself.
-    Cluster(ClusterNote),
+    Cluster(ClusterRecord),
     /// Change users or roles, or enable or disable authentication.
     Auth(AuthCommand),
     /// Change the quota of a namespace.
     SetQuota(SetQuota),
-    /// Raise the cluster to this level; no effect if it is there already.
-    RaiseLevel(Level),
+    /// Raise the cluster to this version; no effect if it is there already.
+    RaiseClusterVersion(ClusterVersion),
 }
 
 /// Remaining time to live of one lease.
@@ -175,7 +175,7 @@ impl Identity {
         }
     }
 
-    /// The name under which it shares turns and limits with other clients. A user is its own
+    /// The name under which it shares permits and limits with other clients. A user is its own
     /// tenant. All subjects of one issuer with rights in the same namespaces are one tenant,
     /// because a client can get tokens for many subjects.
     #[must_use]
@@ -208,7 +208,7 @@ impl Identity {
             .unwrap_or(client)
     }
 
-    /// Its name as the owner of stored answers. A subject has a mark, because a user can have the
+    /// Its name as the owner of stored responses. A subject has a mark, because a user can have the
     /// same name.
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {

@@ -95,11 +95,11 @@ mod tests {
         for millis in [0, 1, 2, 3, 4, 5] {
             durations.observe(Duration::from_millis(millis));
         }
-        let picture = durations.counts();
+        let snapshot = durations.counts();
         assert_eq!(
-            picture.buckets,
+            snapshot.buckets,
             [(0.001, 2), (0.002, 1), (0.004, 2), (f64::INFINITY, 1)]
         );
-        assert_eq!((picture.count, picture.seconds), (6, 0.015));
+        assert_eq!((snapshot.count, snapshot.seconds), (6, 0.015));
     }
 }

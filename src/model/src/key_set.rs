@@ -7,32 +7,34 @@ use crate::KeyRange;
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// First key, and the first key after the span; none if the span has no end.
-type Span = (Bytes, Option<Bytes>);
+type Interval = (Bytes, Option<Bytes>);
 
 /// Spans in ascending order that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
-    spans: Vec<Span>,
+    intervals: Vec<Interval>,
 }
 
 impl KeySet {
     /// No key at all.
     #[must_use]
     pub const fn empty() -> Self {
-        Self { spans: Vec::new() }
+        Self {
+            intervals: Vec::new(),
+        }
     }
 
     /// The union of `ranges`.
     #[must_use]
     pub fn of<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> Self {
-        let mut spans: Vec<Span> = ranges
+        let mut intervals: Vec<Interval> = ranges
             .into_iter()
             .filter(|range| !range.is_empty())
-            .map(span)
+            .map(interval)
             .collect();
-        spans.sort_by(|(a, _), (b, _)| a.cmp(b));
-        let mut merged: Vec<Span> = Vec::with_capacity(spans.len());
-        for (start, end) in spans {
+        intervals.sort_by(|(a, _), (b, _)| a.cmp(b));
+        let mut merged: Vec<Interval> = Vec::with_capacity(intervals.len());
+        for (start, end) in intervals {
             match merged.last_mut() {
                 Some((_, last)) if last.as_ref().is_none_or(|last| start <= *last) => {
                     if by_end(last.as_ref(), end.as_ref()).is_lt() {
@@ -42,13 +44,13 @@ impl KeySet {
                 Some(_) | None => merged.push((start, end)),
             }
         }
-        Self { spans: merged }
+        Self { intervals: merged }
     }
 
     /// Whether the set contains all of `range`. An empty range counts as its first key.
     #[must_use]
     pub fn covers(&self, range: &KeyRange) -> bool {
-        let Some((_, last)) = self.span_at(range.start()) else {
+        let Some((_, last)) = self.interval_at(range.start()) else {
             return false;
         };
         match range {
@@ -62,13 +64,13 @@ impl KeySet {
     /// Whether `key` is in the set.
     #[must_use]
     pub fn covers_key(&self, key: &[u8]) -> bool {
-        self.span_at(key).is_some()
+        self.interval_at(key).is_some()
     }
 
     /// Whether one of `keys` is in the set. It looks up one key for each span, not all of them.
     #[must_use]
     pub fn covers_any(&self, keys: &BTreeSet<Bytes>) -> bool {
-        self.spans.iter().any(|(start, end)| {
+        self.intervals.iter().any(|(start, end)| {
             keys.range::<Bytes, _>(start..)
                 .next()
                 .is_some_and(|key| end.as_ref().is_none_or(|end| key < end))
@@ -78,36 +80,40 @@ impl KeySet {
     /// Whether any key of `range` is in the set.
     #[must_use]
     pub fn meets(&self, range: &KeyRange) -> bool {
-        let (start, end) = span(range);
+        let (start, end) = interval(range);
         let before = self
-            .spans
+            .intervals
             .partition_point(|(_, last)| last.as_ref().is_some_and(|last| *last <= start));
-        self.spans
+        self.intervals
             .get(before)
             .is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
     }
 
     /// Its keys as disjoint ranges.
     pub(crate) fn ranges(&self) -> impl Iterator<Item = KeyRange> {
-        self.spans.iter().cloned().map(|(start, end)| match end {
-            Some(end) => KeyRange::Span { start, end },
-            None => KeyRange::From(start),
-        })
+        self.intervals
+            .iter()
+            .cloned()
+            .map(|(start, end)| match end {
+                Some(end) => KeyRange::Span { start, end },
+                None => KeyRange::From(start),
+            })
     }
 
-    pub(crate) fn span_at(&self, key: &[u8]) -> Option<&Span> {
+    pub(crate) fn interval_at(&self, key: &[u8]) -> Option<&Interval> {
         let after = self
-            .spans
+            .intervals
             .partition_point(|(start, _)| start.as_ref() <= key);
-        let span = self.spans.get(after.checked_sub(1)?)?;
-        span.1
+        let interval = self.intervals.get(after.checked_sub(1)?)?;
+        interval
+            .1
             .as_ref()
             .is_none_or(|end| key < end.as_ref())
-            .then_some(span)
+            .then_some(interval)
     }
 }
 
-fn span(range: &KeyRange) -> Span {
+fn interval(range: &KeyRange) -> Interval {
     match range {
         KeyRange::Single(key) => (key.clone(), Some(successor(key))),
         KeyRange::From(start) => (start.clone(), None),
@@ -150,7 +156,7 @@ mod tests {
     #[test]
     fn adjacent_ranges_are_merged() {
         let set = set(&[("c", "e"), ("a", "b"), ("b", "c"), ("k", ""), ("k\0", "l")]);
-        assert_eq!(set.spans.len(), 2);
+        assert_eq!(set.intervals.len(), 2);
         assert!(set.covers(&range(("a", "e"))) && set.covers(&range(("k", "l"))));
         assert!(
             !set.covers(&range(("a", "f")))
@@ -193,20 +199,24 @@ mod tests {
         /// The set equals the union, key by key. Keys of four bytes represent all that lies between
         /// keys of at most three.
         #[test]
-        fn it_is_the_union(ranges in ranges(), asked in ranges()) {
+        fn it_is_the_union(ranges in ranges(), requested in ranges()) {
             let set = KeySet::of(&ranges);
             let keys: Vec<Bytes> = (0u32..1024).flat_map(|n| {
-                let bytes = [(n >> 8 & 3) as u8, (n >> 6 & 3) as u8, (n >> 4 & 3) as u8, (n >> 2 & 3) as u8];
+                let bytes = [
+                    (n >> 8 & 3) as u8, (n >> 6 & 3) as u8, (n >> 4 & 3) as u8, (n >> 2 & 3) as u8
+                ];
                 (0..=4).map(move |length| Bytes::copy_from_slice(&bytes[..length]))
             }).collect();
             let in_union = |key: &Bytes| ranges.iter().any(|range| range.contains(key));
             for key in &keys {
                 prop_assert_eq!(set.covers_key(key), in_union(key));
             }
-            for range in asked.iter().filter(|range| !range.is_empty()) {
+            for range in requested.iter().filter(|range| !range.is_empty()) {
                 let unbounded = matches!(range, KeyRange::From(_));
                 let covered = keys.iter().filter(|key| range.contains(key)).all(in_union)
-                    && (!unbounded || ranges.iter().any(|range| matches!(range, KeyRange::From(_))));
+                    && (
+                        !unbounded || ranges.iter().any(|range| matches!(range, KeyRange::From(_)))
+                    );
                 prop_assert_eq!(set.covers(range), covered, "{:?}", range);
                 let met = keys.iter().any(|key| range.contains(key) && in_union(key));
                 prop_assert_eq!(set.meets(range), met, "{:?}", range);

@@ -8,7 +8,8 @@
 mod alarm;
 mod applied;
 mod auth;
-mod cluster_note;
+mod cluster_record;
+mod cluster_version;
 mod codec;
 mod command;
 mod durations;
@@ -17,7 +18,6 @@ mod grant;
 mod key;
 mod key_set;
 mod kv;
-mod level;
 mod namespace_quota;
 mod numbers;
 mod quota_cost;
@@ -33,7 +33,8 @@ mod wire;
 pub use alarm::{Alarm, AlarmCause, AlarmChange, AlarmKind};
 pub use applied::{AppliedBatch, AuthChange, Change, LeaseChange};
 pub use auth::{AUTH_NAME_BYTES_MAX, Access, AuthCommand, Permission, ROOT, TokenDigest};
-pub use cluster_note::{ClusterNote, Succession};
+pub use cluster_record::{ClusterRecord, Succession};
+pub use cluster_version::UnsupportedClusterVersion;
 pub use codec::DEPTH_MAX;
 pub use command::{Command, Identity, LeaseCheckpoint, Proposal};
 pub use durations::{DurationCounts, Durations};
@@ -42,11 +43,10 @@ pub use grant::Grant;
 pub use key::KeyRange;
 pub use key_set::KeySet;
 pub use kv::{Event, EventKind, KeyValue};
-pub use level::UnsupportedLevel;
 pub use namespace_quota::{
     LimitedResource, NAMESPACE_BYTES_MAX, Quota, SetQuota, Usage, namespace_of,
 };
-pub use numbers::{ClusterId, LeaseId, Level, LogId, LogIndex, MemberId, Revision, Term};
+pub use numbers::{ClusterId, ClusterVersion, LeaseId, LogId, LogIndex, MemberId, Revision, Term};
 pub use rejection::Rejection;
 pub use request::{
     Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder,

@@ -146,7 +146,7 @@ impl Quota {
     ///
     /// # Errors
     ///
-    /// [`Rejection::QuotaExceeded`].
+    /// [`Rejection::QuotaExceeded`]: the usage would grow beyond a limit. Refuse the write.
     pub fn check(&self, before: Usage, after: Usage) -> Result<(), Rejection> {
         for (resource, limit, before, after) in [
             (LimitedResource::Keys, self.keys, before.keys, after.keys),

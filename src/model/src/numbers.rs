@@ -67,9 +67,9 @@ number! {
 }
 
 number! {
-    /// Level of a cluster: the version of its log, its state and its messages. Levels count from 1.
-    /// A new cluster is at 0 until all its members have announced the levels that they support.
-    Level, u32
+    /// Cluster version: the version of its log, its state and its messages. Versions count from 1.
+    /// A new cluster is at 0 until all its members have announced the versions that they support.
+    ClusterVersion, u32
 }
 
 number! {

@@ -54,7 +54,7 @@ impl Command {
             | Self::Cluster(_)
             | Self::Auth(_)
             | Self::SetQuota(_)
-            | Self::RaiseLevel(_) => 0,
+            | Self::RaiseClusterVersion(_) => 0,
         }
     }
 }

@@ -108,7 +108,7 @@ pub enum Rejection {
     /// A role without a name.
     #[error("etcdserver: role name is empty")]
     RoleNameEmpty,
-    /// The user does not exist, or the password is wrong. The answer does not show which.
+    /// The user does not exist, or the password is wrong. The response does not show which.
     #[error("etcdserver: authentication failed, invalid user ID or password")]
     AuthFailed,
     /// A password for a user that only certificates authenticate.

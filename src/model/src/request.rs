@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{KeyRange, LeaseId, Revision};
 
-/// Order of a range's answer.
+/// Order of a range's response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
     /// By key; with a target other than the key, ascending *after* the limit was applied (etcd's
@@ -42,7 +42,7 @@ pub struct RangeRequest {
     pub limit: i64,
     /// Read as of this revision; zero or less means the latest.
     pub revision: Revision,
-    /// Order of the answer.
+    /// Order of the response.
     pub order: SortOrder,
     /// Property to sort by.
     pub target: SortTarget,
@@ -211,7 +211,7 @@ impl TxnRequest {
         )
     }
 
-    /// Whether a read view can answer it: it has only ranges, in both branches. Nested transactions
+    /// Whether a read view can serve it: it has only ranges, in both branches. Nested transactions
     /// exclude that, even read-only ones (etcd's rule).
     #[must_use]
     pub fn is_read_only(&self) -> bool {
@@ -231,7 +231,7 @@ impl TxnRequest {
         })
     }
 
-    /// Whether the local state can answer it: all ranges are serializable. A transaction without
+    /// Whether the local state can serve it: all ranges are serializable. A transaction without
     /// operations counts as such (etcd's quirk).
     #[must_use]
     pub fn is_serializable(&self) -> bool {

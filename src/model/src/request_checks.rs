@@ -62,7 +62,7 @@ impl RangeRequest {
     ///
     /// # Errors
     ///
-    /// [`Rejection::EmptyKey`].
+    /// [`Rejection::EmptyKey`]: the request names no key. Refuse it.
     pub fn check(&self) -> Result<(), Rejection> {
         check_range(&self.range)
     }
@@ -103,7 +103,7 @@ impl DeleteRequest {
     ///
     /// # Errors
     ///
-    /// [`Rejection::EmptyKey`].
+    /// [`Rejection::EmptyKey`]: the request names no key. Refuse it.
     pub fn check(&self) -> Result<(), Rejection> {
         check_range(&self.range)
     }

@@ -3,7 +3,7 @@
 
 use crate::{KeyValue, Revision};
 
-/// Answer to a range.
+/// Response to a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResponse {
     /// Revision of the store at the time of the read; not the requested revision.
@@ -16,7 +16,7 @@ pub struct RangeResponse {
     pub count: i64,
 }
 
-/// Answer to a put.
+/// Response to a put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PutResponse {
     /// Revision of the write.
@@ -25,7 +25,7 @@ pub struct PutResponse {
     pub previous: Option<KeyValue>,
 }
 
-/// Answer to a delete.
+/// Response to a delete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteResponse {
     /// Revision of the deletion; the current one when nothing was deleted.
@@ -36,7 +36,7 @@ pub struct DeleteResponse {
     pub previous: Vec<KeyValue>,
 }
 
-/// Answer to one operation of a transaction.
+/// Response to one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResponse {
     /// To a range.
@@ -49,13 +49,13 @@ pub enum OpResponse {
     Txn(TxnResponse),
 }
 
-/// Answer to a transaction.
+/// Response to a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnResponse {
     /// Revision after the transaction.
     pub revision: Revision,
     /// Whether all conditions held.
     pub succeeded: bool,
-    /// One answer for each operation of the branch that ran, in order.
+    /// One response for each operation of the branch that ran, in order.
     pub responses: Vec<OpResponse>,
 }

@@ -149,7 +149,7 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may(&self, right: Right, range: &KeyRange) -> Result<(), Rejection> {
         granted(self.is_root || self.keys[right as usize].covers(range))
     }
@@ -158,7 +158,7 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may_with_key(&self, right: Right, key: &[u8]) -> Result<(), Rejection> {
         granted(self.is_root || self.keys[right as usize].covers_key(key))
     }
@@ -168,7 +168,7 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may_with_any(&self, right: Right, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
         granted(self.is_root || self.keys[right as usize].covers_any(keys))
     }
@@ -188,7 +188,7 @@ impl Rights {
                 examine(key);
                 match rights
                     .iter()
-                    .find_map(|right| self.keys[*right as usize].span_at(key))
+                    .find_map(|right| self.keys[*right as usize].interval_at(key))
                 {
                     Some((_, end)) => from = end.as_ref().map(Bound::Included),
                     None => {
@@ -205,7 +205,7 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may_with_some(&self, right: Right, range: &KeyRange) -> Result<(), Rejection> {
         let meets = |right: Right| self.keys[right as usize].meets(range);
         granted(self.is_root || meets(right) || (right != Right::Read && meets(Right::Write)))
@@ -216,21 +216,21 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
-    pub fn may_take_part(&self, key: &[u8]) -> Result<(), Rejection> {
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
+    pub fn may_participate(&self, key: &[u8]) -> Result<(), Rejection> {
         self.may_with_key(Right::Write, key)
             .or_else(|_| self.may_with_key(Right::TakePart, key))
     }
 
     /// Checks that a client may join a queue. It must have the right to read the keys that begin
-    /// with `line`, and to write `key` among them.
+    /// with `wait_queue`, and to write `key` among them.
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
-    pub fn may_have_place(&self, line: &Bytes, key: &[u8]) -> Result<(), Rejection> {
-        self.may(Right::Read, &KeyRange::prefix(line.clone()))?;
-        self.may_take_part(key)
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
+    pub fn may_enqueue(&self, wait_queue: &Bytes, key: &[u8]) -> Result<(), Rejection> {
+        self.may(Right::Read, &KeyRange::prefix(wait_queue.clone()))?;
+        self.may_participate(key)
     }
 
     /// Checks a read-only transaction. Both branches need the right: the choice of the branch must
@@ -238,7 +238,7 @@ impl Rights {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may_read_txn(&self, txn: &TxnRequest) -> Result<(), Rejection> {
         let compared = txn.compares.iter().map(|compare| &compare.range);
         let read = txn

@@ -102,7 +102,12 @@ macro_rules! wire {
             }
         }
     };
-    ($type:ident: $($tag:tt $($field:ident $(: $form:ident)?)* => $variant:ident $({ $($named:tt)* })? $(( $($unnamed:tt)* ))?),+ $(,)?) => {
+    (
+        $type:ident: $(
+            $tag:tt $($field:ident $(: $form:ident)?)*
+                => $variant:ident $({ $($named:tt)* })? $(( $($unnamed:tt)* ))?
+        ),+ $(,)?
+    ) => {
         impl $crate::Wire for $type {
             fn put(&self, out: &mut ::bytes::BytesMut) {
                 match self {
@@ -119,7 +124,9 @@ macro_rules! wire {
                         $(let $field = $crate::wire!(@get from $($form)?);)*
                         Ok(Self::$variant $({ $($named)* })? $(( $($unnamed)* ))?)
                     })+
-                    _ => Err($crate::CodecError::new(concat!("unknown kind of ", stringify!($type)))),
+                    _ => Err(
+                        $crate::CodecError::new(concat!("unknown kind of ", stringify!($type)))
+                    ),
                 }
             }
         }

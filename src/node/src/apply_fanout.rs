@@ -13,7 +13,7 @@ use watch::HubHandle;
 
 use crate::auth::simple_tokens::SimpleTokens;
 use crate::coordination::timer_clock;
-use crate::inbox::{FactReceiver, FactSender, facts};
+use crate::inbox::{ApplyEventReceiver, ApplyEventSender, apply_events};
 use crate::metrics::Metrics;
 
 /// Fans batches out to the tasks of this member.
@@ -21,9 +21,9 @@ use crate::metrics::Metrics;
 pub(crate) struct ApplyFanout {
     hub: HubHandle,
     metrics: Arc<Metrics>,
-    waiters: FactSender,
-    keeper: FactSender,
-    timers: FactSender,
+    waiters: ApplyEventSender,
+    keeper: ApplyEventSender,
+    timers: ApplyEventSender,
     tokens: Arc<SimpleTokens>,
     rights: AuthChangeNotifier,
 }
@@ -53,10 +53,10 @@ impl AuthChangeNotifier {
 
 /// Inputs of the tasks that follow applied batches.
 pub(crate) struct Followers {
-    pub(crate) waiters: FactReceiver,
-    pub(crate) keeper: FactReceiver,
+    pub(crate) waiters: ApplyEventReceiver,
+    pub(crate) keeper: ApplyEventReceiver,
     /// Batches that change timers.
-    pub(crate) timers: FactReceiver,
+    pub(crate) timers: ApplyEventReceiver,
 }
 
 impl ApplyFanout {
@@ -67,13 +67,13 @@ impl ApplyFanout {
         tokens: Arc<SimpleTokens>,
         rights: AuthChangeNotifier,
     ) -> (Self, Followers) {
-        let (waiters, waiter_facts) = facts();
-        let (keeper, keeper_facts) = facts();
-        let (timers, timer_facts) = facts();
+        let (waiters, waiter_events) = apply_events();
+        let (keeper, keeper_events) = apply_events();
+        let (timers, timer_events) = apply_events();
         let followers = Followers {
-            waiters: waiter_facts,
-            keeper: keeper_facts,
-            timers: timer_facts,
+            waiters: waiter_events,
+            keeper: keeper_events,
+            timers: timer_events,
         };
         (
             Self {

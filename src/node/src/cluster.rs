@@ -7,7 +7,7 @@ use consensus::{
     Leadership, Member, MemberChange, MemberInfo, MembersError, TransferError, VotingRole,
     WaitingMember,
 };
-use model::{ClusterNote, Command, Level, MemberId};
+use model::{ClusterRecord, ClusterVersion, Command, MemberId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cluster_health::ClusterHealth;
@@ -24,17 +24,17 @@ impl Cluster<'_> {
         self.handle.context().consensus.members()
     }
 
-    /// Level of the cluster, as of the last applied entry; 0 until a new cluster has set it.
+    /// Cluster version, as of the last applied entry; 0 until a new cluster has set it.
     #[must_use]
-    pub fn level(self) -> Level {
-        self.handle.context().reader.level()
+    pub fn cluster_version(self) -> ClusterVersion {
+        self.handle.context().reader.cluster_version()
     }
 
-    /// Members that have recently answered this one, including itself. `None` if it does not lead,
-    /// because only a leader contacts all members.
+    /// Members that have recently responded to this one, including itself. `None` if it does not
+    /// lead, because only a leader contacts all members.
     #[must_use]
-    pub fn answering(self) -> Option<BTreeSet<MemberId>> {
-        self.handle.context().consensus.answering()
+    pub fn reachable(self) -> Option<BTreeSet<MemberId>> {
+        self.handle.context().consensus.reachable()
     }
 
     /// Whether this member votes.
@@ -53,7 +53,9 @@ impl Cluster<'_> {
     ///
     /// # Errors
     ///
-    /// [`MembersError`].
+    /// [`MembersError::Unknown`]: the change may still commit; list the members before a retry.
+    /// [`MembersError::NoLeader`]: the membership is unchanged; retry with backoff. Other variants
+    /// say why the leader refused the change.
     pub async fn add_member(
         self,
         peer_urls: Vec<String>,
@@ -85,7 +87,9 @@ impl Cluster<'_> {
     ///
     /// # Errors
     ///
-    /// [`MembersError`].
+    /// [`MembersError::Unknown`]: the change may still commit; list the members before a retry.
+    /// [`MembersError::NoLeader`]: the membership is unchanged; retry with backoff. Other variants
+    /// say why the leader refused the change.
     pub async fn change_members(self, change: MemberChange) -> Result<Vec<Member>, MembersError> {
         let removed = match &change {
             MemberChange::Remove(id) => {
@@ -98,13 +102,13 @@ impl Cluster<'_> {
             }
             _ => None,
         };
-        // The note comes first: the removed member may be this one, and it may request admission
+        // The record comes first: the removed member may be this one, and it may request admission
         // again as soon as it is removed.
         let removed = removed
             .map(|member| (member.id, member.info.name))
             .filter(|(_, name)| !name.is_empty());
         if let Some((id, name)) = &removed {
-            self.note_removal(name, Some(*id)).await?;
+            self.record_removal(name, Some(*id)).await?;
         }
         let changed = self
             .handle
@@ -112,28 +116,32 @@ impl Cluster<'_> {
             .consensus
             .change_members(change, self.deadline())
             .await;
-        // A member that is not found may have been removed by an earlier attempt whose answer was
+        // A member that is not found may have been removed by an earlier attempt whose response was
         // lost.
         if let (Some((_, name)), Err(error)) = (&removed, &changed)
             && !matches!(error, MembersError::Unknown | MembersError::NotFound)
         {
-            let _ = self.note_removal(name, None).await;
+            let _ = self.record_removal(name, None).await;
         }
         changed
     }
 
-    async fn note_removal(self, name: &str, member: Option<MemberId>) -> Result<(), MembersError> {
-        let note = Command::Cluster(ClusterNote::Removal {
+    async fn record_removal(
+        self,
+        name: &str,
+        member: Option<MemberId>,
+    ) -> Result<(), MembersError> {
+        let note = Command::Cluster(ClusterRecord::Removal {
             name: name.to_owned(),
             member,
         });
-        let noted = self
+        let recorded = self
             .handle
             .context()
             .proposer
             .propose_as_cluster(note)
             .await;
-        noted.map(drop).map_err(|error| match error {
+        recorded.map(drop).map_err(|error| match error {
             Error::Unavailable(unavailable) if unavailable.outcome_unknown() => {
                 MembersError::Unknown
             }
@@ -172,7 +180,8 @@ impl Cluster<'_> {
     ///
     /// # Errors
     ///
-    /// [`TransferError`].
+    /// [`TransferError::NotLeader`]: call the leader. [`TransferError::NotAVoter`]: choose a voter.
+    /// [`TransferError::Timeout`]: any member may lead now; check before a retry.
     pub async fn move_leader(self, target: MemberId) -> Result<(), TransferError> {
         self.handle
             .context()
@@ -198,8 +207,8 @@ impl Cluster<'_> {
         MemberId::new(hash([peer_urls.concat().as_bytes(), &number].concat()))
     }
 
-    /// Health of all members. Takes up to a second if one does not answer and no leader reports its
-    /// silence.
+    /// Health of all members. Takes up to a second if one does not respond and no leader reports
+    /// its silence.
     pub async fn health(self) -> Arc<ClusterHealth> {
         self.handle
             .inner()

@@ -1,5 +1,5 @@
 //! Health and traffic of all members. This member asks the others at most once a second; concurrent
-//! callers share the answer.
+//! callers share the response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::traffic::ClusterTraffic;
 
-/// Time for which callers share an answer.
+/// Time for which callers share a response.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Health of a cluster.
@@ -35,8 +35,8 @@ pub struct ClusterHealth {
 /// Health of a member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberHealth {
-    /// Whether it answers the leader, or this member where there is no leader.
-    pub answers: bool,
+    /// Whether it responds to the leader, or this member where there is no leader.
+    pub reachable: bool,
     /// Start of its silence, in milliseconds since 1970, if a leader has measured it.
     pub silent_since_ms: Option<u64>,
     /// Round-trip time between it and this member.
@@ -47,72 +47,76 @@ pub struct MemberHealth {
     pub report: Option<Report>,
 }
 
-/// The last answers, shared by all callers.
+/// The last responses, shared by all callers.
 #[derive(Debug, Default)]
 pub(crate) struct HealthCache {
-    members: SharedAnswer<ClusterHealth>,
-    traffic: SharedAnswer<ClusterTraffic>,
+    members: SharedResponse<ClusterHealth>,
+    traffic: SharedResponse<ClusterTraffic>,
 }
 
-/// An answer and its time; `None` until it arrives.
-type Answer<T> = latest::Receiver<Option<(Instant, Arc<T>)>>;
+/// A response and its time; `None` until it arrives.
+type CachedResponse<T> = latest::Receiver<Option<(Instant, Arc<T>)>>;
 
-/// One answer for concurrent callers. The requests continue after the caller has gone, so that the
-/// next caller gets the answer at once.
+/// One response for concurrent callers. The requests continue after the caller has gone, so that
+/// the next caller gets the response at once.
 #[derive(Debug, Default)]
-struct SharedAnswer<T>(Mutex<Option<Answer<T>>>);
+struct SharedResponse<T>(Mutex<Option<CachedResponse<T>>>);
 
-impl<T: Default + Send + Sync + 'static> SharedAnswer<T> {
-    /// Returns the present answer, or waits for the one in progress. If there is neither, it starts
-    /// `ask`.
-    async fn or(&self, ask: impl Future<Output = T> + Send + 'static) -> Arc<T> {
-        let is_new = |answer: &Answer<T>| {
-            answer
+impl<T: Default + Send + Sync + 'static> SharedResponse<T> {
+    /// Returns the present response, or waits for the one in progress. If there is neither, it
+    /// starts `request`.
+    async fn or(&self, request: impl Future<Output = T> + Send + 'static) -> Arc<T> {
+        let is_new = |reply: &CachedResponse<T>| {
+            reply
                 .borrow()
                 .as_ref()
                 .is_none_or(|(at, _)| at.elapsed() < AGE_MAX)
         };
-        let mut answer = {
+        let mut reply = {
             let mut newest = self.0.lock();
             let known = newest.take().filter(is_new);
-            newest.insert(known.unwrap_or_else(|| begin(ask))).clone()
+            newest
+                .insert(known.unwrap_or_else(|| begin(request)))
+                .clone()
         };
-        let there = answer.wait_for(Option::is_some).await;
+        let there = reply.wait_for(Option::is_some).await;
         there
             .ok()
-            .and_then(|there| there.as_ref().map(|(_, answer)| Arc::clone(answer)))
+            .and_then(|there| there.as_ref().map(|(_, reply)| Arc::clone(reply)))
             .unwrap_or_default()
     }
 }
 
-fn begin<T: Send + Sync + 'static>(ask: impl Future<Output = T> + Send + 'static) -> Answer<T> {
-    let (tell, answer) = latest::channel(None);
+fn begin<T: Send + Sync + 'static>(
+    request: impl Future<Output = T> + Send + 'static,
+) -> CachedResponse<T> {
+    let (notify, reply) = latest::channel(None);
     tokio::spawn(async move {
-        let found = ask.await;
-        tell.send_replace(Some((Instant::now(), Arc::new(found))));
+        let found = request.await;
+        notify.send_replace(Some((Instant::now(), Arc::new(found))));
     });
-    answer
+    reply
 }
 
 impl HealthCache {
-    /// Health of all members. Takes up to a second if one does not answer and no leader reports its
-    /// silence.
+    /// Health of all members. Takes up to a second if one does not respond and no leader reports
+    /// its silence.
     pub(crate) async fn health(&self, context: &Context) -> Arc<ClusterHealth> {
-        let asked = ask_all(context, false);
+        let request = query_all(context, false);
         let now_ms = context.proposer.wall_clock_ms();
         self.members
-            .or(async move { ClusterHealth::of(asked.await, now_ms) })
+            .or(async move { ClusterHealth::of(request.await, now_ms) })
             .await
     }
 
     /// Recent traffic of all members. Takes as long as [`Self::health`].
     pub(crate) async fn traffic(&self, context: &Context) -> Arc<ClusterTraffic> {
-        let asked = ask_all(context, true);
+        let request = query_all(context, true);
         let now_ms = context.proposer.wall_clock_ms();
         let counted = async move {
             let steps = |(member, report, _): Reported| Some((member, report?.traffic));
             ClusterTraffic::of(
-                &asked
+                &request
                     .await
                     .into_iter()
                     .filter_map(steps)
@@ -125,7 +129,7 @@ impl HealthCache {
 }
 
 /// Asks all members for a report.
-fn ask_all(
+fn query_all(
     context: &Context,
     with_traffic: bool,
 ) -> impl Future<Output = Vec<Reported>> + Send + use<> {
@@ -140,7 +144,7 @@ fn ask_all(
                 .map(|member| MemberId::new(member.id))
                 .collect::<Vec<_>>()
         };
-        // Members that do not answer the leader are not waited for.
+        // Members that do not respond to the leader are not waited for.
         let mut silent = BTreeSet::from_iter(silent_in(&report));
         let mut open: BTreeSet<MemberId> = consensus
             .members()
@@ -148,7 +152,7 @@ fn ask_all(
             .map(|member| member.id)
             .collect();
         open.remove(&own);
-        let ask = |member: MemberId| {
+        let request = |member: MemberId| {
             let consensus = &consensus;
             async move {
                 let begun = Instant::now();
@@ -156,10 +160,11 @@ fn ask_all(
                 (member, report, Some(begun.elapsed()))
             }
         };
-        let mut asked: FuturesUnordered<_> = open.difference(&silent).copied().map(ask).collect();
+        let mut request: FuturesUnordered<_> =
+            open.difference(&silent).copied().map(request).collect();
         let mut reports = vec![(own, Some(report), None)];
         while !open.is_subset(&silent)
-            && let Some(reported) = asked.next().await
+            && let Some(reported) = request.next().await
         {
             open.remove(&reported.0);
             silent.extend(reported.1.iter().flat_map(silent_in));
@@ -179,7 +184,7 @@ impl ClusterHealth {
         let committed = known().map(|report| report.committed).max().unwrap_or(0);
         let leader = known().find(|report| report.leads_since_ms > 0);
         let leader_since_ms = leader.map(|leader| leader.leads_since_ms);
-        let is_heard = leader.map(|leader| {
+        let is_reachable = leader.map(|leader| {
             let silent: Vec<u64> = leader.silent.iter().map(|member| member.id).collect();
             move |member: MemberId| !silent.contains(&member.get())
         });
@@ -189,12 +194,12 @@ impl ClusterHealth {
             .filter_map(|member| Some((member.id, member.silence_ms?)))
             .collect();
         let members = reports.into_iter().map(|(id, report, took)| {
-            let answers = is_heard
+            let reachable = is_reachable
                 .as_ref()
-                .map_or(report.is_some(), |is_heard| is_heard(id));
-            let silence_ms = silences.get(&id.get()).filter(|_| !answers);
+                .map_or(report.is_some(), |is_reachable| is_reachable(id));
+            let silence_ms = silences.get(&id.get()).filter(|_| !reachable);
             let surveyed = MemberHealth {
-                answers,
+                reachable,
                 silent_since_ms: silence_ms.map(|silence_ms| now_ms.saturating_sub(*silence_ms)),
                 round_trip: took.filter(|_| report.is_some()),
                 behind: report
@@ -259,7 +264,7 @@ mod tests {
         }
     }
 
-    fn survey(reports: [Option<Report>; 3]) -> ClusterHealth {
+    fn summarize(reports: [Option<Report>; 3]) -> ClusterHealth {
         let reports = (1..)
             .map(MemberId::new)
             .zip(reports)
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_decides_who_answers() {
+    fn the_leader_decides_who_responds() {
         let silent = [(2, Some(7_000)), (3, None)]
             .map(|(id, silence_ms)| SilentMember { id, silence_ms })
             .into();
@@ -278,12 +283,12 @@ mod tests {
             silent,
             ..report(9, 9)
         };
-        let survey = survey([Some(leader), None, Some(report(4, 3))]);
-        assert_eq!(survey.leader_since_ms, Some(50_000));
-        let members: Vec<_> = survey.members.into_values().collect();
+        let summarize = summarize([Some(leader), None, Some(report(4, 3))]);
+        assert_eq!(summarize.leader_since_ms, Some(50_000));
+        let members: Vec<_> = summarize.members.into_values().collect();
         let seen = |at: usize| {
             (
-                members[at].answers,
+                members[at].reachable,
                 members[at].silent_since_ms,
                 members[at].behind,
             )
@@ -299,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_counts_who_answers_this_member() {
+    fn without_a_leader_counts_who_responds_to_this_member() {
         let former = Report {
             silent: vec![SilentMember {
                 id: 2,
@@ -307,14 +312,14 @@ mod tests {
             }],
             ..report(9, 9)
         };
-        let survey = survey([Some(former), None, Some(report(9, 9))]);
-        let answers: Vec<_> = survey
+        let summarize = summarize([Some(former), None, Some(report(9, 9))]);
+        let reachable: Vec<_> = summarize
             .members
             .values()
-            .map(|member| (member.answers, member.silent_since_ms))
+            .map(|member| (member.reachable, member.silent_since_ms))
             .collect();
         assert_eq!(
-            (survey.leader_since_ms, answers),
+            (summarize.leader_since_ms, reachable),
             (
                 None,
                 vec![(true, None), (false, Some(99_000)), (true, None)]
@@ -323,11 +328,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_asks_within_a_second_gets_the_same_answer() {
-        let common = SharedAnswer::<u8>::default();
-        let ask = |answer: u8| common.or(async move { answer });
-        assert_eq!((*ask(1).await, *ask(2).await), (1, 1));
+    async fn who_asks_within_a_second_gets_the_same_response() {
+        let common = SharedResponse::<u8>::default();
+        let request = |reply: u8| common.or(async move { reply });
+        assert_eq!((*request(1).await, *request(2).await), (1, 1));
         tokio::time::advance(AGE_MAX).await;
-        assert_eq!(*ask(3).await, 3);
+        assert_eq!(*request(3).await, 3);
     }
 }

@@ -60,14 +60,14 @@ pub struct Config {
     /// Whether members join, heal and get votes without an operator's command.
     pub auto_membership: bool,
     /// Maintenance without requests.
-    pub upkeep: Upkeep,
+    pub maintenance: MaintenanceConfig,
     /// Authentication of users.
     pub auth: AuthConfig,
 }
 
 /// Settings of the maintenance that a member does without requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Upkeep {
+pub struct MaintenanceConfig {
     /// Quota of live keys and values in bytes. Above it, commands that take space are refused.
     /// `None` for no quota.
     pub quota_bytes: Option<u64>,
@@ -82,7 +82,7 @@ pub struct Upkeep {
 /// etcd's quota where none is set, in bytes.
 pub const QUOTA_BYTES: u64 = 2 << 30;
 
-impl Default for Upkeep {
+impl Default for MaintenanceConfig {
     fn default() -> Self {
         Self {
             quota_bytes: Some(QUOTA_BYTES),
@@ -111,8 +111,8 @@ pub enum ClusterState {
     New,
     /// The cluster exists. This member can only join it.
     Existing,
-    /// The cluster has lost its majority for good. This member continues alone with all its data.
-    /// Without data, it creates the cluster.
+    /// The cluster has lost its majority permanently. This member continues alone with all its
+    /// data. Without data, it creates the cluster.
     Lost,
 }
 

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// A request that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
-    /// A deterministic "no": repeating the request gives the same answer until the state changes.
+    /// A deterministic "no": repeating the request gives the same result until the state changes.
     #[error("{0}")]
     Rejected(#[from] Rejection),
     /// A recipe that is invalid in every state.
@@ -48,7 +48,7 @@ impl From<ReadError> for Error {
     }
 }
 
-/// Temporary reason why this member does not answer. The texts are etcd's.
+/// Temporary reason why this member does not respond. The texts are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Unavailable {
     /// No leader is known. Nothing happened; try again, or another member.
@@ -57,7 +57,7 @@ pub enum Unavailable {
     /// Leadership moved while the request waited. A write may have happened.
     #[error("etcdserver: leader changed")]
     LeaderChanged,
-    /// No answer in time. A write may have happened.
+    /// No response in time. A write may have happened.
     #[error("etcdserver: request timed out")]
     Timeout,
     /// Too many requests wait at this member. Nothing happened; send fewer.

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 4 << 20;
 pub struct FolderRequest {
     /// Common prefix of all keys.
     pub prefix: Bytes,
-    /// Delimiter at the end of a folder's name. If it is empty, the answer has only keys.
+    /// Delimiter at the end of a folder's name. If it is empty, the response has only keys.
     pub delimiter: Bytes,
     /// Start of this part: [`Folder::next`] of the part before, or empty for the first part.
     pub from: Bytes,
@@ -45,7 +45,7 @@ pub struct Folder {
     /// Revision of the read.
     pub at: Revision,
     /// Number of entries that were examined.
-    pub looks: usize,
+    pub visits: usize,
 }
 
 /// Entry below a prefix.
@@ -67,7 +67,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`]; nothing is ever changed.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn folder(
         &self,
         identity: &Identity,
@@ -76,17 +78,19 @@ impl Handle {
         self.search(identity, request, usize::MAX, |_| true).await
     }
 
-    /// Finds the `wanted` entries below a prefix. Examines at most `looks_max` entries, and then
+    /// Finds the `wanted` entries below a prefix. Examines at most `visits_max` entries, and then
     /// ends the part early.
     ///
     /// # Errors
     ///
-    /// As [`Self::folder`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn search(
         &self,
         identity: &Identity,
         request: FolderRequest,
-        looks_max: usize,
+        visits_max: usize,
         wanted: impl Fn(&Entry) -> bool + Send + Sync + 'static,
     ) -> Result<Folder, Error> {
         let all = RangeRequest::new(KeyRange::prefix(request.prefix.clone())).at(request.revision);
@@ -95,7 +99,7 @@ impl Handle {
             ..all
         };
         self.read_part(identity, &all, move |reader| {
-            read(reader, &request, looks_max, &wanted)
+            read(reader, &request, visits_max, &wanted)
         })
         .await
     }
@@ -105,7 +109,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// As [`Self::folder`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn first_of_range(
         &self,
         identity: &Identity,
@@ -165,7 +171,7 @@ impl Handle {
         let part = if is_short {
             read(reader)?
         } else {
-            self.read_aside(identity, read).await?
+            self.read_blocking(identity, read).await?
         };
         permission.check_again(&self.auth().current())?;
         Ok(part)
@@ -175,7 +181,7 @@ impl Handle {
 fn read(
     reader: &Reader,
     request: &FolderRequest,
-    looks_max: usize,
+    visits_max: usize,
     wanted: impl Fn(&Entry) -> bool,
 ) -> Result<Folder, ReadError> {
     let all = KeyRange::prefix(request.prefix.clone());
@@ -188,7 +194,7 @@ fn read(
         entries: Vec::new(),
         next: None,
         at: request.revision,
-        looks: 0,
+        visits: 0,
     };
     let mut next = Some(request.from.clone().max(all.start().clone()));
     let mut bytes = 0;
@@ -210,12 +216,12 @@ fn read(
             }
             if folder.entries.len() >= request.limit
                 || bytes >= BYTES_MAX
-                || folder.looks >= looks_max
+                || folder.visits >= visits_max
             {
                 folder.next = Some(kv.key);
                 return Ok(folder);
             }
-            folder.looks += 1;
+            folder.visits += 1;
             last = folder_of(&kv.key, request);
             let size = kv.key.len() + kv.value.len();
             let mut entry = match &last {
@@ -346,14 +352,19 @@ mod tests {
         };
         let all = handle.folder(&Identity::default(), all).await.unwrap();
         assert_eq!((all.entries.len(), all.next), (3 * KEYS_AT_ONCE + 5, None));
-        let is_few = |entry: &Entry| matches!(entry, Entry::Folder { prefix, .. } if prefix.ends_with(b"few/"));
-        let search = async |from, looks_max| {
+        let is_few = |entry: &Entry| {
+            matches!(
+                entry,
+                Entry::Folder { prefix, .. } if prefix.ends_with(b"few/")
+            )
+        };
+        let search = async |from, visits_max| {
             let request = FolderRequest {
                 from,
                 ..request.clone()
             };
             handle
-                .search(&Identity::default(), request, looks_max, is_few)
+                .search(&Identity::default(), request, visits_max, is_few)
                 .await
                 .unwrap()
         };

@@ -101,9 +101,9 @@ impl Default for FollowedKeys {
 impl FollowedKeys {
     /// Waits until no other follower of a user reads many keys. Keys count only after they are
     /// read, so concurrent reads would pass the limit.
-    pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
-        let turns = self.long_reads.of(user.as_bytes());
-        turns
+    pub(crate) async fn acquire_permit(&self, user: &str) -> OwnedSemaphorePermit {
+        let permits = self.long_reads.of(user.as_bytes());
+        permits
             .acquire_owned()
             .await
             .expect("the semaphore is never closed")
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_namespace_leaves_room_for_the_others_up_to_the_total() {
+    fn a_full_namespace_leaves_capacity_for_the_others_up_to_the_total() {
         let followed = FollowedKeys::default();
         let reserve = |namespace: &str, bytes| {
             let mut memory = followed.reservation("user", "user", namespace.as_bytes());

@@ -36,7 +36,7 @@ use crate::long_requests::{HeldPermit, LongRequests, UserReads, WokenWrites};
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
-use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
+use crate::request_size::{self, LARGE_KIB, RESPONSE_BYTES_MAX};
 use crate::traffic::Traffic;
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values
@@ -47,12 +47,12 @@ pub(crate) const KEYS_AT_ONCE: usize = 500;
 /// Maximum number of keys that a transaction reads on the thread of its request.
 const KEYS_OF_SHORT_TXN: usize = 8;
 
-/// Cluster, member and term of an answer.
+/// Cluster, member and term of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// The cluster.
     pub cluster_id: ClusterId,
-    /// The member that answers.
+    /// The member that responds.
     pub member_id: MemberId,
     /// Term of that member.
     pub term: Term,
@@ -103,17 +103,17 @@ pub(crate) struct Inner {
     pub(crate) waiters: WaitersHandle,
     /// One permit for each queue whose consumers wait at this member. The consumer that has it
     /// watches the queue.
-    pub(crate) turns: KeyedSemaphore,
+    pub(crate) take_permits: KeyedSemaphore,
     pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
     pub(crate) user_reads: UserReads,
     pub(crate) large_reads: LongRequests,
-    /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
+    /// The [permits](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
-    /// The [calls](crate::leases::LIFE_CALLS_MAX) of each tenant that ask the leader for the lives
-    /// of leases.
-    pub(crate) life_calls: KeyedSemaphore,
+    /// The [calls](crate::leases::LIFETIME_CALLS_MAX) of each tenant that ask the leader for the
+    /// lives of leases.
+    pub(crate) lifetime_calls: KeyedSemaphore,
     pub(crate) woken_writes: WokenWrites,
     pub(crate) large_values: LargeValues,
     pub(crate) followed_keys: FollowedKeys,
@@ -152,9 +152,9 @@ impl Handle {
 
     /// Returns a handle for one request that may arrive several times. The first recipe through it
     /// that makes a change, and is not safe to repeat, is executed only once for all arrivals. Each
-    /// arrival gets the same outcome, with two exceptions: a message whose loan is over
-    /// ([`recipes::sync::TakeOutcome::Over`]), and a place that was taken with a new session, which
-    /// is returned in its present state.
+    /// arrival gets the same outcome, with two exceptions: a message whose delivery is over
+    /// ([`recipes::sync::TakeOutcome::Over`]), and a position that was taken with a new session,
+    /// which is returned in its present state.
     #[must_use]
     pub fn for_request(&self, request: RequestKey) -> Self {
         Self {
@@ -208,8 +208,8 @@ impl Handle {
         }
     }
 
-    /// Milliseconds since 1970 by this member's wall clock: for records that people read, never for
-    /// a decision.
+    /// Milliseconds since 1970 by this member's wall clock. It dates records, and decides when
+    /// tokens expire and whether a scheduled time has passed. It can jump, so leases do not use it.
     #[must_use]
     pub fn wall_clock_ms(&self) -> u64 {
         self.context().proposer.wall_clock_ms()
@@ -290,12 +290,14 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn put(&self, identity: Identity, put: PutRequest) -> Result<PutResponse, Error> {
         put.check()?;
         match self.propose(identity, Command::Put(put)).await? {
             (_, Outcome::Put(response)) => Ok(response),
-            (_, other) => unreachable!("a put was answered by {other:?}"),
+            (_, other) => unreachable!("a put had the outcome {other:?}"),
         }
     }
 
@@ -303,7 +305,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn delete(
         &self,
         identity: Identity,
@@ -312,7 +316,7 @@ impl Handle {
         delete.check()?;
         match self.propose(identity, Command::Delete(delete)).await? {
             (_, Outcome::Delete(response)) => Ok(response),
-            (_, other) => unreachable!("a delete was answered by {other:?}"),
+            (_, other) => unreachable!("a delete had the outcome {other:?}"),
         }
     }
 
@@ -320,7 +324,10 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection: nothing was written. [`Error::Unavailable`]: retry with backoff, but if
+    /// `outcome_unknown()` is true, the write may still commit. It may also commit after
+    /// [`Error::Fault`]. One exception: ranges at past revisions are read after the commit, so a
+    /// transaction that has them may have committed despite any error.
     pub async fn txn(&self, identity: Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
         // This limit comes first, because it bounds the search for duplicate keys.
         request_size::admit_steps(&txn, self.limits(), || self.is_root(&identity))?;
@@ -339,7 +346,7 @@ impl Handle {
                 self.context().reader.read_txn(&txn)?
             } else {
                 let txn = Arc::clone(&txn);
-                self.read_aside(&identity, move |reader| reader.read_txn(&txn))
+                self.read_blocking(&identity, move |reader| reader.read_txn(&txn))
                     .await?
             };
             permission.check_again(&self.auth().current())?;
@@ -348,13 +355,13 @@ impl Handle {
         let past = txn.reads_past().then(|| txn.clone());
         let mut response = match self.propose(identity.clone(), Command::Txn(txn)).await? {
             (_, Outcome::Txn(response)) => response,
-            (_, other) => unreachable!("a transaction was answered by {other:?}"),
+            (_, other) => unreachable!("a transaction had the outcome {other:?}"),
         };
         if let Some(txn) = past {
             response = self
-                .read_aside(&identity, move |reader| {
+                .read_blocking(&identity, move |reader| {
                     let mut response = response.clone();
-                    reader.answer_past(&txn, &mut response)?;
+                    reader.read_past_ranges(&txn, &mut response)?;
                     Ok(response)
                 })
                 .await?;
@@ -366,7 +373,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`]; nothing is ever changed.
+    /// A rejection, such as a missing permission or a compacted revision: report it to the client.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn range(
         &self,
         identity: &Identity,
@@ -416,38 +425,38 @@ impl Handle {
             return Ok(response);
         }
         let is_root = self.is_root(identity);
-        if !is_root && request_size::answer_kib(reader, &range) > LARGE_KIB {
+        if !is_root && request_size::response_kib(reader, &range) > LARGE_KIB {
             // On the heap, so that the futures of all other reads stay small.
             return in_own_task(Box::pin(self.clone().read_large(identity.clone(), range))).await;
         }
         let bytes_max = if is_root {
             usize::MAX
         } else {
-            ANSWER_BYTES_MAX
+            RESPONSE_BYTES_MAX
         };
-        self.read_aside(identity, move |reader| {
+        self.read_blocking(identity, move |reader| {
             reader.range_up_to(&range, bytes_max)
         })
         .await
     }
 
-    /// Reads a range with a large answer when it is the turn of its user.
+    /// Reads a range with a large response when it is the turn of its user.
     async fn read_large(
         self,
         identity: Identity,
         range: RangeRequest,
     ) -> Result<RangeResponse, Error> {
-        let turn = timeout(
+        let permit = timeout(
             self.inner.config.request_timeout(),
             self.inner.large_reads.acquire(identity.tenant()),
         )
         .await;
-        let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
+        let permit = permit.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let read = move |reader: &Reader| {
-            let _turn = &turn;
-            reader.range_up_to(&range, ANSWER_BYTES_MAX)
+            let _permit = &permit;
+            reader.range_up_to(&range, RESPONSE_BYTES_MAX)
         };
-        self.read_aside(&identity, read).await
+        self.read_blocking(&identity, read).await
     }
 
     /// Counts memory that a stream or a request keeps for a user, together with the keys that the
@@ -536,31 +545,31 @@ impl Handle {
                     .await;
             }
         };
-        let places = if is_root {
+        let permits = if is_root {
             None
         } else {
             let of_user = self.inner.user_writes.of(identity.tenant().as_bytes());
-            let places = request_size::places(&command, work);
-            match Arc::clone(&of_user).try_acquire_many_owned(places) {
-                Ok(places) => Some(places),
-                Err(_full) => Some(Box::pin(self.wait_for_places(of_user, places)).await?),
+            let permits = request_size::places(&command, work);
+            match Arc::clone(&of_user).try_acquire_many_owned(permits) {
+                Ok(permits) => Some(permits),
+                Err(_full) => Some(Box::pin(self.wait_for_permits(of_user, permits)).await?),
             }
         };
-        proposer.propose(identity, command, places).await
+        proposer.propose(identity, command, permits).await
     }
 
     /// Waits until earlier writes of the same user have ended.
-    async fn wait_for_places(
+    async fn wait_for_permits(
         &self,
         of_user: Arc<Semaphore>,
-        places: u32,
+        permits: u32,
     ) -> Result<OwnedSemaphorePermit, Unavailable> {
-        let places = timeout(
+        let permits = timeout(
             self.inner.config.request_timeout(),
-            of_user.acquire_many_owned(places),
+            of_user.acquire_many_owned(permits),
         )
         .await;
-        Ok(places
+        Ok(permits
             .map_err(|_elapsed| Unavailable::TooManyRequests)?
             .expect("the semaphore is never closed"))
     }
@@ -585,7 +594,10 @@ impl Handle {
 
     /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no
     /// turn.
-    pub(crate) async fn turn_of_woken(&self, identity: &Identity) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn permit_of_woken(
+        &self,
+        identity: &Identity,
+    ) -> Option<OwnedSemaphorePermit> {
         if self.is_root(identity) {
             return None;
         }
@@ -606,8 +618,10 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`Error::Invalid`] when it is invalid in every state, before or after its proposal; see
-    /// [`Error`].
+    /// [`Error::Invalid`]: the recipe is invalid in every state; correct it. [`Error::KeyReused`]:
+    /// choose a new idempotency key. A rejection, such as a missing permission: nothing was
+    /// written. [`Error::Unavailable`]: retry with backoff, but if `outcome_unknown()` is true, the
+    /// write may still commit. It may also commit after [`Error::Fault`].
     pub async fn run<R: Recipe>(
         &self,
         identity: Identity,
@@ -627,7 +641,7 @@ impl Handle {
     ) -> Result<(Revision, recipes::Outcome), Error> {
         let command = match &self.request {
             Some(request) if recipes::Idempotent::is_for(&command) => {
-                request.once(&identity, self.lease_for_answer(), Some(command))
+                request.once(&identity, self.lease_for_response(), Some(command))
             }
             Some(_) | None => command,
         };
@@ -638,10 +652,10 @@ impl Handle {
         {
             (_, Outcome::Recipe(recipes::Outcome::Invalid(invalid))) => Err(invalid.into()),
             (revision, Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => {
-                idempotency::answer(revision, *outcome)
+                idempotency::respond(revision, *outcome)
             }
             (revision, Outcome::Recipe(outcome)) => Ok((revision, outcome)),
-            (_, other) => unreachable!("a recipe was answered by {other:?}"),
+            (_, other) => unreachable!("a recipe had the outcome {other:?}"),
         }
     }
 
@@ -675,7 +689,7 @@ impl Handle {
 
     /// Runs a long read, which delays only other long reads. It may [run twice](UserReads::run).
     /// Dropping the future ends it.
-    pub(crate) async fn read_aside<T: Send + 'static>(
+    pub(crate) async fn read_blocking<T: Send + 'static>(
         &self,
         identity: &Identity,
         read: impl Fn(&Reader) -> Result<T, ReadError> + Send + Sync + 'static,
@@ -717,8 +731,8 @@ impl Handle {
                 let _permit = permit;
                 read(&reader)
             };
-            let answer = inner.context.execution.blocking(read).await;
-            answer
+            let reply = inner.context.execution.blocking(read).await;
+            reply
                 .map_err(|_| Unavailable::Stopped)?
                 .map_err(Error::from)
         }))

@@ -37,7 +37,7 @@ pub(crate) fn hash(content: impl AsRef<[u8]>) -> u64 {
 /// Clock that returns milliseconds since 1970. A simulation has its own clock.
 pub type WallClock = std::sync::Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Milliseconds since 1970 by the wall clock: for identities and records, never for a decision.
+/// Milliseconds since 1970 by the wall clock: for ids, records, token expiry and schedules.
 pub(crate) fn wall_clock_ms() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)

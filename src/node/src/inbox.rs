@@ -1,5 +1,5 @@
-//! Bounded inbox for facts from the apply worker. The worker never waits: if the inbox is full, the
-//! receiver gets [`Fact::Missed`].
+//! Bounded inbox for events from the apply worker. The worker never waits: if the inbox is full,
+//! the receiver gets [`ApplyEvent::Missed`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ const BATCHES_MAX: usize = 1024;
 
 /// Sender of the apply worker.
 #[derive(Clone, Debug)]
-pub(crate) struct FactSender {
+pub(crate) struct ApplyEventSender {
     batches: mpsc::Sender<Arc<AppliedBatch>>,
     missed: Arc<Missed>,
 }
@@ -21,37 +21,37 @@ pub(crate) struct FactSender {
 #[derive(Debug, Default)]
 struct Missed {
     flag: AtomicBool,
-    bell: Notify,
+    wakeup: Notify,
 }
 
 /// Receiver of the task.
 #[derive(Debug)]
-pub(crate) struct FactReceiver {
+pub(crate) struct ApplyEventReceiver {
     batches: mpsc::Receiver<Arc<AppliedBatch>>,
     missed: Arc<Missed>,
     known: Option<LogIndex>,
 }
 
-/// A fact from the apply worker.
+/// An event from the apply worker.
 #[derive(Debug)]
-pub(crate) enum Fact {
+pub(crate) enum ApplyEvent {
     /// The next batch.
     Applied(Arc<AppliedBatch>),
-    /// Batches were missed. Read the state, then pass its index to [`FactReceiver::known`].
+    /// Batches were missed. Read the state, then pass its index to [`ApplyEventReceiver::known`].
     /// Otherwise older batches in the queue could restore deleted items.
     Missed,
 }
 
 /// Creates an inbox.
-pub(crate) fn facts() -> (FactSender, FactReceiver) {
+pub(crate) fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
     let (sender, receiver) = mpsc::channel(BATCHES_MAX);
     let missed = Arc::<Missed>::default();
     (
-        FactSender {
+        ApplyEventSender {
             batches: sender,
             missed: missed.clone(),
         },
-        FactReceiver {
+        ApplyEventReceiver {
             batches: receiver,
             missed,
             known: None,
@@ -59,7 +59,7 @@ pub(crate) fn facts() -> (FactSender, FactReceiver) {
     )
 }
 
-impl FactSender {
+impl ApplyEventSender {
     /// Sends a batch, or records that it was missed. Never waits.
     pub(crate) fn send(&self, batch: &Arc<AppliedBatch>) {
         if let Err(mpsc::error::TrySendError::Full(_)) = self.batches.try_send(Arc::clone(batch)) {
@@ -70,42 +70,42 @@ impl FactSender {
     /// Records a change that no batch contains.
     pub(crate) fn miss(&self) {
         self.missed.flag.store(true, Ordering::Release);
-        self.missed.bell.notify_one();
+        self.missed.wakeup.notify_one();
     }
 }
 
-impl FactReceiver {
-    /// Waits for the next fact. Returns `None` when the apply worker has ended.
+impl ApplyEventReceiver {
+    /// Waits for the next event. Returns `None` when the apply worker has ended.
     ///
     /// # Cancel safety
     ///
     /// Nothing is lost when the future is dropped.
-    pub(crate) async fn recv(&mut self) -> Option<Fact> {
+    pub(crate) async fn recv(&mut self) -> Option<ApplyEvent> {
         loop {
             if self.take_missed() {
-                return Some(Fact::Missed);
+                return Some(ApplyEvent::Missed);
             }
             tokio::select! {
                 biased;
-                () = self.missed.bell.notified() => {}
+                () = self.missed.wakeup.notified() => {}
                 batch = self.batches.recv() => {
                     let batch = batch?;
                     if self.known.is_none_or(|known| batch.applied.index > known) {
-                        return Some(Fact::Applied(batch));
+                        return Some(ApplyEvent::Applied(batch));
                     }
                 }
             }
         }
     }
 
-    /// Returns the next fact in the queue, if there is one.
-    pub(crate) fn try_recv(&mut self) -> Option<Fact> {
+    /// Returns the next event in the queue, if there is one.
+    pub(crate) fn try_recv(&mut self) -> Option<ApplyEvent> {
         if self.take_missed() {
-            return Some(Fact::Missed);
+            return Some(ApplyEvent::Missed);
         }
         while let Ok(batch) = self.batches.try_recv() {
             if self.known.is_none_or(|known| batch.applied.index > known) {
-                return Some(Fact::Applied(batch));
+                return Some(ApplyEvent::Applied(batch));
             }
         }
         None
@@ -151,41 +151,42 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn overflow_is_said_not_queued() {
-        let (sender, mut receiver) = facts();
+    async fn overflow_is_reported_not_queued() {
+        let (sender, mut receiver) = apply_events();
         for _ in 0..=BATCHES_MAX {
             sender.send(&batch(7));
         }
-        assert!(matches!(receiver.recv().await, Some(Fact::Missed)));
+        assert!(matches!(receiver.recv().await, Some(ApplyEvent::Missed)));
         // This batch arrives while the receiver reads the state.
         sender.send(&batch(8));
-        assert!(
-            matches!(receiver.recv().await, Some(Fact::Applied(next)) if next.applied.index == LogIndex::new(8))
-        );
+        assert!(matches!(
+            receiver.recv().await,
+            Some(ApplyEvent::Applied(next)) if next.applied.index == LogIndex::new(8)
+        ));
         drop(sender);
         assert!(receiver.recv().await.is_none());
     }
 
     #[tokio::test]
-    async fn who_sleeps_hears_that_something_was_missed() {
-        let (sender, mut receiver) = facts();
-        let (fact, ()) = tokio::join!(receiver.recv(), async { sender.miss() });
-        assert!(matches!(fact, Some(Fact::Missed)));
+    async fn who_sleeps_learns_that_something_was_missed() {
+        let (sender, mut receiver) = apply_events();
+        let (event, ()) = tokio::join!(receiver.recv(), async { sender.miss() });
+        assert!(matches!(event, Some(ApplyEvent::Missed)));
     }
 
     #[tokio::test]
-    async fn what_a_look_at_the_state_showed_is_not_told_again() {
-        let (sender, mut receiver) = facts();
+    async fn what_a_read_of_the_state_showed_is_not_told_again() {
+        let (sender, mut receiver) = apply_events();
         for index in 1..=5 {
             sender.send(&batch(index));
         }
         receiver.known(Some(LogIndex::new(3)));
         receiver.known(Some(LogIndex::new(2)));
-        let Some(Fact::Applied(next)) = receiver.recv().await else {
+        let Some(ApplyEvent::Applied(next)) = receiver.recv().await else {
             panic!("a batch")
         };
         assert_eq!(next.applied.index, LogIndex::new(4));
-        let Some(Fact::Applied(next)) = receiver.try_recv() else {
+        let Some(ApplyEvent::Applied(next)) = receiver.try_recv() else {
             panic!("a batch")
         };
         assert_eq!(next.applied.index, LogIndex::new(5));

@@ -10,16 +10,16 @@ use crate::weak_map::WeakMap;
 /// Semaphores by key.
 #[derive(Debug)]
 pub struct KeyedSemaphore {
-    places: usize,
+    permits: usize,
     known: WeakMap<Vec<u8>, Semaphore>,
 }
 
 impl KeyedSemaphore {
-    /// Creates a semaphore with `places` permits for each key.
+    /// Creates a semaphore with `permits` permits for each key.
     #[must_use]
-    pub fn new(places: usize) -> Self {
+    pub fn new(permits: usize) -> Self {
         Self {
-            places,
+            permits,
             known: WeakMap::default(),
         }
     }
@@ -28,6 +28,6 @@ impl KeyedSemaphore {
     #[must_use]
     pub fn of(&self, key: &[u8]) -> Arc<Semaphore> {
         self.known
-            .get_or_create(key, || Arc::new(Semaphore::new(self.places)))
+            .get_or_create(key, || Arc::new(Semaphore::new(self.permits)))
     }
 }

@@ -48,25 +48,26 @@ pub use auth::passwords::LoginPriority;
 pub use backup::backup_file::BackupError;
 pub use backup::import_etcd::{EtcdImported, import_etcd};
 pub use backup::restore::{BackupStatus, RestoreConfig, RestoreError, inspect, restore};
-pub use backup::stopped_member::{ask_to_recover, forget_former_data, save_stopped};
+pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
 pub use backup::{Backup, BackupPart};
 pub use claims::candidacies::CampaignRequest;
 pub use claims::claim_counts::ClaimCounts;
 pub use claims::claim_outcome::{Claim, ClaimOutcome, Session};
 pub use claims::claim_request::{ClaimRequest, SessionRequest};
 pub use claims::claimable::Claimable;
-pub use claims::contender_limit::LINE_KEYS_MAX;
-pub use claims::session_feed::{SessionChange, SessionFact, SessionFeed};
+pub use claims::contender_limit::WAIT_QUEUE_KEYS_MAX;
+pub use claims::session_feed::{SessionChange, SessionEvent, SessionFeed};
 pub use cluster_health::{ClusterHealth, MemberHealth};
 pub use config::{
-    AutoCompaction, ClusterState, Config, InitialCluster, PeerListen, PeerTls, QUOTA_BYTES, Upkeep,
+    AutoCompaction, ClusterState, Config, InitialCluster, MaintenanceConfig, PeerListen, PeerTls,
+    QUOTA_BYTES,
 };
 pub use consensus::{
-    CATCH_UP_ENTRIES, DiskSpace, LeaseLife, Member, MemberChange, MembersError, PeerMetrics,
+    CATCH_UP_ENTRIES, DiskSpace, LeaseLifetime, Member, MemberChange, MembersError, PeerMetrics,
     RaftMetrics, Report, Serve, TransferError, TransferMetrics, VotingRole, WaitingMember,
-    beside_other_tasks, in_own_task, output_of,
+    block_in_place, in_own_task, output_of,
 };
-pub use coordination::client_wait::{noting_waits, wait_for_clients, waited};
+pub use coordination::client_wait::{recording_waits, wait_for_clients, waited};
 pub use coordination::cron::{Cron, CronError};
 pub use coordination::idempotency::RequestKey;
 pub use coordination::key_follower::{KeyFollower, Keys, KeysUpdate};
@@ -95,7 +96,7 @@ pub use sub_handles::{
     Sessions,
 };
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
-pub use transport::{bind_unix, unix_path};
+pub use transport::unix_path;
 pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
     WatchRequest, WatchStream,

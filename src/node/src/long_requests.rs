@@ -35,7 +35,7 @@ const QUICK_READ: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent long writes.
 const WRITES_MAX: usize = 2;
 
-/// Maximum number of concurrent reads with large answers.
+/// Maximum number of concurrent reads with large responses.
 const LARGE_READS_MAX: usize = 2;
 
 /// Unflushed bytes above which long writes wait. Short writes leave about as many at most: they
@@ -71,7 +71,7 @@ impl LongRequests {
         }
     }
 
-    /// For reads whose answers take much memory.
+    /// For reads whose responses take much memory.
     pub(crate) fn large_reads() -> Self {
         Self {
             all: Arc::new(Semaphore::new(LARGE_READS_MAX)),
@@ -148,8 +148,8 @@ impl UserReads {
     ) -> Result<T, Error> {
         let held = Arc::new(Mutex::new(Some(self.quick.acquire(user).await?)));
         let mut reading = Box::pin(read(Arc::clone(&held)));
-        if let Ok(answer) = tokio::time::timeout(QUICK_READ, &mut reading).await {
-            return answer;
+        if let Ok(reply) = tokio::time::timeout(QUICK_READ, &mut reading).await {
+            return reply;
         }
         let mut slow = pin!(self.slow.acquire(user));
         if let Poll::Ready(slow) = futures::poll!(&mut slow) {
@@ -226,7 +226,7 @@ impl WokenWrites {
 /// Pauses after the end of a lease with much data, which the member proposed at `begun`. Other
 /// writes get at least half of the time. Then it waits for `flushed`: if the next lease filled a
 /// memtable during a flush, all writes would wait for the disk.
-pub(crate) async fn pause_after(begun: Instant, flushed: impl Future<Output = ()>) {
+pub(crate) async fn backoff_after(begun: Instant, flushed: impl Future<Output = ()>) {
     tokio::time::sleep(begun.elapsed()).await;
     let _late = tokio::time::timeout(STORE_WAIT_MAX, flushed).await;
 }
@@ -275,7 +275,7 @@ mod tests {
             let reads: Vec<_> = (0..2 * READS_MAX).map(begin).collect();
             // All of them are polled before this task continues.
             yield_now().await;
-            let other = timeout(Duration::from_secs(10), spawn_blocking(|| ())).await;
+            let other = timeout(testkit::TIMEOUT, spawn_blocking(|| ())).await;
             other.expect("a thread for other work").unwrap();
             for (end, read) in reads {
                 drop(end);
@@ -558,16 +558,16 @@ mod tests {
         let free =
             move |_: &Reader| Ok(all.iter().map(|all| all.available_permits()).sum::<usize>());
         let for_root = handle
-            .read_aside(&Identity::cluster(), free.clone())
+            .read_blocking(&Identity::cluster(), free.clone())
             .await
             .unwrap();
-        assert!(handle.read_aside(&eve, free).await.unwrap() < for_root);
+        assert!(handle.read_blocking(&eve, free).await.unwrap() < for_root);
         drop(handle);
         node.stop().await.unwrap();
     }
 
     #[tokio::test]
-    async fn a_user_with_many_long_reads_leaves_room_for_others() {
+    async fn a_user_with_many_long_reads_leaves_capacity_for_others() {
         let reads = LongRequests::reads();
         let begin = |user| reads.acquire(user).now_or_never().map(Result::unwrap);
         let mut greedy: Vec<LongRequestPermit> = std::iter::from_fn(|| begin("greedy")).collect();

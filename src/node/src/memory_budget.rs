@@ -1,6 +1,6 @@
 //! Limit on the memory of one client, shared by all its requests and streams.
 //!
-//! A client below its limit may reserve any amount once, because a single answer can be large.
+//! A client below its limit may reserve any amount once, because a single response can be large.
 //! Above the limit, further reservations fail until the client has released memory.
 
 use std::sync::Arc;
@@ -62,15 +62,15 @@ impl MemoryBudget {
         }
     }
 
-    /// Counts bytes. Returns whether all limits had room before. The limit of this budget does not
-    /// apply if the bytes are guaranteed.
+    /// Counts bytes. Returns whether all limits had capacity before. The limit of this budget does
+    /// not apply if the bytes are guaranteed.
     fn add(&self, bytes: usize, is_guaranteed: bool) -> bool {
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
-        let total_had_room = self
+        let total_had_capacity = self
             .total
             .as_ref()
             .is_none_or(|total| total.add(bytes, before + bytes < self.guaranteed_bytes));
-        total_had_room && (is_guaranteed || before <= self.bytes_max)
+        total_had_capacity && (is_guaranteed || before <= self.bytes_max)
     }
 
     fn remove(&self, bytes: usize) {

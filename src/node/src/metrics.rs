@@ -24,7 +24,7 @@ pub struct Metrics {
     pub(crate) traffic: Arc<Traffic>,
     /// Proposals under way.
     pub proposals_pending: AtomicU64,
-    /// Proposals that got no answer from the state machine.
+    /// Proposals that got no response from the state machine.
     pub proposals_failed: AtomicU64,
     /// Keys written.
     pub puts: AtomicU64,
@@ -42,9 +42,9 @@ pub struct Metrics {
     pub log_writes: Durations<14>,
     /// Syncs of the log.
     pub log_syncs: Durations<14>,
-    /// Transactions answered, whether they wrote or not.
+    /// Transactions served, whether they wrote or not.
     pub txns: AtomicU64,
-    /// Ranges answered.
+    /// Ranges served.
     pub ranges: AtomicU64,
     /// Bytes of keys and values written.
     pub put_bytes: AtomicU64,
@@ -59,7 +59,7 @@ pub struct Metrics {
     /// Reads of ranges that failed.
     pub ranges_refused: Durations<20>,
     /// Defragmentations under way.
-    pub defragmentations_under_way: AtomicU64,
+    pub defragmentations_in_progress: AtomicU64,
     /// Defragmentations.
     pub defragmentations: Durations<13>,
     /// Checksums of the keys at a revision.
@@ -107,7 +107,7 @@ impl Default for Metrics {
             read_indexes_slow: AtomicU64::default(),
             ranges_read: Durations::doubling(Duration::from_micros(100)),
             ranges_refused: Durations::doubling(Duration::from_micros(100)),
-            defragmentations_under_way: AtomicU64::default(),
+            defragmentations_in_progress: AtomicU64::default(),
             defragmentations: Durations::doubling(Duration::from_millis(100)),
             hashes: Durations::doubling(Duration::from_millis(10)),
             whole_hashes: Durations::doubling(Duration::from_millis(10)),

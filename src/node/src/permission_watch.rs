@@ -2,7 +2,7 @@
 //!
 //! The log checks the commands of a client, but neither the end of a wait nor the content of a
 //! stream. So waits and streams check the rights again after each change of users and roles, and
-//! once more before the client gets its answer.
+//! once more before the client gets its response.
 
 use std::time::Duration;
 
@@ -118,8 +118,8 @@ impl PermissionWatch {
     ///
     /// # Errors
     ///
-    /// As [`Self::check`]: at once when a change takes a right, and also if that happens at the
-    /// moment at which the wait ends.
+    /// The client has lost a right or its token is no longer valid: end the request. The error
+    /// comes at once, and also if that happens at the moment at which the wait ends.
     pub async fn during<T>(
         &mut self,
         needed: impl Fn(&Rights) -> Result<(), Rejection>,

@@ -1,4 +1,4 @@
-//! Proposals: from a command to a committed and applied answer, with admission and a deadline.
+//! Proposals: from a command to a committed and applied outcome, with admission and a deadline.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -73,7 +73,8 @@ impl Proposer {
     ///
     /// # Errors
     ///
-    /// As [`Proposer::propose`]; [`Unavailable::NoLeader`] when the term is over.
+    /// A rejection: nothing was written. [`Unavailable::NoLeader`]: the term is over; leave the
+    /// work to the next leader. If [`Unavailable::outcome_unknown`], the command may still commit.
     pub(crate) async fn propose_as_leader(
         &self,
         term: Term,
@@ -106,11 +107,13 @@ impl Proposer {
     }
 
     /// Proposes a command on behalf of the cluster, after the caller has checked the rights of the
-    /// client. Returns its log index, and the revision for the header of the answer.
+    /// client. Returns its log index, and the revision for the header of the response.
     ///
     /// # Errors
     ///
-    /// As [`Proposer::propose`].
+    /// A rejection: nothing was written. [`Error::Unavailable`]: retry with backoff, but if
+    /// `outcome_unknown()` is true, the write may still commit. It may also commit after
+    /// [`Error::Fault`].
     pub(crate) async fn propose_as_cluster(
         &self,
         command: Command,
@@ -124,7 +127,7 @@ impl Proposer {
     }
 
     /// Proposes `command` and waits until it is applied here. Returns the revision for the header
-    /// of the answer, and the outcome. If the command needs a turn, this method proposes it again
+    /// of the response, and the outcome. If the command needs a turn, this method proposes it again
     /// as a long write.
     ///
     /// # Errors
@@ -135,27 +138,27 @@ impl Proposer {
     /// # Cancel safety
     ///
     /// Dropping the future does not withdraw the proposal: it may still be committed. So it keeps
-    /// the `places` of its user.
+    /// the `permits` of its user.
     pub(crate) async fn propose(
         self: &Arc<Self>,
         identity: Identity,
         command: Command,
-        places: Option<OwnedSemaphorePermit>,
+        permits: Option<OwnedSemaphorePermit>,
     ) -> Result<(Revision, Outcome), Error> {
         let (payload, deadline, identity) = self.prepare(identity, command, false)?;
-        let places = places.map(Arc::new);
+        let permits = permits.map(Arc::new);
         match self
-            .commit(payload.clone(), deadline, places.as_ref())
+            .commit(payload.clone(), deadline, permits.as_ref())
             .await
         {
             Err(Error::Rejected(Rejection::NeedsTurn)) => {}
-            answer => return answer,
+            reply => return reply,
         }
         let command = Proposal::decode(payload)
             .expect("the state machine has decoded it")
             .command;
-        // Only root has no places.
-        let ranges = places.is_some().then(Vec::new);
+        // Only root has no permits.
+        let ranges = permits.is_some().then(Vec::new);
         in_own_task(Box::pin(
             Arc::clone(self).propose_long(identity, command, ranges),
         ))
@@ -166,11 +169,11 @@ impl Proposer {
         &self,
         payload: Bytes,
         deadline: Instant,
-        places: Option<&Arc<OwnedSemaphorePermit>>,
+        permits: Option<&Arc<OwnedSemaphorePermit>>,
     ) -> Result<(Revision, Outcome), Error> {
         let committed = self.pending().end(
             self.consensus
-                .propose_with_permit(payload, deadline, places)
+                .propose_with_permit(payload, deadline, permits)
                 .await,
         )?;
         Ok((committed.reply.revision, committed.reply.result?))
@@ -182,34 +185,34 @@ impl Proposer {
     ///
     /// # Errors
     ///
-    /// As [`Proposer::propose`]; [`Unavailable::TooManyRequests`] if the turn does not come in
-    /// time.
+    /// A rejection: nothing was written. [`Unavailable::TooManyRequests`]: the turn did not come in
+    /// time; retry with backoff. If [`Unavailable::outcome_unknown`], the command may still commit.
     pub(crate) async fn propose_long(
         self: Arc<Self>,
         identity: Identity,
         command: Command,
         ranges: Option<Vec<KeyRange>>,
     ) -> Result<(Revision, Outcome), Error> {
-        let turn = async {
+        let permit = async {
             let merged = || async {
                 if let Some(ranges) = &ranges {
                     wait_for_merge(&self.reader, &identity, ranges, &self.merge_wanted).await;
                 }
             };
-            let turn = self
+            let permit = self
                 .long_writes
                 .acquire_after(identity.tenant(), merged())
                 .await;
             // Another user can have deleted keys of the same ranges meanwhile.
             merged().await;
-            turn
+            permit
         };
-        let turn = timeout(self.request_timeout, turn)
+        let permit = timeout(self.request_timeout, permit)
             .await
             .map_err(|_elapsed| Unavailable::TooManyRequests)??;
         // The command continues after its client has hung up, and keeps its permit until the end.
         let proposed = tokio::spawn(async move {
-            let _turn = turn;
+            let _permit = permit;
             let (payload, deadline, _) = self.prepare(identity, command, true)?;
             self.commit(payload, deadline, None).await
         });

@@ -54,7 +54,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn range_stream(
         &self,
         identity: Identity,
@@ -88,8 +90,10 @@ impl RangeStream {
     ///
     /// # Errors
     ///
-    /// As [`Handle::range`]; [`model::Rejection::Compacted`] also in between, when the revision is
-    /// compacted away. No part follows an error.
+    /// [`model::Rejection::Compacted`]: the revision was compacted meanwhile; start a new stream.
+    /// Report other rejections to the client. [`Error::Unavailable`] or [`Error::Fault`]: this
+    /// member cannot serve the read; retry with backoff, or at another member. No part follows an
+    /// error.
     pub async fn next(&mut self) -> Result<Option<RangePart>, Error> {
         let Some(rest) = self.rest.take() else {
             return Ok(None);
@@ -145,16 +149,18 @@ impl RangeStream {
             bytes_max: self.bytes_max,
             keys_only: self.request.keys_only,
         };
-        let asked = self.request.revision;
+        let requested = self.request.revision;
         // Even if only keys were requested, their values are read, and these can be long.
         let reader = &self.handle.context().reader;
-        if keys_max <= KEYS_AT_ONCE && !self.request.keys_only && reader.skips_little(&rest, asked)
+        if keys_max <= KEYS_AT_ONCE
+            && !self.request.keys_only
+            && reader.skips_little(&rest, requested)
         {
-            return Ok(reader.page(&rest, asked, bounds)?);
+            return Ok(reader.page(&rest, requested, bounds)?);
         }
         self.handle
-            .read_aside(&self.identity, move |reader| {
-                reader.page(&rest, asked, bounds)
+            .read_blocking(&self.identity, move |reader| {
+                reader.page(&rest, requested, bounds)
             })
             .await
     }
@@ -174,7 +180,7 @@ impl RangeStream {
         };
         let counted = self
             .handle
-            .read_aside(&self.identity, move |reader| reader.range(&request))
+            .read_blocking(&self.identity, move |reader| reader.range(&request))
             .await?;
         Ok(RangeEnd {
             revision: counted.revision,

@@ -2,7 +2,7 @@
 //!
 //! The size of a write is what the state machine has to read for it. It executes one command after
 //! the other, so the writes of all clients wait meanwhile. The size of a read is the memory of its
-//! answer.
+//! response.
 
 use bytes::Bytes;
 use model::{
@@ -191,18 +191,18 @@ fn add_if_wide(ranges: &mut Vec<KeyRange>, range: &KeyRange) {
     }
 }
 
-/// Number of places that the writes of one tenant other than root can have at a member. All clients
-/// share the limit of writes under way, which is five times as high.
+/// Number of permits that the writes of one tenant other than root can have at a member. All
+/// clients share the limit of writes under way, which is five times as high.
 pub(crate) const USER_PLACES: u32 = 1000;
 
-/// Size in bytes of a write that takes one more place.
+/// Size in bytes of a write that takes one more permit.
 const PLACE_BYTES: u64 = 12 * 1024;
 
-/// Work of a write in keys that takes one more place. The limits of garbage do not see the deletes
+/// Work of a write in keys that takes one more permit. The limits of garbage do not see the deletes
 /// under way, so these have to be few.
 const PLACE_KEYS: u64 = 16;
 
-/// The number of its user's [places](USER_PLACES) that a write with this `work` takes.
+/// The number of its user's [permits](USER_PLACES) that a write with this `work` takes.
 pub(crate) fn places(command: &Command, work: i64) -> u32 {
     let places = 1 + bytes_of(command) / PLACE_BYTES + work.unsigned_abs() / PLACE_KEYS;
     u32::try_from(places).map_or(USER_PLACES, |places| places.min(USER_PLACES))

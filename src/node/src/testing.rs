@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::LogPlace;
+use consensus::LogLocation;
 use model::Limits;
-use state::MemoryPlace;
+use state::MemoryLocation;
 use tokio::time::Instant;
 use transport::Network;
 
 use crate::ids::WallClock;
 use crate::{
-    AutoCompaction, ClusterState, Config, Environment, InitialCluster, Node, PeerListen, Upkeep,
+    AutoCompaction, ClusterState, Config, Environment, InitialCluster, MaintenanceConfig, Node,
+    PeerListen,
 };
 
 pub(crate) const URL: &str = "http://127.0.0.1:1";
@@ -52,7 +53,7 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         may_vote: true,
         auto_membership: true,
         auth: crate::AuthConfig::default(),
-        upkeep: Upkeep::default(),
+        maintenance: MaintenanceConfig::default(),
     }
 }
 
@@ -64,8 +65,8 @@ pub(crate) async fn start(data_dir: PathBuf) -> Node {
 /// Does the same with a wall clock of the test, and with the log in an existing directory.
 pub(crate) async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
     let environment = Environment {
-        log: LogPlace::on_disk(directory.join("wal")),
-        place: Arc::new(MemoryPlace::new()),
+        log: LogLocation::on_disk(directory.join("wal")),
+        location: Arc::new(MemoryLocation::new()),
         dialer: Arc::new(Network::default()),
         serve: Arc::new(|_peer| {}),
         wall_clock,
@@ -84,7 +85,7 @@ pub(crate) async fn leading(node: Node) -> Node {
     node.announced().await;
     node.handle()
         .cluster()
-        .wait_for_leader(Instant::now() + Duration::from_secs(10))
+        .wait_for_leader(Instant::now() + testkit::TIMEOUT)
         .await
         .unwrap();
     node

@@ -36,17 +36,17 @@ pub struct Traffic {
     untimed: AtomicU64,
     failed: AtomicU64,
     writes: AtomicU64,
-    noted: Mutex<Noted>,
+    recorded: Mutex<Recorded>,
 }
 
 #[derive(Debug, Default)]
-struct Noted {
+struct Recorded {
     /// Totals up to the newest step.
     total: TrafficStep,
     steps: VecDeque<TrafficStep>,
 }
 
-/// Recent requests to all members that answer.
+/// Recent requests to all members that respond.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterTraffic {
     /// End of the last step, in milliseconds since 1970.
@@ -77,7 +77,7 @@ impl Default for Traffic {
             untimed: AtomicU64::default(),
             failed: AtomicU64::default(),
             writes: AtomicU64::default(),
-            noted: Mutex::default(),
+            recorded: Mutex::default(),
         }
     }
 }
@@ -103,11 +103,11 @@ impl Traffic {
 
     /// The steps that are kept, the oldest first.
     pub(crate) fn steps(&self) -> Vec<TrafficStep> {
-        self.noted.lock().steps.iter().cloned().collect()
+        self.recorded.lock().steps.iter().cloned().collect()
     }
 
     /// Stores the counts since the last step as step `number`.
-    fn note(&self, number: u64) {
+    fn record(&self, number: u64) {
         let took: Vec<u64> = self
             .took
             .counts()
@@ -124,12 +124,12 @@ impl Traffic {
             failed: read(&self.failed),
             took,
         };
-        let mut noted = self.noted.lock();
-        let step = since(&total, &noted.total);
-        noted.total = total;
-        noted.steps.push_back(step);
-        if noted.steps.len() > STEPS {
-            noted.steps.pop_front();
+        let mut recorded = self.recorded.lock();
+        let step = since(&total, &recorded.total);
+        recorded.total = total;
+        recorded.steps.push_back(step);
+        if recorded.steps.len() > STEPS {
+            recorded.steps.pop_front();
         }
     }
 }
@@ -141,11 +141,11 @@ impl ClusterTraffic {
         let first = (last + 1).saturating_sub(STEPS as u64);
         let mut sums = vec![TrafficStep::default(); STEPS];
         for step in counted.iter().flat_map(|(_, steps)| steps) {
-            let place = step
+            let slot = step
                 .number
                 .checked_sub(first)
-                .and_then(|place| usize::try_from(place).ok());
-            if let Some(sum) = place.and_then(|place| sums.get_mut(place)) {
+                .and_then(|slot| usize::try_from(slot).ok());
+            if let Some(sum) = slot.and_then(|slot| sums.get_mut(slot)) {
                 add(sum, step);
             }
         }
@@ -165,14 +165,14 @@ impl ClusterTraffic {
 }
 
 /// Ends each step by the time of day, so that all members have the same steps.
-pub(crate) async fn note_steps(metrics: Arc<Metrics>, proposer: Arc<Proposer>) {
+pub(crate) async fn record_steps(metrics: Arc<Metrics>, proposer: Arc<Proposer>) {
     loop {
         let left = STEP_MS - proposer.wall_clock_ms() % STEP_MS;
         sleep(Duration::from_millis(left)).await;
         // The timer may have been a little early or late.
         metrics
             .traffic
-            .note((proposer.wall_clock_ms() + STEP_MS / 2) / STEP_MS);
+            .record((proposer.wall_clock_ms() + STEP_MS / 2) / STEP_MS);
     }
 }
 
@@ -260,11 +260,11 @@ mod tests {
         }
         one.count(Some(100 * MS), true);
         one.count_write();
-        one.note(1000);
+        one.record(1000);
         other.count(None, false);
-        other.note(1000);
+        other.record(1000);
         other.count(Some(MS), false);
-        other.note(1001);
+        other.record(1001);
         let steps = cluster(&[&one, &other], 1001 * STEP_MS + SKEW_MS);
         assert_eq!(steps.len(), STEPS);
         let [.., quiet, first, last] = steps[..] else {
@@ -281,7 +281,7 @@ mod tests {
     fn a_step_that_a_member_may_not_have_noted_yet_is_left_out() {
         let traffic = Traffic::default();
         traffic.count(None, false);
-        traffic.note(1000);
+        traffic.record(1000);
         assert_eq!(
             cluster(&[&traffic], 1000 * STEP_MS + SKEW_MS - 1)
                 .last()
@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn what_is_kept_is_bounded() {
         let traffic = Traffic::default();
-        (0..500).for_each(|number| traffic.note(number));
+        (0..500).for_each(|number| traffic.record(number));
         assert_eq!(traffic.steps().len(), STEPS);
         assert_eq!(traffic.steps()[0].number, 320);
     }

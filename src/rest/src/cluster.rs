@@ -19,12 +19,27 @@ use crate::state::Rest;
 /// A cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Cluster, example = json!({
-    "id": "28d0874b71795e31", "served_by": "8e9e05c52164694d", "term": 3, "cluster_version": 1, "leader_since": "2026-12-22T03:00:00.120Z", "alarms": [], "waiting": [],
+    "id": "28d0874b71795e31",
+    "served_by": "8e9e05c52164694d",
+    "term": 3,
+    "cluster_version": 1,
+    "leader_since": "2026-12-22T03:00:00.120Z",
+    "alarms": [],
+    "waiting": [],
     "members": [{
-        "id": "8e9e05c52164694d", "name": "a", "role": "leader", "votes": true, "reachable": true,
-        "max_cluster_version": 1, "peer_urls": ["http://10.0.0.1:2380"], "client_urls": ["http://10.0.0.1:2379"],
-        "started_at": "2026-12-20T10:00:00.000Z", "behind": 0, "store_bytes": 412_000_000,
-        "disk": {"free_bytes": 30_236_569_763_u64, "total_bytes": 68_719_476_736_u64}}]
+        "id": "8e9e05c52164694d",
+        "name": "a",
+        "role": "leader",
+        "votes": true,
+        "reachable": true,
+        "max_cluster_version": 1,
+        "peer_urls": ["http://10.0.0.1:2380"],
+        "client_urls": ["http://10.0.0.1:2379"],
+        "started_at": "2026-12-20T10:00:00.000Z",
+        "behind": 0,
+        "store_bytes": 412_000_000,
+        "disk": {"free_bytes": 30_236_569_763_u64, "total_bytes": 68_719_476_736_u64}
+    }]
 }))]
 pub(crate) struct ClusterDocument {
     /// Its id, in the notation of `etcdctl member add`.
@@ -33,8 +48,8 @@ pub(crate) struct ClusterDocument {
     served_by: String,
     /// Current Raft term.
     term: u64,
-    /// Level of the cluster: releases before 0.`cluster_version` cannot join. It rises by one when
-    /// all members have supported the next level for an hour.
+    /// Cluster version: releases before 0.`cluster_version` cannot join. It rises by one when
+    /// all members have supported the next cluster version for an hour.
     cluster_version: u32,
     /// Start of the current leadership.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,9 +74,9 @@ pub(crate) struct MemberDocument {
     role: Role,
     /// Whether it has a vote now.
     votes: bool,
-    /// Whether it answers the leader; without a leader, whether it answers `served_by`.
+    /// Whether the leader can reach it; without a leader, whether `served_by` can.
     reachable: bool,
-    /// The newest level that its release supports; 0 until it has started.
+    /// The newest cluster version that its release supports; 0 until it has started.
     max_cluster_version: u32,
     /// Its URLs for other members.
     peer_urls: Vec<String>,
@@ -73,7 +88,7 @@ pub(crate) struct MemberDocument {
     /// Round-trip time of a call to it. Absent for `served_by`.
     #[serde(skip_serializing_if = "Option::is_none")]
     round_trip: Option<ApiDuration>,
-    /// Start of its process. Absent, like all fields below, if it did not answer within a second.
+    /// Start of its process. Absent, like all fields below, if it did not respond within a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_at: Option<Timestamp>,
     /// Number of committed log entries that it has not applied yet.
@@ -139,8 +154,13 @@ pub(crate) struct AlarmDocument {
 /// Traffic of clients at all members, in steps of equal length.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Traffic, example = json!({
-    "step": "5s", "ends_at": "2026-12-22T03:15:05.000Z", "members": ["8e9e05c52164694d"], "requests": [6200, 6135],
-    "writes": [1060, 1012], "failed": [0, 0], "p99": ["0.0062s", null]
+    "step": "5s",
+    "ends_at": "2026-12-22T03:15:05.000Z",
+    "members": ["8e9e05c52164694d"],
+    "requests": [6200, 6135],
+    "writes": [1060, 1012],
+    "failed": [0, 0],
+    "p99": ["0.0062s", null]
 }))]
 pub(crate) struct TrafficDocument {
     /// Length of a step.
@@ -168,7 +188,11 @@ pub(crate) struct TrafficDocument {
     path = "/cluster",
     operation_id = "getCluster",
     tag = "cluster",
-    responses((status = 200, description = "The cluster as this member sees it", body = ClusterDocument))
+    responses((
+        status = 200,
+        description = "The cluster as this member sees it",
+        body = ClusterDocument
+    ))
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::problem::{Kind, Problem};
 
-/// Longest duration of a job, and longest wait for its turn.
+/// Longest duration of a job, and longest wait for a permit.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Maximum number of jobs that run at a time.
@@ -52,7 +52,8 @@ impl JobPool {
     ///
     /// # Errors
     ///
-    /// The namespace has too many jobs, or the job took too long.
+    /// The namespace has too many jobs, or the job timed out or panicked. A job that has started
+    /// keeps running after the timeout. The caller returns the problem to the client.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         namespace: &Namespace,
@@ -68,7 +69,7 @@ impl JobPool {
             let turn = turn.await.map_err(late)?;
             let working = spawn_blocking(move || {
                 let done = work();
-                // The job continues when its client disconnects, so it keeps its turn until it
+                // The job continues when its client disconnects, so it keeps its permit until it
                 // ends.
                 drop(turn);
                 done

@@ -2,7 +2,7 @@
 //! without an etcd library.
 //!
 //! Paths name resources. Documents are JSON, errors are problems of RFC 9457 with names that never
-//! change, and streams are server-sent events. Every answer names its store revision. Handlers
+//! change, and streams are server-sent events. Every response names its store revision. Handlers
 //! check a request before they propose anything: it is bounded in size and in time, and unknown
 //! fields and parameters are errors. Routes and their description (`openapi/`) have one source.
 //! Each route names its callers ([`api::Callers`]).
@@ -179,7 +179,11 @@ fn namespace_routes() -> Routes {
     Routes::default()
         // The documentation lists operations in the order of the routes. Its first operation opens
         // the session that all examples name.
-        .routes(routes!(sessions::open => Participants, sessions::show => Readers, sessions::close => Owners))
+        .routes(routes!(
+            sessions::open => Participants,
+            sessions::show => Readers,
+            sessions::close => Owners
+        ))
         .routes(routes!(sessions::create => Participants, session_list::list => Readers))
         .routes(routes!(sessions::keep_alive => Owners))
         .routes(routes!(session_batch::keep_alive => Owners))
@@ -204,11 +208,23 @@ fn coordination_routes() -> Routes {
         .merge(parties::list_double())
         .routes(routes!(parties::show_double => Readers))
         .routes(routes!(double_barriers::create => Participants))
-        .routes_of(Work::Waiting, routes!(double_barriers::enter => Owners, double_barriers::leave => Owners))
+        .routes_of(
+            Work::Waiting,
+            routes!(
+                double_barriers::enter => Owners,
+                double_barriers::leave => Owners
+            ),
+        )
         .merge(parties::list_cyclic())
         .routes(routes!(parties::show_cyclic => Readers))
         .routes(routes!(cyclic_barriers::create => Participants))
-        .routes_of(Work::Waiting, routes!(cyclic_barriers::arrive => Owners, cyclic_barriers::withdraw => Owners))
+        .routes_of(
+            Work::Waiting,
+            routes!(
+                cyclic_barriers::arrive => Owners,
+                cyclic_barriers::withdraw => Owners
+            ),
+        )
         .merge(latches::list())
         .routes(routes!(
             latches::show => Readers,
@@ -231,7 +247,11 @@ fn coordination_routes() -> Routes {
         .routes(routes!(queues::ack => Owners))
         .routes(routes!(queues::nack => Owners))
         .merge(schedules::list())
-        .routes(routes!(schedules::show => Readers, schedules::set => Writers, schedules::delete => Writers))
+        .routes(routes!(
+            schedules::show => Readers,
+            schedules::set => Writers,
+            schedules::delete => Writers
+        ))
 }
 
 /// Locks of every kind, and the claims on them.
@@ -259,7 +279,10 @@ fn lock_routes() -> Routes {
         .routes(routes!(shared_locks::show_rw_lock => Readers))
         .merge(claims_on!(rw_lock_claims))
         .merge(shared_locks::list_semaphores())
-        .routes(routes!(shared_locks::show_semaphore => Readers, shared_locks::set_limit => Participants))
+        .routes(routes!(
+            shared_locks::show_semaphore => Readers,
+            shared_locks::set_limit => Participants
+        ))
         .merge(claims_on!(semaphore_claims))
         .merge(lock_sets::list())
         .routes(routes!(lock_sets::show => Readers))

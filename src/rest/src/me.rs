@@ -51,7 +51,11 @@ pub(crate) struct MeDocument {
     operation_id = "getMe",
     tag = "cluster",
     responses(
-        (status = 200, description = "A user, or the subject of an access token", body = MeDocument),
+        (
+            status = 200,
+            description = "A user, or the subject of an access token",
+            body = MeDocument
+        ),
         (status = 401, description = "`unauthenticated`"),
     )
 )]

@@ -26,7 +26,15 @@ const LIST: Bytes = Bytes::from_static(b"namespaces");
 /// Quotas of a namespace. A missing field means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = Quota, example = json!({"keys": 100_000, "bytes": 100_000_000, "sessions": 1000, "writes_per_second": 500}))]
+#[schema(
+    as = Quota,
+    example = json!({
+        "keys": 100_000,
+        "bytes": 100_000_000,
+        "sessions": 1000,
+        "writes_per_second": 500
+    })
+)]
 pub(crate) struct QuotaDocument {
     /// Number of live keys of all kinds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -166,7 +174,7 @@ pub(crate) async fn list(
     let after = page
         .from
         .as_ref()
-        .map(|place| String::from_utf8_lossy(&place.after).into_owned())
+        .map(|cursor| String::from_utf8_lossy(&cursor.after).into_owned())
         .unwrap_or_default();
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
     let found = rest
@@ -212,7 +220,11 @@ pub(crate) async fn list(
     operation_id = "getNamespace",
     tag = "namespaces",
     params(("namespace" = String, Path, description = "The namespace", example = "payments")),
-    responses((status = 200, description = "The namespace, even if it has no keys", body = NamespaceDocument))
+    responses((
+        status = 200,
+        description = "The namespace, even if it has no keys",
+        body = NamespaceDocument
+    ))
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,

@@ -1,18 +1,18 @@
-//! Rendering of large answers. Parsing stored values and writing them as JSON can take seconds, in
-//! which the thread would serve no other request.
+//! Rendering of large responses. Parsing stored values and writing them as JSON can take seconds,
+//! in which the thread would serve no other request.
 //!
 //! So this work runs beside the other tasks of the thread. Each namespace has a limited number of
-//! turns, so that threads remain for other work. Plain keys have no namespace, so each tenant has
-//! turns for them.
+//! permits, so that threads remain for other work. Plain keys have no namespace, so each tenant has
+//! permits for them.
 //!
 //! One write can wake thousands of streams. If each of them reads much for its event, their
-//! half-built events fill the memory. So the streams of a tenant also take turns to read.
+//! half-built events fill the memory. So the streams of a tenant also need permits to read.
 
 use std::thread::available_parallelism;
 
 use bytes::Bytes;
 use model::{Identity, KeyValue};
-use node::{KeyedSemaphore, beside_other_tasks};
+use node::{KeyedSemaphore, block_in_place};
 use recipes::names::Namespace;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -25,10 +25,10 @@ pub(crate) const AT_ONCE_BYTES: usize = 64 * 1024;
 /// Maximum number of streams of one user that read for an event at a time.
 const READERS_MAX: usize = 16;
 
-/// Turns for the rendering of large answers, and events that several streams need.
+/// Permits for the rendering of large responses, and events that several streams need.
 #[derive(Debug)]
 pub(crate) struct Rendering {
-    turns: KeyedSemaphore,
+    permits: KeyedSemaphore,
     readers: KeyedSemaphore,
     /// Events that streams render or send now, by everything on which they depend.
     pub(crate) events: SharedValues<String, Vec<Frame>>,
@@ -36,9 +36,9 @@ pub(crate) struct Rendering {
 
 impl Default for Rendering {
     fn default() -> Self {
-        let turns = available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
+        let permits = available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
         Self {
-            turns: KeyedSemaphore::new(turns),
+            permits: KeyedSemaphore::new(permits),
             readers: KeyedSemaphore::new(READERS_MAX),
             events: SharedValues::default(),
         }
@@ -53,7 +53,7 @@ impl Rendering {
         bytes: usize,
         work: impl FnOnce() -> T,
     ) -> T {
-        self.run_in_turn(|| namespace.keys(), bytes, work).await
+        self.run_with_permit(|| namespace.keys(), bytes, work).await
     }
 
     /// Runs work on `bytes` of plain keys and values for a user. The work should also write and
@@ -64,38 +64,38 @@ impl Rendering {
         bytes: usize,
         work: impl FnOnce() -> T,
     ) -> T {
-        self.run_in_turn(|| format!("tenant {}", caller.tenant()).into(), bytes, work)
+        self.run_with_permit(|| format!("tenant {}", caller.tenant()).into(), bytes, work)
             .await
     }
 
     /// Waits until a stream of a user may read for an event.
-    pub(crate) async fn turn_to_read(&self, caller: &Identity) -> Option<OwnedSemaphorePermit> {
-        self.reader_turn(caller, b"").await
+    pub(crate) async fn permit_to_read(&self, caller: &Identity) -> Option<OwnedSemaphorePermit> {
+        self.reader_permit(caller, b"").await
     }
 
-    /// Waits until a user may read a release. These turns are separate, because the read can wait
+    /// Waits until a user may read a release. These permits are separate, because the read can wait
     /// for other clients of the namespace.
-    pub(crate) async fn turn_to_read_release(
+    pub(crate) async fn permit_to_read_release(
         &self,
         caller: &Identity,
         namespace: &Namespace,
     ) -> Option<OwnedSemaphorePermit> {
-        self.reader_turn(caller, &namespace.keys()).await
+        self.reader_permit(caller, &namespace.keys()).await
     }
 
-    /// Clients without a login need no turn, so that they do not wait for each other.
-    async fn reader_turn(&self, caller: &Identity, place: &[u8]) -> Option<OwnedSemaphorePermit> {
+    /// Clients without a login need no permit, so that they do not wait for each other.
+    async fn reader_permit(&self, caller: &Identity, key: &[u8]) -> Option<OwnedSemaphorePermit> {
         if caller.user.is_empty() {
             return None;
         }
         self.readers
-            .of(&[place, b" ", caller.tenant().as_bytes()].concat())
+            .of(&[key, b" ", caller.tenant().as_bytes()].concat())
             .acquire_owned()
             .await
             .ok()
     }
 
-    async fn run_in_turn<T>(
+    async fn run_with_permit<T>(
         &self,
         owner: impl FnOnce() -> Bytes,
         bytes: usize,
@@ -104,21 +104,21 @@ impl Rendering {
         if bytes <= AT_ONCE_BYTES {
             return work();
         }
-        let turns = self.turns.of(&owner());
-        let _turn = turns
+        let permits = self.permits.of(&owner());
+        let _permit = permits
             .acquire()
             .await
             .expect("the semaphore is never closed");
-        beside_other_tasks(work)
+        block_in_place(work)
     }
 }
 
-/// Runs work on `bytes` of stored keys and values, without turns.
+/// Runs work on `bytes` of stored keys and values, without permits.
 pub(crate) fn render<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes <= AT_ONCE_BYTES {
         work()
     } else {
-        beside_other_tasks(work)
+        block_in_place(work)
     }
 }
 
@@ -136,13 +136,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn large_work_waits_for_the_turns_of_its_own_user() {
+    async fn large_work_waits_for_the_permits_of_its_own_user() {
         let rendering = Rendering {
-            turns: KeyedSemaphore::new(1),
+            permits: KeyedSemaphore::new(1),
             ..Rendering::default()
         };
-        let turns = rendering.turns.of(b"tenant busy");
-        let _turn = turns.acquire().await.unwrap();
+        let permits = rendering.permits.of(b"tenant busy");
+        let _permit = permits.acquire().await.unwrap();
         let runs = |user: &str, bytes| {
             let caller = Identity {
                 user: user.to_owned(),
@@ -160,25 +160,25 @@ mod tests {
     #[tokio::test]
     async fn few_streams_of_a_user_read_at_a_time() {
         let rendering = Rendering::default();
-        let turn = |user: &str| {
+        let permit = |user: &str| {
             let caller = Identity {
                 user: user.to_owned(),
                 ..Identity::default()
             };
-            rendering.turn_to_read(&caller).now_or_never()
+            rendering.permit_to_read(&caller).now_or_never()
         };
-        let turns: Vec<_> = (0..READERS_MAX)
-            .flat_map(|_| [turn("busy"), turn("")])
+        let permits: Vec<_> = (0..READERS_MAX)
+            .flat_map(|_| [permit("busy"), permit("")])
             .collect();
-        assert!(turns.iter().all(Option::is_some) && turn("busy").is_none());
-        assert!(turn("other").is_some() && turn("").is_some());
+        assert!(permits.iter().all(Option::is_some) && permit("busy").is_none());
+        assert!(permit("other").is_some() && permit("").is_some());
         let busy = Identity {
             user: "busy".to_owned(),
             ..Identity::default()
         };
         assert!(
             rendering
-                .turn_to_read_release(&busy, &Namespace::default())
+                .permit_to_read_release(&busy, &Namespace::default())
                 .now_or_never()
                 .is_some()
         );

@@ -51,7 +51,7 @@ pub(crate) struct Shared {
     pub(crate) access_tokens: Option<AccessTokens>,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) tickets: Tickets,
-    /// The places of each tenant for the sessions in its batches of keepalives.
+    /// The permits of each tenant for the sessions in its batches of keepalives.
     pub(crate) batch_renewals: KeyedSemaphore,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
@@ -142,13 +142,16 @@ impl Rest {
         let mut draining = self.draining.clone();
         tokio::select! {
             response = response => Ok(response),
-            () = draining.begun() => Err(Problem::new(Kind::NotReady, "the member is stopping; the request was cancelled")),
+            () = draining.begun() => Err(Problem::new(
+                Kind::NotReady,
+                "the member is stopping; the request was cancelled"
+            )),
         }
     }
 }
 
 impl ReadAt<'_> {
-    /// Reads a range. Lets other tasks run after a large answer, because a request can read
+    /// Reads a range. Lets other tasks run after a large response, because a request can read
     /// thousands of records.
     pub(crate) async fn range(self, range: RangeRequest) -> Result<RangeResponse, Error> {
         let range = RangeRequest {

@@ -19,13 +19,13 @@ pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 /// budget stops writes that the estimate misses.
 pub(crate) const COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
-/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the
+/// Cost of each unit of a wait queue's weight. The member reads the key, and also sorts it into the
 /// index.
-pub(crate) const LINE_COST: usize = 2;
+pub(crate) const WAIT_QUEUE_COST: usize = 2;
 
-/// Cost of each line in addition to that of its keys: it searches each table of the store. The
-/// largest lock set has 192 lines, and one of them can have 100,000 claims.
-pub(crate) const LINE_SEARCH_COST: usize = if cfg!(test) { 4 } else { 250 };
+/// Cost of each wait queue in addition to that of its keys: it searches each table of the store.
+/// The largest lock set has 192 wait queues, and one of them can have 100,000 claims.
+pub(crate) const WAIT_QUEUE_SEARCH_COST: usize = if cfg!(test) { 4 } else { 250 };
 
 /// Cost of each unit of the [weight](crate::DataSize::weight) of deleted data.
 pub(crate) const DELETE_COST: usize = 3;

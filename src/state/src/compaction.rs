@@ -48,13 +48,13 @@ impl CleanupJob {
         }
     }
 
-    /// Whether the disk has room for the next chunk, which writes before it frees space. Without
-    /// room it may fail, and it can wait.
+    /// Whether the disk has free space for the next chunk, which writes before it frees space.
+    /// Without free space it may fail, and it can wait.
     #[must_use]
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.shared
             .upgrade()
-            .is_none_or(|shared| shared.storage.has_room(SPARE_BYTES))
+            .is_none_or(|shared| shared.storage.has_capacity(SPARE_BYTES))
     }
 
     /// Cleans up one chunk and returns whether there is more. Waits for a running flush. The caller
@@ -105,7 +105,7 @@ impl CleanupJob {
             .storage
             .discard(format::LOG_START, &format::log_key(next.next))?;
         *cursor = next;
-        shared.note_cleaned(next, count);
+        shared.record_cleaned(next, count);
         Ok(next.next.revision < end)
     }
 }

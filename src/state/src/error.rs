@@ -1,8 +1,8 @@
-//! Errors of this crate: faults, which end the process, and rejections, which are answers.
+//! Errors of this crate: faults, which end the process, and rejections, which are responses.
 
 use std::path::PathBuf;
 
-use model::{LogId, Rejection, UnsupportedLevel};
+use model::{LogId, Rejection, UnsupportedClusterVersion};
 use thiserror::Error;
 
 /// A local failure: of the disk, of damaged data, or of a wrong call. It is never an outcome of a
@@ -17,7 +17,8 @@ pub enum Fault {
     /// A read of the store has failed while it was in use. Restart the member: it then checks the
     /// store, and fetches the state of another member if the store is damaged.
     #[error(
-        "a read of the store failed: restart this member; it fetches the state of another one if its own is damaged"
+        "a read of the store failed: restart this member; it fetches the state of another one if \
+         its own is damaged"
     )]
     Unread,
     /// Another process has the directory open. End it, or choose another directory.
@@ -38,10 +39,10 @@ pub enum Fault {
     /// The store has data without our mark. Choose another directory.
     #[error("the store holds data of another program")]
     ForeignData,
-    /// The store or a log entry is at a level that this build does not support. Start the release
-    /// that the text names.
+    /// The store or a log entry is at a cluster version that this build does not support. Start the
+    /// release that the text names.
     #[error(transparent)]
-    UnsupportedLevel(#[from] UnsupportedLevel),
+    UnsupportedClusterVersion(#[from] UnsupportedClusterVersion),
     /// A record in the store cannot be decoded although its checksum is right.
     #[error("a damaged record in the store: {0}")]
     Damaged(&'static str),
@@ -66,7 +67,10 @@ pub enum Fault {
     },
     /// An entry was applied before, or earlier entries are missing. Applying it would silently make
     /// this member differ from the others.
-    #[error("entry {log_id} cannot follow {}", .applied.map_or("an empty state".to_owned(), |id| id.to_string()))]
+    #[error(
+        "entry {log_id} cannot follow {}",
+        .applied.map_or("an empty state".to_owned(), |id| id.to_string())
+    )]
     OutOfOrder {
         /// The entry.
         log_id: LogId,
@@ -99,7 +103,7 @@ impl Fault {
     }
 }
 
-/// Reason why a read has no answer.
+/// Reason why a read has no response.
 #[derive(Debug, Error)]
 pub enum ReadError {
     /// The read is refused.

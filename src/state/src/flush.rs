@@ -1,5 +1,5 @@
 //! Flushes: a frozen memtable is written to the store in one ingestion, with newest versions,
-//! superseded ones, events, leases, facts, quotas, key counts and the head.
+//! superseded ones, events, leases, metadata, quotas, key counts and the head.
 //!
 //! Events carry the versions that they superseded, so a flush reads nothing. Data that a compaction
 //! has dropped before the memtable was frozen is not written at all: a key that is rewritten
@@ -39,17 +39,17 @@ impl FlushJob {
         Self { shared, memtable }
     }
 
-    /// Whether the disk has room for it. Without room it may fail; it can wait as long as the log
-    /// has room.
+    /// Whether the disk has free space for it. Without free space it may fail; it can wait as long
+    /// as the log has free space.
     #[must_use]
-    pub fn has_room(&self) -> bool {
-        let has_room = |bytes| self.shared.storage.has_room(bytes + SPARE_BYTES);
-        has_room(COPIES * self.memtable.bytes() as u64) || has_room(self.measure())
+    pub fn has_capacity(&self) -> bool {
+        let has_capacity = |bytes| self.shared.storage.has_capacity(bytes + SPARE_BYTES);
+        has_capacity(COPIES * self.memtable.bytes() as u64) || has_capacity(self.size_bound())
     }
 
     /// Maximum size of its records in bytes. Deletes write a third of a put's bytes, and one
     /// command may delete any number of keys.
-    fn measure(&self) -> u64 {
+    fn size_bound(&self) -> u64 {
         let metadata = self.memtable.metadata();
         let length = |record: &Option<Bytes>| record.as_ref().map_or(0, Bytes::len);
         let beside = metadata
@@ -171,10 +171,10 @@ fn newest(versions: &[Version]) -> Option<Edit> {
 
 /// A key, and the weight that it has lost since the last flush, if it has lost any.
 fn garbage(versions: &[Version]) -> Option<(&Bytes, i64)> {
-    let (place, newest) = versions.first()?;
+    let (index, newest) = versions.first()?;
     let (_, oldest) = versions.last()?;
     Some((
-        &place.key,
+        &index.key,
         weight_left_by(oldest.previous.as_ref()?, newest.live()),
     ))
     .filter(|(_, weight)| *weight > 0)

@@ -7,7 +7,7 @@
 //! 02                                       membership, opaque                                    if there ever was one
 //! 10 lease:u64                             ttl:i64 remaining:i64 chosen key_length:v key owner   a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
-//! 12 name                                  value, opaque                                         a fact
+//! 12 name                                  value, opaque                                         a metadata entry
 //! 13 name                                  tenant, see tenants.rs                                a namespace with a quota
 //! 14 start                                 keys:u64 kib:u64                                      a block of keys from start on, see key_counts.rs
 //! 20 key                                   version                                               newest version, if live
@@ -18,7 +18,7 @@
 //! ---------------------------------------------------------------------------------------------- third partition
 //! 40 revision:u64 sub:u32                  event                                                 one event of a revision
 //!
-//! head      = level:u32 applied:u8 (0 or 1) term:u64 index:u64 revision:u64 compact_revision:u64 live_bytes:u64
+//! head      = cluster_version:u32 applied:u8 (0 or 1) term:u64 index:u64 revision:u64 compact_revision:u64 live_bytes:u64
 //! key       = the key with which the lease ends, or nothing
 //! chosen    = 01 if a client chose the id of the lease, else 00
 //! owner     = a user, or 00 and the subject of an access token, UTF-8; nothing for leases granted without one
@@ -40,8 +40,8 @@
 //! A new store gets magic and head before all other data, so that they exist even after an
 //! interrupted first flush.
 //!
-//! The head begins with the level of the cluster. If this build does not support that, it reads
-//! nothing else. A new layout is used only from its level on.
+//! The head begins with the cluster version. If this build does not support that, it reads
+//! nothing else. A new layout is used only from its cluster version on.
 //!
 //! A user's key has at most [`model::KEY_BYTES_MAX`] bytes after escaping, so no stored key exceeds
 //! the storage engine's limit.
@@ -50,7 +50,7 @@ use std::ops::Bound;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use model::{
-    Event, EventKind, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex, Revision, Term,
+    ClusterVersion, Event, EventKind, KeyRange, KeyValue, LeaseId, LogId, LogIndex, Revision, Term,
 };
 
 use crate::storage::Edit;
@@ -58,7 +58,7 @@ use crate::{DataSize, Fault};
 
 const TAG_LEASE: u8 = 0x10;
 const TAG_ATTACHMENT: u8 = 0x11;
-const TAG_FACT: u8 = 0x12;
+const TAG_METADATA: u8 = 0x12;
 const TAG_TENANT: u8 = 0x13;
 const TAG_KEY_COUNT: u8 = 0x14;
 const TAG_CURRENT: u8 = 0x20;
@@ -85,8 +85,8 @@ pub(crate) const RESIDENT: (Bound<&[u8]>, Bound<&[u8]>) =
 /// State of the machine in one record, which each flush rewrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The level of the cluster.
-    pub(crate) level: Level,
+    /// The cluster version.
+    pub(crate) cluster_version: ClusterVersion,
     pub(crate) applied: Option<LogId>,
     pub(crate) revision: Revision,
     pub(crate) compact_revision: Revision,
@@ -124,7 +124,7 @@ pub(crate) fn is_current(key: &[u8]) -> bool {
 impl Head {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(45);
-        out.put_u32(self.level.get());
+        out.put_u32(self.cluster_version.get());
         out.put_u8(u8::from(self.applied.is_some()));
         let applied = self.applied.unwrap_or_default();
         out.put_u64(applied.term.get());
@@ -137,8 +137,8 @@ impl Head {
 
     pub(crate) fn decode(mut record: &[u8]) -> Result<Self, Fault> {
         const DAMAGED: Fault = Fault::Damaged("head");
-        let level = Level::new(record.try_get_u32().map_err(|_| DAMAGED)?);
-        level.check_data()?;
+        let cluster_version = ClusterVersion::new(record.try_get_u32().map_err(|_| DAMAGED)?);
+        cluster_version.check_data()?;
         if record.len() != 41 {
             return Err(DAMAGED);
         }
@@ -148,7 +148,7 @@ impl Head {
             index: LogIndex::new(record.get_u64()),
         };
         Ok(Self {
-            level,
+            cluster_version,
             applied: is_some.then_some(applied),
             revision: Revision::new(record.get_i64()),
             compact_revision: Revision::new(record.get_i64()),
@@ -293,19 +293,19 @@ pub(crate) fn decode_attachment(
     ))
 }
 
-pub(crate) fn is_fact(key: &[u8]) -> bool {
-    key.first() == Some(&TAG_FACT)
+pub(crate) fn is_metadata(key: &[u8]) -> bool {
+    key.first() == Some(&TAG_METADATA)
 }
 
-pub(crate) fn fact_key(name: &[u8]) -> Bytes {
+pub(crate) fn metadata_key(name: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(1 + name.len());
-    out.put_u8(TAG_FACT);
+    out.put_u8(TAG_METADATA);
     out.put_slice(name);
     out.freeze()
 }
 
-/// The name of a fact, in memory of its own.
-pub(crate) fn decode_fact_key(key: &[u8]) -> Result<Bytes, Fault> {
+/// The name of a metadata entry, in memory of its own.
+pub(crate) fn decode_metadata_key(key: &[u8]) -> Result<Bytes, Fault> {
     key.get(1..)
         .map(Bytes::copy_from_slice)
         .ok_or(Fault::Damaged("fact"))

@@ -28,17 +28,17 @@ pub(crate) fn weight_left_by(before: &KeyValue, now: Option<&KeyValue>) -> i64 {
     lost.max(0)
 }
 
-/// The [weight](DataSize::weight) of garbage, by its place.
+/// The [weight](DataSize::weight) of garbage, by its location.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Garbage {
     /// Weights by the last key of some neighbours.
     samples: BTreeMap<Bytes, i64>,
-    /// The sum of the samples, and of garbage without a known place.
+    /// The sum of the samples, and of garbage without a known location.
     total: i64,
 }
 
 impl Garbage {
-    /// Garbage without a known place.
+    /// Garbage without a known location.
     pub(crate) const fn anywhere(total: i64) -> Self {
         Self {
             samples: BTreeMap::new(),

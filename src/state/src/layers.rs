@@ -36,17 +36,17 @@ use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{KeyRange, KeyValue, Level, LogId, Rejection, Revision};
+use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use crate::apply::queue_heads::QueueHeads;
-use crate::facts::Facts;
-use crate::facts::auth::Auth;
-use crate::facts::lease::LeaseTable;
-use crate::facts::tenants::Tenants;
 use crate::format::{Cursor, Head};
 use crate::garbage::Garbage;
 use crate::memtable::{EventRef, Memtable};
+use crate::metadata::Metadata;
+use crate::metadata::auth::Auth;
+use crate::metadata::lease::LeaseTable;
+use crate::metadata::tenants::Tenants;
 use crate::read::key_counts::KeyCounts;
 use crate::storage::{Storage, View};
 use crate::{Fault, stored};
@@ -81,7 +81,7 @@ impl Layers {
 pub(crate) struct Shared {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) layers: ArcSwap<Layers>,
-    level: AtomicU32,
+    cluster_version: AtomicU32,
     revision: AtomicI64,
     compact_revision: AtomicI64,
     ceiling: AtomicI64,
@@ -89,9 +89,9 @@ pub(crate) struct Shared {
     history_bytes: AtomicU64,
     applied: RwLock<Option<LogId>>,
     pub(crate) leases: RwLock<LeaseTable>,
-    /// Facts as of the visible group of entries, or the next one.
-    pub(crate) facts: ArcSwap<Facts>,
-    /// Users and roles, decoded from the facts.
+    /// Metadata as of the visible group of entries, or the next one.
+    pub(crate) metadata: ArcSwap<Metadata>,
+    /// Users and roles, decoded from the metadata.
     pub(crate) auth: ArcSwap<Auth>,
     pub(crate) tenants: RwLock<Tenants>,
     pub(crate) key_counts: RwLock<KeyCounts>,
@@ -115,7 +115,7 @@ impl Shared {
         head: &Head,
         cursor: Cursor,
         leases: LeaseTable,
-        (facts, auth): (Arc<Facts>, Arc<Auth>),
+        (metadata, auth): (Arc<Metadata>, Arc<Auth>),
         tenants: Tenants,
         key_counts: KeyCounts,
     ) -> Self {
@@ -135,7 +135,7 @@ impl Shared {
         Self {
             storage,
             layers: ArcSwap::from_pointee(layers),
-            level: AtomicU32::new(head.level.get()),
+            cluster_version: AtomicU32::new(head.cluster_version.get()),
             revision: AtomicI64::new(head.revision.get()),
             compact_revision: AtomicI64::new(head.compact_revision.max(floor).get()),
             ceiling: AtomicI64::new(head.revision.get()),
@@ -143,7 +143,7 @@ impl Shared {
             history_bytes: AtomicU64::new(history_bytes),
             applied: RwLock::new(head.applied),
             leases: RwLock::new(leases),
-            facts: ArcSwap::new(facts),
+            metadata: ArcSwap::new(metadata),
             auth: ArcSwap::new(auth),
             tenants: RwLock::new(tenants),
             key_counts: RwLock::new(key_counts.at(head.revision)),
@@ -156,8 +156,8 @@ impl Shared {
         }
     }
 
-    pub(crate) fn level(&self) -> Level {
-        Level::new(self.level.load(Ordering::Relaxed))
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::new(self.cluster_version.load(Ordering::Relaxed))
     }
 
     pub(crate) fn revision(&self) -> Revision {
@@ -207,7 +207,8 @@ impl Shared {
 
     /// Makes a group visible, its revision first: see the header of this file.
     pub(crate) fn publish(&self, head: &Head, history_bytes: u64) {
-        self.level.store(head.level.get(), Ordering::Relaxed);
+        self.cluster_version
+            .store(head.cluster_version.get(), Ordering::Relaxed);
         self.live_bytes.store(head.live_bytes, Ordering::Relaxed);
         self.history_bytes.store(history_bytes, Ordering::Relaxed);
         self.revision.store(head.revision.get(), Ordering::Release);
@@ -234,7 +235,7 @@ impl Shared {
     }
 
     /// Records the progress of the cleanup, and the number of versions that it removed.
-    pub(crate) fn note_cleaned(&self, cursor: Cursor, removed: usize) {
+    pub(crate) fn record_cleaned(&self, cursor: Cursor, removed: usize) {
         self.reclaimed.fetch_add(removed as u64, Ordering::Relaxed);
         self.cleaned
             .store(cursor.next.revision.get(), Ordering::Release);
@@ -311,15 +312,15 @@ impl ReadView {
     }
 
     /// The revision that a request means, if it is readable.
-    pub(crate) fn resolve(&self, asked: Revision) -> Result<Revision, Rejection> {
-        if asked <= Revision::ZERO {
+    pub(crate) fn resolve(&self, requested: Revision) -> Result<Revision, Rejection> {
+        if requested <= Revision::ZERO {
             Ok(self.revision)
-        } else if asked > self.revision {
+        } else if requested > self.revision {
             Err(Rejection::FutureRevision)
-        } else if asked < self.compact_revision {
+        } else if requested < self.compact_revision {
             Err(Rejection::Compacted)
         } else {
-            Ok(asked)
+            Ok(requested)
         }
     }
 

@@ -1,7 +1,7 @@
 //! The deterministic MVCC state machine and its storage.
 //!
 //! [`Machine`] applies committed log entries to a versioned map of keys with leases. [`Reader`]
-//! answers reads on any thread. [`FlushJob`] moves the state to a [`Storage`], and [`CleanupJob`]
+//! serves reads on any thread. [`FlushJob`] moves the state to a [`Storage`], and [`CleanupJob`]
 //! deletes compacted data there. The log is the journal: applying an entry writes nothing to the
 //! disk, and a restart applies the entries after [`Machine::applied`] again. A member that is too
 //! far behind for the log takes an [`Export`] of another member as an [`Import`].
@@ -24,7 +24,7 @@ mod prefix_search;
 mod stored;
 
 mod apply;
-mod facts;
+mod metadata;
 mod read;
 mod snapshot;
 mod storage;
@@ -37,11 +37,11 @@ pub use apply::release_detection::is_release;
 pub use compaction::CleanupJob;
 pub use data_size::DataSize;
 pub use error::{Fault, ReadError};
-pub use facts::auth::{Auth, Role, User};
-pub use facts::lease::LeaseInfo;
-pub use facts::tenants::Tenant;
-pub use facts::{FACT_NAME_BYTES_MAX, Facts};
 pub use flush::FlushJob;
+pub use metadata::auth::{Auth, Role, User};
+pub use metadata::lease::LeaseInfo;
+pub use metadata::tenants::Tenant;
+pub use metadata::{METADATA_NAME_BYTES_MAX, Metadata};
 pub use prefix_search::PrefixSearch;
 pub use read::hash::HashKv;
 pub use read::page::{Page, PageBounds};
@@ -51,9 +51,9 @@ pub use snapshot::export::Export;
 pub use snapshot::import::{Import, Imported, RevisionBump};
 pub use snapshot::rebuild::Rebuild;
 pub use snapshot::verify::{SnapshotCheck, SnapshotSummary};
-pub use storage::fjall_place::FjallPlace;
-pub use storage::memory::{MemoryPlace, MemoryStorage};
-pub use storage::place::{StagedStore, StorePlace};
+pub use storage::fjall_location::FjallLocation;
+pub use storage::location::{StagedStore, StoreLocation};
+pub use storage::memory::{MemoryLocation, MemoryStorage};
 pub use storage::{Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View};
 
 #[cfg(test)]

@@ -24,9 +24,9 @@ use dashmap::DashMap;
 use model::{Change, Event, EventKind, KeyRange, KeyValue, Revision};
 use parking_lot::Mutex;
 
-use crate::facts::lease::LeaseRecords;
 use crate::format::Head;
 use crate::garbage::weight_left_by;
+use crate::metadata::lease::LeaseRecords;
 
 /// Sorts the newest version first, so that a lookup at a revision finds its version with one seek.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,41 +91,41 @@ const RUN_EVENTS_MIN: usize = if cfg!(test) { 3 } else { 4096 };
 pub(crate) struct Run {
     revision: Revision,
     events: Arc<[Event]>,
-    places: Range<usize>,
+    indexes: Range<usize>,
     /// Average [weight](crate::DataSize::weight) of the data that an event has removed.
     event_garbage: i64,
 }
 
 impl Run {
-    fn new(change: &Change, places: Range<usize>) -> Self {
+    fn new(change: &Change, indexes: Range<usize>) -> Self {
         let garbage = |event: &Event| {
             Some(weight_left_by(
                 event.previous.as_ref()?,
                 Some(&event.kv).filter(|_| event.kind == EventKind::Put),
             ))
         };
-        let removed: i64 = change.events[places.clone()]
+        let removed: i64 = change.events[indexes.clone()]
             .iter()
             .filter_map(garbage)
             .sum();
-        let event_garbage = (removed + places.len() as i64 / 2) / places.len() as i64;
+        let event_garbage = (removed + indexes.len() as i64 / 2) / indexes.len() as i64;
         Self {
             revision: change.revision,
             events: Arc::clone(&change.events),
-            places,
+            indexes,
             event_garbage,
         }
     }
 
     fn garbage_within(&self, range: &KeyRange) -> i64 {
-        let events = &self.events[self.places.clone()];
+        let events = &self.events[self.indexes.clone()];
         let first = events.partition_point(|event| event.kv.key < *range.start());
         events[first..].partition_point(|event| range.contains(&event.kv.key)) as i64
             * self.event_garbage
     }
 
     fn find(&self, key: &Bytes) -> Option<EventRef> {
-        let events = &self.events[self.places.clone()];
+        let events = &self.events[self.indexes.clone()];
         // Most keys are outside, and each step of the search waits for memory.
         if *key < events.first()?.kv.key || *key > events.last()?.kv.key {
             return None;
@@ -135,19 +135,19 @@ impl Run {
             .ok()?;
         Some(EventRef::new(
             Arc::clone(&self.events),
-            self.places.start + at,
+            self.indexes.start + at,
         ))
     }
 
     /// The events from `key` on.
     pub(crate) fn from<'a>(&'a self, key: &Bytes) -> impl Iterator<Item = EventRef> + use<'a> {
-        let before = self.events[self.places.clone()].partition_point(|event| event.kv.key < *key);
-        (self.places.start + before..self.places.end)
+        let before = self.events[self.indexes.clone()].partition_point(|event| event.kv.key < *key);
+        (self.indexes.start + before..self.indexes.end)
             .map(|at| EventRef::new(Arc::clone(&self.events), at))
     }
 }
 
-/// The places of events in groups with ascending keys. Each one with at least [`RUN_EVENTS_MIN`]
+/// The positions of events in groups with ascending keys. Each one with at least [`RUN_EVENTS_MIN`]
 /// events is a run.
 fn ascending(events: &[Event]) -> impl Iterator<Item = Range<usize>> {
     let mut end = 0;
@@ -160,14 +160,14 @@ fn ascending(events: &[Event]) -> impl Iterator<Item = Range<usize>> {
         })
 }
 
-/// Memory of an event besides key and values: itself, its node among the versions, its place in the
+/// Memory of an event besides key and values: itself, its node among the versions, its slot in the
 /// hash map, which is 70 % full on average, and the allocator's overhead.
 const EVENT_BYTES: usize = size_of::<Event>()
     + size_of::<(VersionKey, EventRef)>()
     + size_of::<(Bytes, EventRef)>() * 10 / 7
     + 48;
 
-/// Memory of a revision besides its events: its place in the log, the header of the shared slice,
+/// Memory of a revision besides its events: its slot in the log, the header of the shared slice,
 /// and the frame of its log entry.
 const REVISION_BYTES: usize = 168;
 
@@ -184,8 +184,8 @@ pub(crate) struct FlushMetadata {
     pub(crate) membership: Bytes,
     /// Changed lease and attachment records by stored key.
     pub(crate) leases: LeaseRecords,
-    /// Changed facts by stored key.
-    pub(crate) facts: BTreeMap<Bytes, Option<Bytes>>,
+    /// Changed metadata by stored key.
+    pub(crate) metadata: BTreeMap<Bytes, Option<Bytes>>,
     /// Changed records of namespaces with quotas by stored key.
     pub(crate) tenants: BTreeMap<Bytes, Option<Bytes>>,
     /// Changed numbers of keys by stored key.
@@ -197,7 +197,7 @@ impl FlushMetadata {
     pub(crate) fn beside_keys(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
         [
             self.leases.get(),
-            &self.facts,
+            &self.metadata,
             &self.tenants,
             &self.key_counts,
         ]
@@ -278,9 +278,9 @@ impl Memtable {
         );
         let mut bytes = REVISION_BYTES;
         let mut lot = self.lot.load(Ordering::Relaxed);
-        for places in ascending(&change.events) {
-            let is_run = places.len() >= RUN_EVENTS_MIN;
-            for at in places.clone() {
+        for indexes in ascending(&change.events) {
+            let is_run = indexes.len() >= RUN_EVENTS_MIN;
+            for at in indexes.clone() {
                 let event = &change.events[at];
                 bytes += memory_of_event(event);
                 if !is_run {
@@ -292,7 +292,7 @@ impl Memtable {
                 }
             }
             if is_run {
-                self.runs.push(Run::new(change, places));
+                self.runs.push(Run::new(change, indexes));
             }
         }
         self.account(bytes);
@@ -320,7 +320,7 @@ impl Memtable {
     pub(crate) fn runs(&self, at: Revision) -> impl Iterator<Item = &Run> {
         // The iterator of the vector would look into all its buckets, also if it is empty.
         (0..)
-            .map_while(|place| self.runs.get(place))
+            .map_while(|index| self.runs.get(index))
             .take_while(move |run| run.revision <= at)
     }
 
@@ -358,9 +358,9 @@ impl Memtable {
     fn sort(&self, until: Revision) {
         let _sorting = self.sorting.lock();
         let sorted = Revision::new(self.sorted.load(Ordering::Acquire));
-        let is_single = |places: &Range<usize>| places.len() < RUN_EVENTS_MIN;
-        for (place, event) in self.sort_groups(sorted.next(), until, is_single) {
-            self.versions.insert(place, event);
+        let is_single = |indexes: &Range<usize>| indexes.len() < RUN_EVENTS_MIN;
+        for (index, event) in self.sort_groups(sorted.next(), until, is_single) {
+            self.versions.insert(index, event);
         }
         self.sorted
             .store(sorted.max(until).get(), Ordering::Release);

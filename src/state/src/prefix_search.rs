@@ -111,7 +111,9 @@ mod tests {
             keys in vec("(a{20})?[ab/]{0,5}", 0..20),
             separator in proptest::option::of(Just(b'/')),
         ) {
-            let prefixes = prefixes.into_iter().map(|prefix| Bytes::from_iter(prefix.bytes().chain(separator)));
+            let prefixes = prefixes
+                .into_iter()
+                .map(|prefix| Bytes::from_iter(prefix.bytes().chain(separator)));
             let mut map: BTreeMap<Bytes, ()> = prefixes.map(|prefix| (prefix, ())).collect();
             let mut search = PrefixSearch::new(separator);
             for key in keys.into_iter().map(Bytes::from) {

@@ -23,10 +23,10 @@ use crate::verifiers::Servers;
 /// Servers that a client trusts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// Servers with a certificate of the authorities in a file (PEM). The certificate must contain
+    /// Servers with a certificate of the CAs in a file (PEM). The certificate must contain
     /// the called name.
     CaCertificates(PathBuf),
-    /// Servers with a certificate of an authority that this machine trusts. The certificate must
+    /// Servers with a certificate of a CA that this machine trusts. The certificate must
     /// contain the called name.
     Machine,
     /// All servers. This protects against eavesdroppers, but not against a man in the middle. It is
@@ -58,7 +58,7 @@ impl Connector {
     ///
     /// # Errors
     ///
-    /// The file or the setting that cannot be used.
+    /// A file or a setting cannot be used. Show the error, which names it, to the operator.
     pub fn new(client: Client) -> Result<Self, TlsError> {
         let mut files = Vec::new();
         if let Some((cert, key)) = &client.identity {

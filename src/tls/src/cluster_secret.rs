@@ -1,5 +1,5 @@
-//! Certificates from a secret that all members of a cluster share. The secret stands for an
-//! authority, and each member issues its own certificate.
+//! Certificates from a secret that all members of a cluster share. The secret stands for a
+//! CA, and each member issues its own certificate.
 //!
 //! A process that has the secret can issue a certificate for any host at any time. So these
 //! certificates do not expire: only another secret ends them.
@@ -41,7 +41,7 @@ pub struct ClusterCertificate {
     /// The file with the secret. It may have two lines: the first secret issues the certificate,
     /// and both are trusted.
     pub secret: PathBuf,
-    /// The folder that the certificate, its key and the authorities are written to.
+    /// The folder that the certificate, its key and the CAs are written to.
     pub folder: PathBuf,
     /// The names and addresses in this member's peer URLs.
     pub hosts: Vec<String>,
@@ -54,7 +54,7 @@ impl ClusterCertificate {
         pair_in(&self.folder)
     }
 
-    /// The file with the authorities to trust, PEM.
+    /// The file with the CAs to trust, PEM.
     #[must_use]
     pub fn ca_certificates(&self) -> PathBuf {
         self.folder.join("ca.pem")
@@ -77,18 +77,21 @@ impl ClusterCertificate {
     }
 }
 
-/// The authority that a secret stands for.
+/// The CA that a secret stands for.
 struct Ca {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// The authorities of the secrets in a file, of which there are one or two.
+/// The CAs of the secrets in a file, of which there are one or two.
 fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
     let failed = |error: std::io::Error| unusable(path, error);
     #[cfg(unix)]
     if fs::metadata(path).map_err(failed)?.permissions().mode() & READABLE_BY_ALL != 0 {
-        tracing::warn!(file = %path.display(), "all users of this machine can read the cluster secret: run chmod o-r");
+        tracing::warn!(
+            file = %path.display(),
+            "all users of this machine can read the cluster secret: run chmod o-r"
+        );
     }
     let text = fs::read_to_string(path).map_err(failed)?;
     let secrets: Vec<&str> = text
@@ -100,8 +103,8 @@ fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
         || secrets.iter().any(|secret| secret.len() < SECRET_BYTES_MIN)
     {
         let needed = format!(
-            "the file must contain one secret of at least {SECRET_BYTES_MIN} characters (`openssl rand -base64 32` \
-             makes one), or two of them, each in a line"
+            "the file must contain one secret of at least {SECRET_BYTES_MIN} characters (`openssl \
+             rand -base64 32` makes one), or two of them, each in a line"
         );
         return Err(unusable(path, needed));
     }
@@ -112,7 +115,7 @@ fn ca_certificates_of(path: &Path) -> Result<Vec<Ca>, TlsError> {
 /// Derives the same key and the same name on every member.
 fn ca(secret: &str) -> Result<Ca, rcgen::Error> {
     let key = ca_key(secret)?;
-    // With a name for each key, members with different secrets find an unknown authority, not a
+    // With a name for each key, members with different secrets find an unknown CA, not a
     // wrong signature.
     let name: String = key
         .public_key_raw()

@@ -16,7 +16,7 @@ use crate::trust_store::TrustStore;
 const P521: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 const P521_REFUSED: &str = "keys of the curve P-521 are not supported: use one of P-256 or P-384";
 
-/// The authorities in a file.
+/// The CAs in a file.
 pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
     let certificates = certificates(path)?;
     if certificates
@@ -33,7 +33,7 @@ pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
     Ok(TrustStore::new(certificates))
 }
 
-/// Files with the authorities that a machine trusts, by distribution.
+/// Files with the CAs that a machine trusts, by distribution.
 const CA_CERTIFICATES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
@@ -41,7 +41,7 @@ const CA_CERTIFICATES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Returns the file with the authorities that this machine trusts: the one in `SSL_CERT_FILE`, or
+/// Returns the file with the CAs that this machine trusts: the one in `SSL_CERT_FILE`, or
 /// the one of the distribution.
 pub(crate) fn system_ca_certificates() -> Result<PathBuf, TlsError> {
     if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
@@ -60,7 +60,7 @@ pub(crate) fn system_ca_certificates() -> Result<PathBuf, TlsError> {
     found.map(Path::to_owned).ok_or_else(missing)
 }
 
-/// Returns the usable authorities in a file of the machine. Such a file may also contain
+/// Returns the usable CAs in a file of the machine. Such a file may also contain
 /// unsupported ones.
 pub(crate) fn usable_roots(path: &Path) -> Result<TrustStore, TlsError> {
     let roots = TrustStore::new(certificates(path)?);

@@ -62,7 +62,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
     ///
     /// # Errors
     ///
-    /// Those of `make`: at the start there is no last good value.
+    /// `make` failed, and there is no earlier value to fall back on. Fail the start.
     pub(crate) fn new(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
@@ -115,7 +115,10 @@ impl<T> Inner<T> {
                 tracing::info!(files = ?self.files, "files of TLS were read again");
             }
             Err(error) => {
-                tracing::warn!(%error, "files of TLS have changed and cannot be used; the last ones stay in force")
+                tracing::warn!(
+                    %error,
+                    "files of TLS have changed and cannot be used; the last ones stay in force"
+                )
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Certificates that a member makes for itself. They allow TLS without an authority (etcd's
+//! Certificates that a member makes for itself. They allow TLS without a CA (etcd's
 //! `--auto-tls`).
 
 use std::fs::{self, OpenOptions};
@@ -59,7 +59,8 @@ pub(crate) fn pair_in(folder: &Path) -> (PathBuf, PathBuf) {
 ///
 /// # Errors
 ///
-/// As [`self_signed`].
+/// A file cannot be written, or no certificate can be made for `hosts`. Show the error to the
+/// operator.
 pub(crate) fn make_pair(
     folder: &Path,
     hosts: &[String],

@@ -31,7 +31,7 @@ pub enum Callers {
     Anyone,
     /// Callers with a certificate.
     Certified {
-        /// Authorities that must have issued the certificate, PEM.
+        /// CAs that must have issued the certificate, PEM.
         trusted_ca: PathBuf,
         /// Revocation list for the certificates, PEM or DER.
         crl: Option<PathBuf>,
@@ -46,7 +46,7 @@ pub enum Callers {
 /// Settings of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Certificate of the server, followed by the intermediate ones up to an authority, PEM.
+    /// Certificate of the server, followed by the intermediate ones up to a CA, PEM.
     pub cert: PathBuf,
     /// Its private key, PEM.
     pub key: PathBuf,
@@ -72,7 +72,7 @@ impl Acceptor {
     ///
     /// # Errors
     ///
-    /// The file or the setting that cannot be used.
+    /// A file or a setting cannot be used. Show the error, which names it, to the operator.
     pub fn new(server: Server) -> Result<Self, TlsError> {
         let mut files = vec![server.cert.clone(), server.key.clone()];
         let mut allowed = None;

@@ -1,4 +1,4 @@
-//! The trusted authorities, the revoked certificates, and the check of a certificate against them.
+//! The trusted CAs, the revoked certificates, and the check of a certificate against them.
 //!
 //! webpki searches the chain of an ordinary certificate. It ignores the dates and the extensions of
 //! a trusted certificate, and the key usage of an intermediate. So this module checks each issuer
@@ -6,7 +6,7 @@
 //!
 //! Go trusts two kinds of certificates that webpki refuses for their form: those with `CA:TRUE`,
 //! which `openssl req -x509` makes, and those of X.509 v1, which `openssl x509 -req` makes without
-//! extensions. Such a certificate is trusted only if it is in the trusted file, or if an authority
+//! extensions. Such a certificate is trusted only if it is in the trusted file, or if a CA
 //! in that file has signed it without an intermediate. Time, purpose, critical extensions and
 //! revocation count as for any certificate.
 
@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 /// orders. Further ones are ignored, because some programs send their whole bundle.
 const INTERMEDIATES_MAX: usize = 5;
 
-/// An authority of a chain that may not sign this chain.
+/// A CA of a chain that may not sign this chain.
 #[derive(thiserror::Error)]
 #[error("the CA {name} may not sign this chain: {reason}")]
 struct InvalidCa {
@@ -52,11 +52,11 @@ impl std::fmt::Debug for InvalidCa {
     }
 }
 
-/// The authorities that are trusted, and the certificates that they have revoked.
+/// The CAs that are trusted, and the certificates that they have revoked.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
     ca_certificates: Vec<CertificateDer<'static>>,
-    /// The name and the key of each of these authorities, in the same order.
+    /// The name and the key of each of these CAs, in the same order.
     anchors: Vec<TrustAnchor<'static>>,
     /// The [issuer](comparable) and the serial number of each revoked certificate.
     revoked: BTreeSet<(String, Vec<u8>)>,
@@ -85,7 +85,7 @@ pub(crate) fn key_of_v1(
 }
 
 impl TrustStore {
-    /// Trusts the usable ones of these authorities.
+    /// Trusts the usable ones of these CAs.
     pub(crate) fn new(ca_certificates: Vec<CertificateDer<'static>>) -> Self {
         let with_anchor = |one: CertificateDer<'static>| {
             Some((anchor_from_trusted_cert(&one).ok()?.to_owned(), one))
@@ -99,7 +99,7 @@ impl TrustStore {
         }
     }
 
-    /// The names of the authorities. A caller chooses its certificate by them.
+    /// The names of the CAs. A caller chooses its certificate by them.
     pub(crate) fn names(&self) -> Vec<DistinguishedName> {
         self.anchors
             .iter()
@@ -111,7 +111,7 @@ impl TrustStore {
     ///
     /// # Errors
     ///
-    /// The defect of the list.
+    /// The revocation list cannot be used. Show the reason to the operator.
     pub(crate) fn revoke(
         &mut self,
         list: &CertificateRevocationListDer<'_>,
@@ -135,11 +135,11 @@ impl TrustStore {
         Ok(())
     }
 
-    /// Checks a certificate, with the intermediate certificates `between` it and an authority.
+    /// Checks a certificate, with the intermediate certificates `between` it and a CA.
     ///
     /// # Errors
     ///
-    /// The reason why `certificate` is not trusted.
+    /// `certificate` is not trusted. Fail the handshake with the error.
     pub(crate) fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -215,7 +215,7 @@ impl TrustStore {
             .map_err(|error| refusal.take().unwrap_or_else(|| of_webpki(error)))
     }
 
-    /// As [`Self::check_issuer`], for one of several certificates. A renewed authority can be in
+    /// As [`Self::check_issuer`], for one of several certificates. A renewed CA can be in
     /// the file twice.
     fn check_any_issuer<'a>(
         &self,
@@ -352,7 +352,7 @@ fn check_extensions(
     }
 }
 
-/// Whether `ca` has signed this certificate. An authority with name constraints never
+/// Whether `ca` has signed this certificate. A CA with name constraints never
 /// counts, because only webpki checks these.
 fn has_signed(ca: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let is_constrained = !matches!(ca.name_constraints(), Ok(None));

@@ -5,27 +5,23 @@
 //! finished its handshake. So callers without credentials cannot keep members out.
 
 use std::collections::VecDeque;
-use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use net::socket::Socket;
+use net::tasks::{join_all, log_panic};
 use rustix::process::{Resource, getrlimit};
 use tls::Acceptor;
-use tokio::task::{AbortHandle, JoinError, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 use crate::connection_server::ConnectionServer;
-use crate::socket::{Socket, Stream};
 
 /// Maximum number of open connections of all sockets. Each member opens three.
 const CONNECTIONS_MAX: usize = 1024;
 
 /// The connections use at most one in this many of the files that the process may open.
 const FILES_PART: usize = 8;
-
-/// Pause after an error of `accept`, for example when the process has no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Time that calls in progress have after the stop signal.
 const STOP_DEADLINE: Duration = Duration::from_millis(500);
@@ -55,8 +51,8 @@ pub(crate) async fn accept_all(
         tokio::select! {
             biased;
             () = server.stopping.cancelled() => break,
-            Some(ended) = tasks.join_next(), if !tasks.is_empty() => report(ended),
-            accepted = accept(&socket) => {
+            Some(ended) = tasks.join_next(), if !tasks.is_empty() => log_panic(ended),
+            accepted = socket.accept() => {
                 opening.retain(|(_, handshake)| handshake.strong_count() > 0);
                 if tasks.len() >= limit {
                     let Some((oldest, _)) = opening.pop_front() else {
@@ -65,58 +61,17 @@ pub(crate) async fn accept_all(
                     };
                     oldest.abort();
                     // A task closes its socket when it ends.
-                    tasks.join_next().await.into_iter().for_each(report);
+                    tasks.join_next().await.into_iter().for_each(log_panic);
                 }
                 let handshake = Arc::new(());
                 let watched = Arc::downgrade(&handshake);
-                opening.push_back((tasks.spawn(server.clone().serve(accepted, tls.clone(), handshake)), watched));
+                let task = tasks.spawn(server.clone().serve(accepted, tls.clone(), handshake));
+                opening.push_back((task, watched));
             }
         }
     }
     drop(socket);
-    let all = async {
-        while let Some(ended) = tasks.join_next().await {
-            report(ended);
-        }
-    };
-    if timeout(STOP_DEADLINE, all).await.is_err() {
+    if timeout(STOP_DEADLINE, join_all(&mut tasks)).await.is_err() {
         tasks.shutdown().await;
-    }
-}
-
-/// Returns the next connection.
-///
-/// # Cancel safety
-///
-/// No connection is lost when the call is dropped.
-async fn accept(socket: &Socket) -> (Stream, Option<SocketAddr>) {
-    loop {
-        match socket.accept().await {
-            Ok(accepted) => return accepted,
-            Err(error) if concerns_one_connection(&error) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept connections of peers; trying again");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-}
-
-/// Whether the caller closed its connection before it was accepted. Such an error does not concern
-/// the next connection.
-fn concerns_one_connection(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused
-            | io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-    )
-}
-
-fn report(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        tracing::error!(%error, "the task of a peer's connection panicked");
     }
 }

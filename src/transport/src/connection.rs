@@ -62,7 +62,7 @@ impl Connection {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Returns the shared stream of questions. The first use opens it.
+    /// Returns the shared stream of requests. The first use opens it.
     pub(crate) fn multiplexer(&self) -> &Multiplexer {
         self.multiplexer
             .get_or_init(|| Multiplexer::over(self.client()))

@@ -9,11 +9,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cork::{CORKED_BYTES_MAX, cork};
 use futures::FutureExt;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use net::cork::{CORKED_BYTES_MAX, cork};
+use net::socket::Stream;
 use tls::{Acceptor, HandshakeWarnings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -23,7 +24,6 @@ use tokio_util::sync::CancellationToken;
 use crate::Peer;
 use crate::preface::await_preface;
 use crate::service::Service;
-use crate::socket::Stream;
 use crate::tls::explained;
 
 /// Deadline for the TLS handshake of a caller, and again for its HTTP/2 preface.
@@ -48,7 +48,7 @@ const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 /// and cancel them. When it begins to serve, it finds all of them since it bound its port.
 const RESET_STREAMS_MAX: usize = 1024;
 
-/// Silence after which a connection gets a ping, and the deadline for the answer.
+/// Silence after which a connection gets a ping, and the deadline for the response.
 const PING_AFTER: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 

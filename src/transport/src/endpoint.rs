@@ -1,4 +1,4 @@
-//! Opens an HTTP/2 connection to a member. The URLs of the member are tried in turn, with TLS for
+//! Opens an HTTP/2 connection to a member. The URLs of the member are tried in order, with TLS for
 //! `https://`.
 
 use std::error::Error;
@@ -6,9 +6,9 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cork::{CORKED_BYTES_MAX, cork};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use net::cork::{CORKED_BYTES_MAX, cork};
 use tls::{Connector, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -39,14 +39,14 @@ const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 /// dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Traffic {
-    /// Small calls. A ping without a prompt answer shows that the connection is dead.
+    /// Small calls. A ping without a prompt response shows that the connection is dead.
     Calls,
     /// Large streams, behind which a ping may wait long. They have their own idle timeout.
     Bulk,
 }
 
 impl Traffic {
-    /// Returns the silence after which a ping is sent, and the deadline for its answer.
+    /// Returns the silence after which a ping is sent, and the deadline for its response.
     const fn keep_alive(self) -> (Duration, Duration) {
         match self {
             Self::Calls => (Duration::from_secs(1), Duration::from_secs(2)),
@@ -58,7 +58,7 @@ impl Traffic {
 /// Addresses of a member, and the settings of a connection to it.
 #[derive(Clone)]
 pub(crate) struct Endpoint {
-    /// URLs, which are tried in turn.
+    /// URLs, which are tried in order.
     pub(crate) urls: Vec<String>,
     /// TLS for URLs with `https://`.
     pub(crate) tls: Option<Connector>,
@@ -66,11 +66,11 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Opens a connection to the first URL that answers.
+    /// Opens a connection to the first URL that responds.
     ///
     /// # Errors
     ///
-    /// The reason for each URL.
+    /// No URL could be connected; the error has the reason for each. Retry after a backoff.
     pub(crate) async fn open(&self) -> Result<Connection, String> {
         let mut reasons = Vec::new();
         for url in &self.urls {

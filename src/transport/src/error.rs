@@ -12,8 +12,8 @@ pub enum CallError {
     /// The connection broke, or the other side failed, while the call was in progress.
     #[error("the call was interrupted: {0}")]
     Interrupted(String),
-    /// No answer in time.
-    #[error("no answer in time")]
+    /// No response in time.
+    #[error("no response in time")]
     Timeout,
     /// The other side refused the header. The call had no effect.
     #[error("refused: {:?}", .0.reason())]

@@ -1,7 +1,7 @@
 //! Check of a request's header: whether it is for this member. Every served call begins with it.
 //!
 //! It does not check whether the sender is a member, because only the leader can decide that. Nor
-//! does it check whether the sender's level is supported.
+//! does it check whether the sender's cluster version is supported.
 
 use proto::quoratepb::refusal::Reason;
 use proto::quoratepb::{Header, Refusal};

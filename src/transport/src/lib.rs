@@ -19,7 +19,6 @@ mod socket;
 
 mod connection;
 mod endpoint;
-mod grpc_timeout;
 mod multiplexer;
 mod network;
 mod reconnector;
@@ -44,12 +43,11 @@ pub use error::CallError;
 pub use headers::{Local, check};
 pub use listener::Listener;
 pub use network::Network;
-pub use peer::{Absent, Answer, Dialer, Peer, PeerCall, PeerReply, Requests, Responses};
+pub use peer::{Absent, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses};
 pub use proto::quoratepb::{Header, ProbeResponse};
 pub use setup_error::SetupError;
 pub use snapshot_reader::read_snapshot;
 pub use snapshot_writer::{CHUNK_BYTES_MAX, snapshot_frames};
-pub use socket::bind_unix;
 pub use socket::url::unix_path;
 pub use tls::Tls;
 

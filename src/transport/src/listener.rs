@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
+use net::socket::Socket;
 use tls::Acceptor;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::accept::{accept_all, connections_max};
 use crate::connection_server::ConnectionServer;
-use crate::socket::Socket;
+use crate::socket;
 use crate::socket::url::PeerUrl;
 use crate::{Peer, SetupError, Tls};
 
@@ -51,7 +52,7 @@ impl Listener {
                 url: url.clone(),
                 source,
             };
-            let (socket, address) = Socket::bind(&parsed).await.map_err(bind_error)?;
+            let (socket, address) = socket::bind(&parsed).await.map_err(bind_error)?;
             listener.addresses.push(address);
             listener
                 .sockets

@@ -18,7 +18,7 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// [`SetupError::Tls`], which names the file.
+    /// [`SetupError::Tls`]: a TLS file or setting cannot be used. Show the error to the operator.
     pub fn with_tls(tls: &Tls) -> Result<Self, SetupError> {
         Ok(Self {
             tls: Some(tls.connector()?),

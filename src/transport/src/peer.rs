@@ -1,4 +1,4 @@
-//! Calls that members make to each other. The calls with one answer have a row each in a table.
+//! Calls that members make to each other. The calls with one response have a row each in a table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use prost::Message;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, FetchRequest,
-    HashKeysRequest, HashKeysResponse, LeaseLifeRequest, LeaseLifeResponse, ProbeResponse,
+    HashKeysRequest, HashKeysResponse, LeaseLifetimeRequest, LeaseLifetimeResponse, ProbeResponse,
     ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, RenewLeasesRequest,
     RenewLeasesResponse, ReportRequest, ReportResponse, SnapshotChunk, SnapshotProgressRequest,
     SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -18,8 +18,8 @@ use proto::quoratepb::{
 
 use crate::{CallError, Header};
 
-/// Answer to one call. It does not borrow the peer, so a caller can await it anywhere.
-pub type Answer<T> = BoxFuture<'static, Result<T, CallError>>;
+/// Response to one call. It does not borrow the peer, so a caller can await it anywhere.
+pub type ResponseFuture<T> = BoxFuture<'static, Result<T, CallError>>;
 
 /// Frames that the caller sends.
 pub type Requests<T> = BoxStream<'static, T>;
@@ -30,24 +30,25 @@ pub type Responses<T> = BoxStream<'static, Result<T, CallError>>;
 /// One member as the others call it. A connection to a member implements this trait, and so does
 /// the served member. `peer.proto` describes each call.
 ///
-/// A member answers a call that it does not implement with [`CallError::NotServing`]. While a
-/// member waits for its cluster, it answers little more than [`Peer::probe`].
+/// A member responds to a call that it does not implement with [`CallError::NotServing`]. While a
+/// member waits for its cluster, it responds to little more than [`Peer::probe`].
 ///
-/// `timeout` bounds a whole call with one answer. A served member may ignore it, because the caller
-/// stops waiting anyway.
+/// `timeout` bounds a whole call with one response. A served member may ignore it, because the
+/// caller stops waiting anyway.
 pub trait Peer: Send + Sync + 'static {
     /// Replicates log entries. Responses come in the order of the requests. A connection ends the
-    /// call when requests are unanswered and no response has arrived for `idle`.
+    /// call when requests are outstanding and no response has arrived for `idle`.
     fn append(
         &self,
         _requests: Requests<AppendRequest>,
         _idle: Duration,
-    ) -> Answer<Responses<AppendResponse>> {
+    ) -> ResponseFuture<Responses<AppendResponse>> {
         not_serving()
     }
 
-    /// Carries out a call with one answer. Callers use the method of the call, such as `heartbeat`.
-    fn call(&self, call: PeerCall, _timeout: Duration) -> Answer<PeerReply> {
+    /// Executes a call with one response. Callers use the method of the call, such as
+    /// `heartbeat`.
+    fn call(&self, call: PeerCall, _timeout: Duration) -> ResponseFuture<PeerReply> {
         match call {
             // A member that keeps nothing of a broken transfer has no progress to report.
             PeerCall::SnapshotProgress(_) => {
@@ -61,7 +62,7 @@ pub trait Peer: Send + Sync + 'static {
     }
 
     /// Asks the member for its identity and its cluster.
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         not_serving()
     }
 
@@ -70,13 +71,17 @@ pub trait Peer: Send + Sync + 'static {
         &self,
         _chunks: Requests<SnapshotChunk>,
         _idle: Duration,
-    ) -> Answer<SnapshotResponse> {
+    ) -> ResponseFuture<SnapshotResponse> {
         not_serving()
     }
 
     /// Asks the member for its whole state. A connection ends the call when nothing has arrived for
     /// `idle`.
-    fn fetch(&self, _request: FetchRequest, _idle: Duration) -> Answer<Responses<SnapshotChunk>> {
+    fn fetch(
+        &self,
+        _request: FetchRequest,
+        _idle: Duration,
+    ) -> ResponseFuture<Responses<SnapshotChunk>> {
         not_serving()
     }
 }
@@ -89,7 +94,7 @@ macro_rules! calls {
             $($(#[$doc])+ $Kind($Request),)+
         }
 
-        /// The answer to a [`PeerCall`], of the same kind.
+        /// The response to a [`PeerCall`], of the same kind.
         #[derive(Clone, Debug)]
         pub enum PeerReply {
             $($(#[$doc])+ $Kind($Response),)+
@@ -134,11 +139,14 @@ macro_rules! calls {
         impl dyn Peer + '_ {
             $(
                 $(#[$doc])+
-                pub fn $call(&self, request: $Request, timeout: Duration) -> Answer<$Response> {
+                pub fn $call(
+                    &self, request: $Request, timeout: Duration
+                ) -> ResponseFuture<$Response> {
                     let reply = self.call(PeerCall::$Kind(request), timeout);
                     let response = |reply| match reply {
                         Ok(PeerReply::$Kind(response)) => Ok(response),
-                        Ok(_) => Err(CallError::Interrupted("the answer to another call".to_owned())),
+                        Ok(_) =>
+                            Err(CallError::Interrupted("the response to another call".to_owned())),
                         Err(error) => Err(error),
                     };
                     reply.map(response).boxed()
@@ -164,7 +172,7 @@ calls! {
     /// Forwards keepalives.
     renew_leases: RenewLeases(RenewLeasesRequest) -> RenewLeasesResponse;
     /// Asks for the remaining time of leases.
-    lease_life: LeaseLife(LeaseLifeRequest) -> LeaseLifeResponse;
+    lease_lifetime: LeaseLifetime(LeaseLifetimeRequest) -> LeaseLifetimeResponse;
     /// Forwards a change of the membership.
     change_members: ChangeMembers(ChangeMembersRequest) -> ChangeMembersResponse;
     /// Asks for a checksum of all keys.
@@ -181,7 +189,7 @@ pub struct Absent;
 
 impl Peer for Absent {}
 
-fn not_serving<T: Send + 'static>() -> Answer<T> {
+fn not_serving<T: Send + 'static>() -> ResponseFuture<T> {
     future::ready(Err(CallError::NotServing)).boxed()
 }
 

@@ -27,10 +27,10 @@ impl RateLimiter {
     /// Waits until `bytes` more may pass.
     pub(crate) async fn pass(&mut self, bytes: usize) {
         sleep_until(self.paid_until).await;
-        let floor = Instant::now().checked_sub(BURST).unwrap_or(self.paid_until);
+        let earliest = Instant::now().checked_sub(BURST).unwrap_or(self.paid_until);
         let nanos = bytes as u128 * 1_000_000_000 / u128::from(self.bytes_per_second.get());
         let cost = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        self.paid_until = self.paid_until.max(floor) + cost;
+        self.paid_until = self.paid_until.max(earliest) + cost;
     }
 }
 

@@ -2,8 +2,8 @@
 //! it again after a loss.
 //!
 //! A dead member costs its callers no time. After a failed attempt, calls fail at once until the
-//! next attempt is due, and all waiting callers share one attempt. The first call after [`PAUSE`]
-//! reaches a member that is back.
+//! next attempt is due, and all waiting callers share one attempt. The first call after
+//! [`RECONNECT_BACKOFF`] reaches a member that is back.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::endpoint::{Endpoint, Traffic};
 
 /// Time without a new attempt after a failure. It does not grow: a refused attempt is cheap, and
 /// members are few.
-const PAUSE: Duration = Duration::from_millis(100);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Reason for the end of a connection that had no error.
 const CLOSED: &str = "the connection was closed at once";
@@ -63,7 +63,8 @@ impl Reconnector {
     ///
     /// # Errors
     ///
-    /// [`CallError::Unreachable`].
+    /// [`CallError::Unreachable`]: connecting failed or timed out. Nothing was sent, so a retry is
+    /// safe.
     ///
     /// # Cancel safety
     ///
@@ -84,7 +85,7 @@ impl Reconnector {
             return attempt.clone();
         }
         if let Some(attempt) = state.latest.take() {
-            self.note_outage(&mut state.outage, &attempt);
+            self.record_outage(&mut state.outage, &attempt);
             if let Some(failed) = lost_at_once(&attempt) {
                 return state
                     .latest
@@ -97,7 +98,7 @@ impl Reconnector {
 
     /// Logs a warning if the member has been unreachable for a while. `attempt` has ended: it
     /// failed, or its connection is lost.
-    fn note_outage(&self, outage: &mut Option<(Instant, Instant)>, attempt: &Attempt) {
+    fn record_outage(&self, outage: &mut Option<(Instant, Instant)>, attempt: &Attempt) {
         let now = Instant::now();
         let reason = match attempt.peek() {
             Some(Ok(connection)) if now < connection.opened_at() + SILENT_MAX => {
@@ -123,7 +124,7 @@ impl Reconnector {
             let opened = task.await.unwrap_or_else(|error| Err(error.to_string()));
             opened.map_err(|reason| Failed {
                 reason,
-                retry_at: Instant::now() + PAUSE,
+                retry_at: Instant::now() + RECONNECT_BACKOFF,
             })
         }
         .boxed()
@@ -144,7 +145,7 @@ fn still_holds(attempt: &Attempt) -> bool {
 /// listens there, but does not serve.
 fn lost_at_once(attempt: &Attempt) -> Option<Failed> {
     let connection = attempt.peek()?.as_ref().ok()?;
-    let retry_at = connection.opened_at() + PAUSE;
+    let retry_at = connection.opened_at() + RECONNECT_BACKOFF;
     let reason = || connection.end().unwrap_or(CLOSED).to_owned();
     (Instant::now() < retry_at).then(|| Failed {
         reason: reason(),

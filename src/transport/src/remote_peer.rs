@@ -11,7 +11,7 @@ use prost::Message;
 use proto::quoratepb::peer_client::PeerClient;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, FetchRequest, ProbeRequest, ProbeResponse, SnapshotChunk,
-    SnapshotResponse, question, reply,
+    SnapshotResponse, multiplex_request, multiplex_response,
 };
 use tls::Connector;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -24,7 +24,8 @@ use crate::reconnector::Reconnector;
 use crate::take_until_error::take_until_error;
 use crate::watchdog::Watchdog;
 use crate::{
-    Answer, CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests, Responses, status,
+    CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+    status,
 };
 
 /// Member at one of several URLs.
@@ -36,11 +37,11 @@ pub(crate) struct RemotePeer {
 
 type Client = PeerClient<Connection>;
 
-/// Largest question in bytes that shares a stream with others.
+/// Largest request in bytes that shares a stream with others.
 const SHARED_BYTES_MAX: usize = 64 * 1024;
 
-/// Maximum overhead of a question in bytes.
-const QUESTION_HEAD_BYTES_MAX: usize = 32;
+/// Maximum overhead of a request in bytes.
+const REQUEST_HEAD_BYTES_MAX: usize = 32;
 
 impl RemotePeer {
     pub(crate) fn new(urls: &[String], tls: Option<&Connector>) -> Self {
@@ -58,13 +59,13 @@ impl RemotePeer {
         }
     }
 
-    /// Sends a call with one answer.
+    /// Sends a call with one response.
     fn send<Q, A, F>(
         &self,
         request: Q,
         timeout: Duration,
         send: impl FnOnce(Client, Request<Q>) -> F + Send + 'static,
-    ) -> Answer<A>
+    ) -> ResponseFuture<A>
     where
         Q: Message + 'static,
         F: Future<Output = Result<Response<A>, Status>> + Send,
@@ -90,14 +91,18 @@ impl RemotePeer {
         .boxed()
     }
 
-    /// Sends a question over the shared stream. A large one gets its own stream, so that it does
+    /// Sends a request over the shared stream. A large one gets its own stream, so that it does
     /// not delay the others.
-    fn ask(&self, call: question::Call, timeout: Duration) -> Answer<PeerReply> {
+    fn multiplex(
+        &self,
+        call: multiplex_request::Call,
+        timeout: Duration,
+    ) -> ResponseFuture<PeerReply> {
         let reconnector = self.calls.clone();
         async move {
             let bytes = call.encoded_len();
             // The encoder would end the stream.
-            if bytes > MESSAGE_BYTES_MAX - QUESTION_HEAD_BYTES_MAX {
+            if bytes > MESSAGE_BYTES_MAX - REQUEST_HEAD_BYTES_MAX {
                 return Err(CallError::Malformed(
                     "larger than a message may be".to_owned(),
                 ));
@@ -105,22 +110,30 @@ impl RemotePeer {
             let deadline = Instant::now() + timeout;
             let connection = reconnector.connection(timeout).await?;
             let left = deadline.saturating_duration_since(Instant::now());
-            let asked = async {
+            let request = async {
                 if bytes > SHARED_BYTES_MAX {
-                    Multiplexer::over(connection.client()).ask(call, left).await
+                    Multiplexer::over(connection.client())
+                        .multiplex(call, left)
+                        .await
                 } else {
-                    connection.multiplexer().ask(call, left).await
+                    connection.multiplexer().multiplex(call, left).await
                 }
             };
-            let answer = timeout_at(deadline, asked)
+            let response = timeout_at(deadline, request)
                 .await
                 .map_err(|_| CallError::Timeout)??;
-            match answer {
-                reply::Answer::Heartbeat(response) => Ok(PeerReply::Heartbeat(response)),
-                reply::Answer::ReadIndex(response) => Ok(PeerReply::ReadIndex(response)),
-                reply::Answer::Propose(response) => Ok(PeerReply::Propose(response)),
-                reply::Answer::RenewLeases(response) => Ok(PeerReply::RenewLeases(response)),
-                reply::Answer::Failure(_) => Err(CallError::Interrupted(
+            match response {
+                multiplex_response::Response::Heartbeat(response) => {
+                    Ok(PeerReply::Heartbeat(response))
+                }
+                multiplex_response::Response::ReadIndex(response) => {
+                    Ok(PeerReply::ReadIndex(response))
+                }
+                multiplex_response::Response::Propose(response) => Ok(PeerReply::Propose(response)),
+                multiplex_response::Response::RenewLeases(response) => {
+                    Ok(PeerReply::RenewLeases(response))
+                }
+                multiplex_response::Response::Failure(_) => Err(CallError::Interrupted(
                     "a failure without a status".to_owned(),
                 )),
             }
@@ -130,20 +143,20 @@ impl RemotePeer {
 }
 
 /// Returns the responses to `requests`. The first poll opens the stream, because the other side may
-/// wait for a request before it answers.
+/// wait for a request before it responds.
 fn replicate(
     connection: Connection,
     requests: Requests<AppendRequest>,
     idle: Duration,
 ) -> Responses<AppendResponse> {
     let watchdog = Watchdog::default();
-    let requests = watchdog.expect_answers(requests);
+    let requests = watchdog.expect_responses(requests);
     let mut client = connection.client();
     let opening = async move { client.append(requests).await.map(Response::into_inner) };
-    let answered = watchdog.clone();
+    let responded = watchdog.clone();
     let responses = opening
         .try_flatten_stream()
-        .inspect_ok(move |_| answered.note_answer())
+        .inspect_ok(move |_| responded.record_response())
         .map_err(|status| status::read(&status))
         .boxed();
     let overdue = watchdog.overdue(idle).map(move |()| {
@@ -170,7 +183,7 @@ impl Peer for RemotePeer {
         &self,
         requests: Requests<AppendRequest>,
         idle: Duration,
-    ) -> Answer<Responses<AppendResponse>> {
+    ) -> ResponseFuture<Responses<AppendResponse>> {
         let reconnector = self.append.clone();
         async move {
             Ok(replicate(
@@ -182,7 +195,7 @@ impl Peer for RemotePeer {
         .boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         macro_rules! send {
             ($call:ident($request:ident) -> $Kind:ident) => {{
                 let send = |mut client: Client, request| async move { client.$call(request).await };
@@ -192,16 +205,22 @@ impl Peer for RemotePeer {
             }};
         }
         match call {
-            PeerCall::Heartbeat(request) => self.ask(question::Call::Heartbeat(request), timeout),
-            PeerCall::ReadIndex(request) => self.ask(question::Call::ReadIndex(request), timeout),
-            PeerCall::Propose(request) => self.ask(question::Call::Propose(request), timeout),
+            PeerCall::Heartbeat(request) => {
+                self.multiplex(multiplex_request::Call::Heartbeat(request), timeout)
+            }
+            PeerCall::ReadIndex(request) => {
+                self.multiplex(multiplex_request::Call::ReadIndex(request), timeout)
+            }
+            PeerCall::Propose(request) => {
+                self.multiplex(multiplex_request::Call::Propose(request), timeout)
+            }
             PeerCall::RenewLeases(request) => {
-                self.ask(question::Call::RenewLeases(request), timeout)
+                self.multiplex(multiplex_request::Call::RenewLeases(request), timeout)
             }
             PeerCall::Vote(request) => send!(vote(request) -> Vote),
             PeerCall::PreVote(request) => send!(pre_vote(request) -> PreVote),
             PeerCall::TransferLeader(request) => send!(transfer_leader(request) -> TransferLeader),
-            PeerCall::LeaseLife(request) => send!(lease_life(request) -> LeaseLife),
+            PeerCall::LeaseLifetime(request) => send!(lease_lifetime(request) -> LeaseLifetime),
             PeerCall::ChangeMembers(request) => send!(change_members(request) -> ChangeMembers),
             PeerCall::HashKeys(request) => send!(hash_keys(request) -> HashKeys),
             PeerCall::Report(request) => send!(report(request) -> Report),
@@ -211,7 +230,7 @@ impl Peer for RemotePeer {
         }
     }
 
-    fn probe(&self, timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, timeout: Duration) -> ResponseFuture<ProbeResponse> {
         self.send(ProbeRequest {}, timeout, |mut client, request| async move {
             client.probe(request).await
         })
@@ -221,7 +240,7 @@ impl Peer for RemotePeer {
         &self,
         chunks: Requests<SnapshotChunk>,
         idle: Duration,
-    ) -> Answer<SnapshotResponse> {
+    ) -> ResponseFuture<SnapshotResponse> {
         let reconnector = self.snapshots.clone();
         async move {
             let connection = reconnector.connection(idle).await?;
@@ -230,8 +249,8 @@ impl Peer for RemotePeer {
             let mut client = connection.client();
             tokio::select! {
                 biased;
-                answer = client.snapshot(chunks) => {
-                    answer.map(Response::into_inner).map_err(|status| status::read(&status))
+                response = client.snapshot(chunks) => {
+                    response.map(Response::into_inner).map_err(|status| status::read(&status))
                 }
                 () = watchdog.overdue(idle) => {
                     connection.give_up();
@@ -242,7 +261,11 @@ impl Peer for RemotePeer {
         .boxed()
     }
 
-    fn fetch(&self, request: FetchRequest, idle: Duration) -> Answer<Responses<SnapshotChunk>> {
+    fn fetch(
+        &self,
+        request: FetchRequest,
+        idle: Duration,
+    ) -> ResponseFuture<Responses<SnapshotChunk>> {
         let reconnector = self.snapshots.clone();
         async move {
             let connection = reconnector.connection(idle).await?;

@@ -7,31 +7,34 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
+use net::grpc_timeout;
+use proto::quoratepb::multiplex_request::Call;
 use proto::quoratepb::peer_server::{self, PeerServer};
-use proto::quoratepb::question::Call;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, ChangeMembersRequest, ChangeMembersResponse, Failure,
-    FetchRequest, HashKeysRequest, HashKeysResponse, LeaseLifeRequest, LeaseLifeResponse,
-    ProbeRequest, ProbeResponse, Question, Reply, ReportRequest, ReportResponse, SnapshotChunk,
-    SnapshotProgressRequest, SnapshotProgressResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse, reply,
+    FetchRequest, HashKeysRequest, HashKeysResponse, LeaseLifetimeRequest, LeaseLifetimeResponse,
+    MultiplexRequest, MultiplexResponse, ProbeRequest, ProbeResponse, ReportRequest,
+    ReportResponse, SnapshotChunk, SnapshotProgressRequest, SnapshotProgressResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    multiplex_response,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::take_until_error::take_until_error;
-use crate::{
-    Answer, CallError, MESSAGE_BYTES_MAX, Peer, Requests, Responses, grpc_timeout, status,
-};
+use crate::{CallError, MESSAGE_BYTES_MAX, Peer, Requests, ResponseFuture, Responses, status};
+
+/// Timeout of a call without a readable `grpc-timeout`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle timeout that the served member gets. The member may ignore it: the caller applies its own,
 /// which is not in the request.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Maximum number of questions of one stream that are answered at the same time. The stream does
+/// Maximum number of requests of one stream that are served at the same time. The stream does
 /// not read further ones meanwhile.
-const QUESTIONS_MAX: usize = 1024;
+const REQUESTS_MAX: usize = 1024;
 
 /// Passes calls to the served member. Cheap to clone.
 #[derive(Clone)]
@@ -75,11 +78,15 @@ impl Service {
     }
 }
 
-async fn answer<Q, A>(
+async fn respond<Q, A>(
     request: Request<Q>,
-    call: impl FnOnce(Q, Duration) -> Answer<A>,
+    call: impl FnOnce(Q, Duration) -> ResponseFuture<A>,
 ) -> Result<Response<A>, Status> {
-    let timeout = grpc_timeout::read(request.metadata());
+    let timeout = request
+        .metadata()
+        .get(grpc_timeout::HEADER)
+        .and_then(|value| grpc_timeout::parse(value.to_str().ok()?))
+        .unwrap_or(DEFAULT_TIMEOUT);
     call(request.into_inner(), timeout)
         .await
         .map(Response::new)
@@ -97,30 +104,30 @@ fn frames<T: Send + 'static>(request: Request<Streaming<T>>) -> Requests<T> {
         .boxed()
 }
 
-async fn reply(peer: Arc<dyn Peer>, question: Question) -> Reply {
-    let timeout = Duration::from_millis(question.timeout_ms.into());
-    let answer = match question.call {
+async fn respond_multiplexed(peer: Arc<dyn Peer>, request: MultiplexRequest) -> MultiplexResponse {
+    let timeout = Duration::from_millis(request.timeout_ms.into());
+    let response = match request.call {
         Some(Call::Heartbeat(request)) => peer
             .heartbeat(request, timeout)
             .await
-            .map(reply::Answer::Heartbeat),
+            .map(multiplex_response::Response::Heartbeat),
         Some(Call::ReadIndex(request)) => peer
             .read_index(request, timeout)
             .await
-            .map(reply::Answer::ReadIndex),
+            .map(multiplex_response::Response::ReadIndex),
         Some(Call::Propose(request)) => peer
             .propose(request, timeout)
             .await
-            .map(reply::Answer::Propose),
+            .map(multiplex_response::Response::Propose),
         Some(Call::RenewLeases(request)) => peer
             .renew_leases(request, timeout)
             .await
-            .map(reply::Answer::RenewLeases),
+            .map(multiplex_response::Response::RenewLeases),
         None => Err(CallError::Malformed(
             "a question of an unsupported kind".to_owned(),
         )),
     };
-    let answer = answer.unwrap_or_else(|error| {
+    let response = response.unwrap_or_else(|error| {
         let status = status::write(error);
         let details = Bytes::copy_from_slice(status.details());
         let failure = Failure {
@@ -128,11 +135,11 @@ async fn reply(peer: Arc<dyn Peer>, question: Question) -> Reply {
             message: status.message().to_owned(),
             details,
         };
-        reply::Answer::Failure(failure)
+        multiplex_response::Response::Failure(failure)
     });
-    Reply {
-        id: question.id,
-        answer: Some(answer),
+    MultiplexResponse {
+        id: request.id,
+        response: Some(response),
     }
 }
 
@@ -152,24 +159,24 @@ impl peer_server::Peer for Service {
         Ok(self.stream(responses))
     }
 
-    type AskStream = BoxStream<'static, Result<Reply, Status>>;
+    type MultiplexStream = BoxStream<'static, Result<MultiplexResponse, Status>>;
 
-    async fn ask(
+    async fn multiplex(
         &self,
-        request: Request<Streaming<Question>>,
-    ) -> Result<Response<Self::AskStream>, Status> {
+        request: Request<Streaming<MultiplexRequest>>,
+    ) -> Result<Response<Self::MultiplexStream>, Status> {
         let service = self.clone();
-        let questions = frames(request).take_until(self.stopping.clone().cancelled_owned());
-        let replies = questions
-            .map(move |question| reply(service.peer(), question))
-            .buffer_unordered(QUESTIONS_MAX);
-        // All earlier questions have been answered by then.
+        let requests = frames(request).take_until(self.stopping.clone().cancelled_owned());
+        let replies = requests
+            .map(move |request| respond_multiplexed(service.peer(), request))
+            .buffer_unordered(REQUESTS_MAX);
+        // All earlier requests have been served by then.
         let end = stream::once(future::ready(Err(status::write(CallError::NotServing))));
         Ok(Response::new(replies.map(Ok).chain(end).boxed()))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().vote(request, timeout)
         })
         .await
@@ -179,7 +186,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<VoteRequest>,
     ) -> Result<Response<VoteResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().pre_vote(request, timeout)
         })
         .await
@@ -189,18 +196,18 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().transfer_leader(request, timeout)
         })
         .await
     }
 
-    async fn lease_life(
+    async fn lease_lifetime(
         &self,
-        request: Request<LeaseLifeRequest>,
-    ) -> Result<Response<LeaseLifeResponse>, Status> {
-        answer(request, |request, timeout| {
-            self.peer().lease_life(request, timeout)
+        request: Request<LeaseLifetimeRequest>,
+    ) -> Result<Response<LeaseLifetimeResponse>, Status> {
+        respond(request, |request, timeout| {
+            self.peer().lease_lifetime(request, timeout)
         })
         .await
     }
@@ -209,7 +216,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().change_members(request, timeout)
         })
         .await
@@ -219,7 +226,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<HashKeysRequest>,
     ) -> Result<Response<HashKeysResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().hash_keys(request, timeout)
         })
         .await
@@ -229,7 +236,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().report(request, timeout)
         })
         .await
@@ -239,7 +246,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ProbeRequest>,
     ) -> Result<Response<ProbeResponse>, Status> {
-        answer(request, |ProbeRequest {}, timeout| {
+        respond(request, |ProbeRequest {}, timeout| {
             self.peer().probe(timeout)
         })
         .await
@@ -260,7 +267,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<SnapshotProgressRequest>,
     ) -> Result<Response<SnapshotProgressResponse>, Status> {
-        answer(request, |request, timeout| {
+        respond(request, |request, timeout| {
             self.peer().snapshot_progress(request, timeout)
         })
         .await

@@ -125,9 +125,10 @@ mod tests {
             Code::ResourceExhausted,
             Code::DataLoss,
         ] {
-            assert!(
-                matches!(read(&Status::new(code, "why")), CallError::Interrupted(text) if text.ends_with("why"))
-            );
+            assert!(matches!(
+                read(&Status::new(code, "why")),
+                CallError::Interrupted(text) if text.ends_with("why")
+            ));
         }
     }
 

@@ -1,7 +1,7 @@
 //! TLS between members.
 //!
 //! A member shows the same certificate as a server and as a caller. It trusts another member if a
-//! given authority issued the certificate of that member. The certificate of a server must also
+//! given CA issued the certificate of that member. The certificate of a server must also
 //! contain the name or address in the URL.
 
 use std::path::PathBuf;
@@ -11,15 +11,15 @@ use tls::{Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, T
 /// The only protocol between members (ALPN).
 const PROTOCOLS: &[&str] = &["h2"];
 
-/// Names of an unknown authority in errors: the first on the member that refuses a certificate, the
+/// Names of an unknown CA in errors: the first on the member that refuses a certificate, the
 /// second on the other member, which gets an alert.
-const UNKNOWN_AUTHORITY: [&str; 2] = ["UnknownIssuer", "UnknownCA"];
+const UNKNOWN_CA: [&str; 2] = ["UnknownIssuer", "UnknownCA"];
 
-/// The reason of a failed connection between members, with the cause if it is an unknown authority.
+/// The reason of a failed connection between members, with the cause if it is an unknown CA.
 pub(crate) fn explained(reason: String) -> String {
-    if UNKNOWN_AUTHORITY.iter().any(|name| reason.contains(name)) {
+    if UNKNOWN_CA.iter().any(|name| reason.contains(name)) {
         format!(
-            "{reason}: the members have different cluster secrets, or certificates of different authorities"
+            "{reason}: the members have different cluster secrets, or certificates of different CAs"
         )
     } else {
         reason
@@ -29,12 +29,12 @@ pub(crate) fn explained(reason: String) -> String {
 /// Files and rules for TLS. All files are PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// This member's certificate, followed by the intermediate ones up to the authority. It must be
+    /// This member's certificate, followed by the intermediate ones up to the CA. It must be
     /// valid for servers and for clients.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// Servers that this member trusts when it calls them. If these are authorities, callers also
+    /// Servers that this member trusts when it calls them. If these are CAs, callers also
     /// need a certificate of one, as in etcd.
     pub trust: Trust,
     /// Revocation list (CRL) for the certificates of callers.
@@ -63,7 +63,7 @@ impl Tls {
     }
 
     fn callers(&self) -> Callers {
-        let Trust::Authorities(trusted_ca) = self.trust.clone() else {
+        let Trust::CaCertificates(trusted_ca) = self.trust.clone() else {
             return Callers::Anyone;
         };
         Callers::Certified {

@@ -21,19 +21,19 @@ pub(crate) struct Watchdog {
 #[derive(Debug, Default)]
 struct State {
     outstanding: u64,
-    /// Time of the latest response, or of the request that ended a pause. `None` if no response is
-    /// outstanding.
+    /// Time of the latest response, or of the request that ended an idle period. `None` if no
+    /// response is outstanding.
     since: Option<Instant>,
 }
 
 impl Watchdog {
-    /// Expects one answer for each item of `requests`, from the moment when the item is sent.
-    pub(crate) fn expect_answers<T>(
+    /// Expects one response for each item of `requests`, from the moment when the item is sent.
+    pub(crate) fn expect_responses<T>(
         &self,
         requests: impl Stream<Item = T> + Send + 'static,
     ) -> impl Stream<Item = T> + Send + 'static {
         let watchdog = self.clone();
-        requests.inspect(move |_| watchdog.note_request())
+        requests.inspect(move |_| watchdog.record_request())
     }
 
     /// Expects after each item of `pieces` that the receiver reads the next one.
@@ -43,23 +43,23 @@ impl Watchdog {
     ) -> impl Stream<Item = T> + Send + 'static {
         let watchdog = self.clone();
         futures::stream::poll_fn(move |cx| {
-            watchdog.note_answer();
+            watchdog.record_response();
             let polled = pieces.poll_next_unpin(cx);
             if let std::task::Poll::Ready(Some(_)) = polled {
-                watchdog.note_request();
+                watchdog.record_request();
             }
             polled
         })
     }
 
-    fn note_request(&self) {
+    fn record_request(&self) {
         let mut state = self.state.lock();
         state.outstanding += 1;
         state.since.get_or_insert_with(Instant::now);
     }
 
     /// Counts one response. The time of the remaining ones begins again.
-    pub(crate) fn note_answer(&self) {
+    pub(crate) fn record_response(&self) {
         let mut state = self.state.lock();
         state.outstanding = state.outstanding.saturating_sub(1);
         state.since = (state.outstanding > 0).then(Instant::now);
@@ -95,8 +95,8 @@ mod tests {
                 .await
                 .is_err()
         );
-        watchdog.note_request();
-        watchdog.note_answer();
+        watchdog.record_request();
+        watchdog.record_response();
         assert!(timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err());
     }
 
@@ -107,20 +107,20 @@ mod tests {
         assert!(overdue.as_mut().now_or_never().is_none());
         advance(IDLE * 3 / 4).await;
         let requested = Instant::now();
-        watchdog.note_request();
+        watchdog.record_request();
         overdue.await;
         assert_eq!(requested.elapsed(), IDLE);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn every_answer_restarts_the_time() {
+    async fn every_response_restarts_the_time() {
         let watchdog = Watchdog::default();
         let begun = Instant::now();
-        watchdog.note_request();
-        watchdog.note_request();
+        watchdog.record_request();
+        watchdog.record_request();
         let watched = tokio::spawn(watchdog.clone().overdue(IDLE));
         advance(IDLE * 3 / 4).await;
-        watchdog.note_answer();
+        watchdog.record_response();
         watched.await.expect("no panic");
         assert_eq!(begun.elapsed(), IDLE * 7 / 4);
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::error::{Error, IoContext};
-use crate::format::{MAX_BODY, Offset, Place, Record, encode, frame_len};
+use crate::format::{FramePosition, MAX_BODY, Offset, Record, encode, frame_len};
 use crate::fs::write_whole;
 use crate::index::FrameSpan;
 use crate::observer::Observer;
@@ -75,18 +75,18 @@ impl Appender {
     }
 
     /// Whether `record` fits into the segment.
-    pub(crate) fn has_room_for(&self, record: &Record<'_>) -> bool {
+    pub(crate) fn has_capacity_for(&self, record: &Record<'_>) -> bool {
         frame_len(record.body_len()) <= (self.segment.size - self.end()) as usize
     }
 
     /// Stages a record that fits into the segment.
     pub(crate) fn stage(&mut self, record: &Record<'_>) -> FrameSpan {
         let offset = self.end();
-        let place = Place {
+        let position = FramePosition {
             sequence: self.segment.name.sequence,
             offset,
         };
-        self.chain = encode(record, place, self.durable, self.chain, &mut self.buffer);
+        self.chain = encode(record, position, self.durable, self.chain, &mut self.buffer);
         FrameSpan {
             offset,
             length: self.end() - offset,

@@ -33,7 +33,7 @@ pub enum Error {
     /// path is wrong.
     #[error("{}: not a file of a write-ahead log", file.display())]
     Foreign {
-        /// The file in question.
+        /// The foreign file.
         file: PathBuf,
     },
     /// The format of a segment is unknown to this build.
@@ -65,7 +65,7 @@ pub enum Error {
         operation: &'static str,
         /// The file or directory of the operation.
         file: PathBuf,
-        /// The system's answer.
+        /// The system's error.
         source: io::Error,
     },
     /// An entry would leave a gap, or replace a purged one. This is a mistake of the caller.

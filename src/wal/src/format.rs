@@ -7,7 +7,7 @@
 //! | bytes | content |
 //! |---|---|
 //! | 0..8 | magic `QUORWAL\n` |
-//! | 8..12 | format number, 1: the level of the cluster from which on segments have this format |
+//! | 8..12 | format number, 1: the cluster version from which on segments have this format |
 //! | 12..16 | CRC-32C of the header without these four bytes |
 //! | 16..24 | sequence number, as in the name |
 //! | 24..32 | first index, as in the name |
@@ -208,7 +208,7 @@ impl<'a> Record<'a> {
 
 /// Place of a frame. It is part of the frame's checksum.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct FramePosition {
     pub(crate) sequence: u64,
     pub(crate) offset: Offset,
 }
@@ -253,9 +253,9 @@ pub(crate) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Checks the frame at the beginning of `bytes`, which is at `place` in the log; `None` if it
-    /// is not whole.
-    pub(crate) fn parse(bytes: &'a [u8], place: Place) -> Option<Self> {
+    /// Checks the frame at the beginning of `bytes`, which is at `position` in the log; `None` if
+    /// it is not whole.
+    pub(crate) fn parse(bytes: &'a [u8], position: FramePosition) -> Option<Self> {
         if bytes.len() < ALIGN {
             return None;
         }
@@ -265,7 +265,7 @@ impl<'a> Frame<'a> {
         let frame = bytes.get(..frame_len(length))?;
         let body_end = FRAME_HEADER + length;
         let checksum = u32_at(frame, 8);
-        if frame_checksum(&frame[..body_end], place) != checksum
+        if frame_checksum(&frame[..body_end], position) != checksum
             || frame[body_end..].iter().any(|&byte| byte != PAD)
         {
             return None;
@@ -286,11 +286,11 @@ pub(crate) fn frame_len(length: usize) -> usize {
     (FRAME_HEADER + length + 1).next_multiple_of(ALIGN)
 }
 
-/// Appends the frame of `record` at `place` to `out`, and returns the chain after it. The caller
+/// Appends the frame of `record` at `position` to `out`, and returns the chain after it. The caller
 /// has checked the body against [`MAX_BODY`].
 pub(crate) fn encode(
     record: &Record<'_>,
-    place: Place,
+    position: FramePosition,
     durable: Offset,
     chain: u32,
     out: &mut Vec<u8>,
@@ -308,7 +308,7 @@ pub(crate) fn encode(
     let frame = &mut out[start..];
     let guard = guard(frame);
     frame[6..8].copy_from_slice(&guard);
-    let checksum = frame_checksum(frame, place);
+    let checksum = frame_checksum(frame, position);
     let chain = next_chain(chain, checksum);
     frame[8..12].copy_from_slice(&checksum.to_le_bytes());
     frame[12..16].copy_from_slice(&chain.to_le_bytes());
@@ -322,10 +322,10 @@ pub(crate) fn next_chain(chain: u32, checksum: u32) -> u32 {
 }
 
 /// `frame` is the frame without its padding.
-fn frame_checksum(frame: &[u8], place: Place) -> u32 {
+fn frame_checksum(frame: &[u8], position: FramePosition) -> u32 {
     let mut prefix = [0; 24];
-    prefix[..8].copy_from_slice(&place.sequence.to_le_bytes());
-    prefix[8..16].copy_from_slice(&u64::from(place.offset).to_le_bytes());
+    prefix[..8].copy_from_slice(&position.sequence.to_le_bytes());
+    prefix[8..16].copy_from_slice(&u64::from(position.offset).to_le_bytes());
     prefix[16..].copy_from_slice(&frame[..ALIGN]);
     crc32c::crc32c_append(crc32c::crc32c(&prefix), &frame[16..])
 }
@@ -400,7 +400,7 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 mod tests {
     use super::*;
 
-    const PLACE: Place = Place {
+    const POSITION: FramePosition = FramePosition {
         sequence: 3,
         offset: 640,
     };
@@ -441,9 +441,9 @@ mod tests {
     fn records_come_back_as_they_went() {
         for record in samples() {
             let mut bytes = Vec::new();
-            let chain = encode(&record, PLACE, 600, 42, &mut bytes);
+            let chain = encode(&record, POSITION, 600, 42, &mut bytes);
             assert_eq!(bytes.len(), frame_len(record.body_len()), "{record:?}");
-            let frame = Frame::parse(&bytes, PLACE).expect("whole");
+            let frame = Frame::parse(&bytes, POSITION).expect("whole");
             assert_eq!((frame.durable, frame.chain), (600, chain));
             assert_eq!(chain, next_chain(42, frame.checksum));
             assert_eq!(Record::decode(frame.kind, frame.body), Ok(record));
@@ -454,10 +454,10 @@ mod tests {
     fn no_flipped_bit_goes_unseen() {
         for record in samples() {
             let mut bytes = Vec::new();
-            encode(&record, PLACE, 600, 42, &mut bytes);
+            encode(&record, POSITION, 600, 42, &mut bytes);
             for bit in 0..bytes.len() * 8 {
                 bytes[bit / 8] ^= 1 << (bit % 8);
-                let seen = match Frame::parse(&bytes, PLACE) {
+                let seen = match Frame::parse(&bytes, POSITION) {
                     None => true,
                     Some(frame) => frame.chain != next_chain(42, frame.checksum),
                 };
@@ -473,15 +473,15 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_valid_in_its_place_only() {
+    fn a_frame_is_valid_in_its_position_only() {
         let mut bytes = Vec::new();
-        encode(&Record::Metadata(b"m"), PLACE, 0, 0, &mut bytes);
+        encode(&Record::Metadata(b"m"), POSITION, 0, 0, &mut bytes);
         assert!(
             Frame::parse(
                 &bytes,
-                Place {
+                FramePosition {
                     sequence: 4,
-                    ..PLACE
+                    ..POSITION
                 }
             )
             .is_none()
@@ -489,14 +489,14 @@ mod tests {
         assert!(
             Frame::parse(
                 &bytes,
-                Place {
+                FramePosition {
                     offset: 648,
-                    ..PLACE
+                    ..POSITION
                 }
             )
             .is_none()
         );
-        assert!(Frame::parse(&bytes[..bytes.len() - 1], PLACE).is_none());
+        assert!(Frame::parse(&bytes[..bytes.len() - 1], POSITION).is_none());
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// Creates `dir` and its missing parents; an existing directory is fine.
     ///
     /// # Errors
-    /// The system's.
+    /// The directory cannot be created. Do not create a log there.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Names of everything directly in `dir`, sorted.
@@ -37,38 +37,38 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// Creates a file, emptying an existing one, for reading and writing.
     ///
     /// # Errors
-    /// The system's.
+    /// The file cannot be created. Stop using the log.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
     /// Opens an existing file.
     ///
     /// # Errors
-    /// The system's.
+    /// The file is missing or cannot be opened. Report the error with the path.
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>>;
 
     /// Renames a file within one directory, replacing the target.
     ///
     /// # Errors
-    /// The system's.
+    /// The rename failed, and the file may have either name. Stop using the log.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a name. Open handles can still read the file.
     ///
     /// # Errors
-    /// The system's.
+    /// The file may still exist. Stop using the log.
     fn unlink(&self, path: &Path) -> io::Result<()>;
 
     /// Makes the names in `dir` durable.
     ///
     /// # Errors
-    /// The system's.
+    /// Changes of names may not be durable. Do not retry: stop using the log.
     fn fsync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Locks the file at `path` exclusively, and creates it if it is missing. Returns `None` if
     /// another owner holds the lock. The lock ends when it is dropped, or with the process.
     ///
     /// # Errors
-    /// The system's.
+    /// The system call for the lock failed. Do not use the directory.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>>;
 }
 
@@ -80,7 +80,7 @@ pub trait File: Debug + Send + Sync {
     /// Length in bytes. It is not called `len`, because it costs a system call.
     ///
     /// # Errors
-    /// The system's.
+    /// The size cannot be read. Report the error with the path.
     fn size(&self) -> io::Result<u64>;
 
     /// Reserves space so that the file has `bytes` bytes, the new ones zero.
@@ -92,14 +92,14 @@ pub trait File: Debug + Send + Sync {
     /// Writes a prefix of `bytes` at `offset`, and returns its length.
     ///
     /// # Errors
-    /// The system's.
+    /// The write failed, and a prefix of the bytes may be in the file. Stop using the log.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize>;
 
     /// Reads into a prefix of `buffer` from `offset`, and returns its length; 0 is the end of the
     /// file.
     ///
     /// # Errors
-    /// The system's.
+    /// The read failed. Do not use the contents of the buffer.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
     /// Makes bytes and length durable.

@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// Creates a log in `dir` and opens it. A missing directory is created too. The log keeps
-    /// `metadata` for good, and each opening returns it.
+    /// `metadata` permanently, and each opening returns it.
     ///
     /// # Errors
     /// [`Error::Exists`], [`Error::Foreign`] or [`Error::Locked`] if the directory is taken;
@@ -229,7 +229,8 @@ impl Log {
     /// after it.
     ///
     /// # Errors
-    /// [`Error::OutOfOrder`], [`Error::TooLarge`]: nothing was staged. [`Error::Io`], [`Error::Failed`]: drop the log.
+    /// [`Error::OutOfOrder`], [`Error::TooLarge`]: nothing was staged. [`Error::Io`],
+    /// [`Error::Failed`]: drop the log.
     pub fn append(&mut self, entry: &Entry) -> Result<(), Error> {
         let log_id = entry.log_id();
         check_order(
@@ -311,7 +312,8 @@ impl Log {
     /// Writes and syncs all staged records.
     ///
     /// # Errors
-    /// As for [`Log::commit`].
+    /// [`Error::Io`], [`Error::Failed`]: any part of the staged records may be on disk. Drop the
+    /// log.
     pub fn flush(&mut self) -> Result<(), Error> {
         self.attempt(|log| {
             log.write()?;
@@ -323,7 +325,8 @@ impl Log {
     /// snapshot, after making sure that both marks are on disk.
     ///
     /// # Errors
-    /// As for [`Log::commit`].
+    /// [`Error::Io`], [`Error::Failed`]: a write, a sync or a deletion failed, and some segments
+    /// may remain. Drop the log.
     pub fn delete_purged(&mut self) -> Result<(), Error> {
         let purged = index_after(self.index.read().purged());
         let covered = index_after(self.snapshot.as_ref().map(|snapshot| snapshot.log_id));
@@ -353,7 +356,7 @@ impl Log {
     fn stage(&mut self, record: &Record<'_>) -> Result<FrameSpan, Error> {
         check_size(record)?;
         self.attempt(|log| {
-            if !log.appender.has_room_for(record) {
+            if !log.appender.has_capacity_for(record) {
                 log.cut(frame_len(record.body_len()))?;
             }
             Ok(log.appender.stage(record))

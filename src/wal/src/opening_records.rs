@@ -2,8 +2,8 @@
 
 use crate::error::Error;
 use crate::format::{
-    FRAME_HEADER, MAX_BODY, Offset, Place, Record, SECTOR, SEGMENT_HEADER, SegmentHeader, encode,
-    frame_len,
+    FRAME_HEADER, FramePosition, MAX_BODY, Offset, Record, SECTOR, SEGMENT_HEADER, SegmentHeader,
+    encode, frame_len,
 };
 use crate::record::{LogId, Snapshot, State};
 use crate::segment::SegmentName;
@@ -38,7 +38,7 @@ impl OpeningRecords<'_> {
     /// for a frame of `needed` bytes.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if the metadata is.
+    /// [`Error::TooLarge`]: the metadata does not fit into a record. Pass less metadata.
     pub(crate) fn encode(&self, size_min: Offset, needed: usize) -> Result<OpeningBytes, Error> {
         if self.metadata.len() > MAX_BODY {
             return Err(Error::TooLarge {
@@ -65,11 +65,11 @@ impl OpeningRecords<'_> {
         .to_vec();
         let mut chain = self.chain;
         for record in &records {
-            let place = Place {
+            let position = FramePosition {
                 sequence,
                 offset: offset(bytes.len()),
             };
-            chain = encode(record, place, offset(SEGMENT_HEADER), chain, &mut bytes);
+            chain = encode(record, position, offset(SEGMENT_HEADER), chain, &mut bytes);
         }
         Ok(OpeningBytes {
             bytes,

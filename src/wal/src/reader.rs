@@ -1,8 +1,8 @@
 //! Reads entries on any thread, also while the log is being written.
 //!
-//! A reader locks the index only to look up places, never while it reads the disk. Written records
-//! never change in place, and an open segment can be read after its deletion. So the places stay
-//! valid.
+//! A reader locks the index only to look up locations, never while it reads the disk. Written
+//! records never change in place, and an open segment can be read after its deletion. So the
+//! locations stay valid.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::error::{Error, IoContext};
-use crate::format::{Frame, Offset, Place, Record};
+use crate::format::{Frame, FramePosition, Offset, Record};
 use crate::fs::read_exact;
 use crate::index::{Index, Run};
 use crate::record::{Entry, LogId};
@@ -82,11 +82,11 @@ fn read_chunk(chunk: &Run, entries: &mut Vec<Entry>) -> Result<(), Error> {
     read_exact(&*segment.file, start.into(), &mut bytes).context("read", &segment.path)?;
     let bytes = Bytes::from(bytes);
     for (index, span) in (chunk.first..).zip(&chunk.spans) {
-        let place = Place {
+        let position = FramePosition {
             sequence: segment.name.sequence,
             offset: span.offset,
         };
-        let frame = Frame::parse(&bytes[(span.offset - start) as usize..], place);
+        let frame = Frame::parse(&bytes[(span.offset - start) as usize..], position);
         let frame =
             frame.ok_or_else(|| segment.corrupt(span.offset, "the checksum does not match"))?;
         match Record::decode(frame.kind, frame.body) {

@@ -94,7 +94,7 @@ pub(crate) fn recover(fs: &dyn Fs, dir: &Path, names: &[SegmentName]) -> Result<
         ));
     }
     let tail = &replay.segments[replay.segments.len() - 1];
-    mend(tail, end, synced_to)?;
+    repair(tail, end, synced_to)?;
     fs.fsync_dir(dir).context("fsync", dir)?;
     replay.torn = end.dirty_end.map(|dirty_end| TornTail {
         file: tail.path.clone(),
@@ -107,7 +107,7 @@ pub(crate) fn recover(fs: &dyn Fs, dir: &Path, names: &[SegmentName]) -> Result<
 
 /// Sets the bytes of an interrupted write to zero, writes the records again that are not proven to
 /// be on disk, and syncs.
-fn mend(segment: &Segment, end: End, synced_to: Offset) -> Result<(), Error> {
+fn repair(segment: &Segment, end: End, synced_to: Offset) -> Result<(), Error> {
     if let Some(dirty_end) = end.dirty_end {
         // The head shows that the write was interrupted, so it is removed last. If recovery is
         // interrupted too, the next one still recognises the torn end.

@@ -6,17 +6,18 @@
 
 use crate::error::{Error, IoContext};
 use crate::format::{
-    ALIGN, FRAME_HEADER, Frame, Head, Offset, Place, Record, SEGMENT_HEADER, frame_len, next_chain,
+    ALIGN, FRAME_HEADER, Frame, FramePosition, Head, Offset, Record, SEGMENT_HEADER, frame_len,
+    next_chain,
 };
 use crate::fs::read_exact;
 use crate::index::FrameSpan;
 use crate::segment::Segment;
-use crate::tail::{Verdict, judge};
+use crate::tail::{Verdict, classify};
 
 /// Size of one read in bytes.
 const WINDOW: Offset = 256 * 1024;
 
-/// Record with its place in the segment.
+/// Record with its location in the segment.
 #[derive(Debug)]
 pub(crate) struct LocatedRecord<'a> {
     pub(crate) span: FrameSpan,
@@ -93,11 +94,11 @@ impl<'a> Scanner<'a> {
         if length > (segment.size - offset) as usize {
             return Err(segment.corrupt(offset, "the record runs past the end of the segment"));
         }
-        let place = Place {
+        let position = FramePosition {
             sequence: segment.name.sequence,
             offset,
         };
-        let Some(frame) = Frame::parse(self.window.get(segment, offset, length)?, place) else {
+        let Some(frame) = Frame::parse(self.window.get(segment, offset, length)?, position) else {
             return self.end().map(Step::End);
         };
         let Frame {
@@ -156,11 +157,11 @@ impl<'a> Scanner<'a> {
         }
         let mut rest = vec![0; (segment.size - offset) as usize];
         read_exact(&*segment.file, offset.into(), &mut rest).context("read", &segment.path)?;
-        let place = Place {
+        let position = FramePosition {
             sequence: segment.name.sequence,
             offset,
         };
-        match judge(&rest, place) {
+        match classify(&rest, position) {
             Verdict::Clean => Ok(End {
                 offset,
                 dirty_end: None,

@@ -26,12 +26,12 @@ pub enum SurvivingWrites {
 
 /// Selects the changes that survive, as [`SurvivingWrites`] defines.
 #[derive(Debug)]
-pub(crate) struct Coins {
+pub(crate) struct SurvivalPicker {
     surviving: SurvivingWrites,
     drawn: u64,
 }
 
-impl Coins {
+impl SurvivalPicker {
     pub(crate) fn new(surviving: SurvivingWrites) -> Self {
         Self {
             surviving,
@@ -40,20 +40,20 @@ impl Coins {
     }
 
     fn survives(&mut self) -> bool {
-        let turn = self.drawn;
+        let draw = self.drawn;
         self.drawn += 1;
         match self.surviving {
             SurvivingWrites::Nothing => false,
             SurvivingWrites::Everything => true,
-            SurvivingWrites::Random(seed) => split_mix(seed, turn) & 1 == 1,
-            SurvivingWrites::Subset(bits) => turn < 64 && bits >> turn & 1 == 1,
+            SurvivingWrites::Random(seed) => split_mix(seed, draw) & 1 == 1,
+            SurvivingWrites::Subset(bits) => draw < 64 && bits >> draw & 1 == 1,
         }
     }
 }
 
-/// SplitMix64: the `turn`-th number of the stream `seed`.
-fn split_mix(seed: u64, turn: u64) -> u64 {
-    let mut z = seed.wrapping_add(turn.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+/// SplitMix64: the `draw`-th number of the stream `seed`.
+fn split_mix(seed: u64, draw: u64) -> u64 {
+    let mut z = seed.wrapping_add(draw.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
@@ -110,9 +110,9 @@ impl Inode {
         change(Arc::make_mut(&mut self.durable));
     }
 
-    fn lose_power(&mut self, coins: &mut Coins) {
+    fn lose_power(&mut self, picker: &mut SurvivalPicker) {
         for change in std::mem::take(&mut self.unsynced) {
-            if coins.survives() {
+            if picker.survives() {
                 self.persist(change);
             }
         }
@@ -229,12 +229,12 @@ impl Disk {
     }
 
     pub(crate) fn lose_power(&mut self, surviving: SurvivingWrites) {
-        let mut coins = Coins::new(surviving);
+        let mut picker = SurvivalPicker::new(surviving);
         for inode in &mut self.inodes {
-            inode.lose_power(&mut coins);
+            inode.lose_power(&mut picker);
         }
         for change in std::mem::take(&mut self.unsynced_names) {
-            if coins.survives() {
+            if picker.survives() {
                 change.apply(&mut self.durable_names);
             }
         }

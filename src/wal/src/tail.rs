@@ -23,7 +23,7 @@
 //! unused space is refused, or set to zero. A segment that is too short is refused, because a crash
 //! cannot shorten it.
 
-use crate::format::{ALIGN, Frame, Head, Offset, Place, SECTOR, frame_len};
+use crate::format::{ALIGN, Frame, FramePosition, Head, Offset, SECTOR, frame_len};
 
 /// Classification of the rest of a segment.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,15 +36,15 @@ pub(crate) enum Verdict {
     Damaged(&'static str),
 }
 
-/// Classifies `rest`, the bytes of a segment from `place`, where the first bad frame is, to the end
-/// of the file.
-pub(crate) fn judge(rest: &[u8], place: Place) -> Verdict {
+/// Classifies `rest`, the bytes of a segment from `position`, where the first bad frame is, to the
+/// end of the file.
+pub(crate) fn classify(rest: &[u8], position: FramePosition) -> Verdict {
     let Some(last) = rest.iter().rposition(|&byte| byte != 0) else {
         return Verdict::Clean;
     };
     let dirty = last + 1;
     let head = Head::parse(rest);
-    if !looks_torn(rest, place, head, dirty) {
+    if !looks_torn(rest, position, head, dirty) {
         return Verdict::Damaged(match head {
             Head::Zero => "bytes after the end of the records",
             Head::Invalid => "the head of a record does not match its guard",
@@ -55,19 +55,19 @@ pub(crate) fn judge(rest: &[u8], place: Place) -> Verdict {
         Head::Zero | Head::Invalid => ALIGN,
         Head::Valid { length, .. } => frame_len(length),
     };
-    if was_durable(rest, place, beyond) {
+    if was_durable(rest, position, beyond) {
         return Verdict::Damaged(
             "a record is missing or broken, although a later one proves that it was on disk",
         );
     }
     Verdict::Torn {
-        dirty_end: place.offset + offset(dirty),
+        dirty_end: position.offset + offset(dirty),
     }
 }
 
-fn looks_torn(rest: &[u8], place: Place, head: Head, dirty: usize) -> bool {
+fn looks_torn(rest: &[u8], position: FramePosition, head: Head, dirty: usize) -> bool {
     // Sectors are counted in the file, not in `rest`.
-    let first_boundary = SECTOR - place.offset as usize % SECTOR;
+    let first_boundary = SECTOR - position.offset as usize % SECTOR;
     match head {
         Head::Zero => is_zero(&rest[..first_boundary]),
         Head::Invalid => dirty <= ALIGN,
@@ -82,14 +82,14 @@ fn looks_torn(rest: &[u8], place: Place, head: Head, dirty: usize) -> bool {
     }
 }
 
-/// Whether a whole frame at or after `from` shows that the bytes at `place` were on disk.
-fn was_durable(rest: &[u8], place: Place, from: usize) -> bool {
+/// Whether a whole frame at or after `from` shows that the bytes at `position` were on disk.
+fn was_durable(rest: &[u8], position: FramePosition, from: usize) -> bool {
     (from..rest.len().saturating_sub(ALIGN))
         .step_by(ALIGN)
         .any(|at| {
-            let offset = place.offset + offset(at);
-            Frame::parse(&rest[at..], Place { offset, ..place })
-                .is_some_and(|frame| frame.durable > place.offset)
+            let offset = position.offset + offset(at);
+            Frame::parse(&rest[at..], FramePosition { offset, ..position })
+                .is_some_and(|frame| frame.durable > position.offset)
         })
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
     use crate::format::{Record, encode};
 
-    const PLACE: Place = Place {
+    const POSITION: FramePosition = FramePosition {
         sequence: 1,
         offset: 400,
     };
@@ -115,52 +115,66 @@ mod tests {
     /// was on disk, then zeros.
     fn rest(durable: Offset) -> Vec<u8> {
         let mut bytes = Vec::new();
-        encode(&Record::Metadata(&[7; 779]), PLACE, durable, 0, &mut bytes);
-        let behind = Place {
-            offset: PLACE.offset + 800,
-            ..PLACE
+        encode(
+            &Record::Metadata(&[7; 779]),
+            POSITION,
+            durable,
+            0,
+            &mut bytes,
+        );
+        let behind = FramePosition {
+            offset: POSITION.offset + 800,
+            ..POSITION
         };
         encode(&Record::Metadata(b"x"), behind, durable, 0, &mut bytes);
         bytes.resize(4096 - 400, 0);
         bytes
     }
 
-    fn judged(durable: Offset, zeros: std::ops::Range<usize>) -> Verdict {
+    fn classified(durable: Offset, zeros: std::ops::Range<usize>) -> Verdict {
         let mut bytes = rest(durable);
         bytes[zeros].fill(0);
-        judge(&bytes, PLACE)
+        classify(&bytes, POSITION)
     }
 
     #[test]
     fn each_rule_holds() {
         let torn = |dirty_end| Verdict::Torn { dirty_end };
-        assert_eq!(judged(400, 0..3696), Verdict::Clean);
+        assert_eq!(classified(400, 0..3696), Verdict::Clean);
         assert_eq!(
-            judged(400, 0..112),
+            classified(400, 0..112),
             torn(1224),
             "the sector of the head is missing"
         );
         assert!(
-            matches!(judged(400, 0..100), Verdict::Damaged(_)),
+            matches!(classified(400, 0..100), Verdict::Damaged(_)),
             "zeros, but not a sector of them"
         );
-        assert_eq!(judged(400, 5..3696), torn(405), "five bytes were written");
+        assert_eq!(
+            classified(400, 5..3696),
+            torn(405),
+            "five bytes were written"
+        );
         assert!(
-            matches!(judged(400, 5..8), Verdict::Damaged(_)),
+            matches!(classified(400, 5..8), Verdict::Damaged(_)),
             "a broken head, and bytes behind it"
         );
         assert_eq!(
-            judged(400, 112..624),
+            classified(400, 112..624),
             torn(1224),
             "a sector of the frame is missing"
         );
-        assert_eq!(judged(400, 300..3696), torn(700), "300 bytes were written");
+        assert_eq!(
+            classified(400, 300..3696),
+            torn(700),
+            "300 bytes were written"
+        );
         assert!(
-            matches!(judged(400, 300..700), Verdict::Damaged(_)),
+            matches!(classified(400, 300..700), Verdict::Damaged(_)),
             "zeros, but not a sector of them"
         );
         assert!(
-            matches!(judged(408, 112..624), Verdict::Damaged(_)),
+            matches!(classified(408, 112..624), Verdict::Damaged(_)),
             "the record behind proves that the sector was there"
         );
     }

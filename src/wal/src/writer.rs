@@ -33,7 +33,7 @@ impl Writer {
     /// Starts the thread. `on_fault` gets the error that ended the log, once and on that thread.
     ///
     /// # Errors
-    /// The system's, if it cannot start a thread.
+    /// The operating system cannot start a thread. The log is dropped; fail the start.
     pub fn spawn(log: Log, on_fault: OnFault) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(QUEUE_LENGTH);
         let on_fault = Arc::new(Mutex::new(Some(on_fault)));

@@ -23,11 +23,13 @@ use std::mem;
 use std::sync::Arc;
 
 use model::{AppliedBatch, Change, KeyRange, Revision};
+use slotmap::SlotMap;
 
 use crate::counters::Counters;
 use crate::history::History;
 use crate::hub_waker::HubWaker;
 use crate::interval::IntervalIndex;
+use crate::keys::{StreamKey, WatcherKey};
 use crate::matches::{Matches, selections};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::queue::StreamQueue;
@@ -35,13 +37,12 @@ use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
 use crate::scan_queue::ScanQueue;
 use crate::scanned_memory::{ScannedMemory, ScanningStream};
 use crate::serve_queue::ServeQueue;
-use crate::slab::{Key, Slab};
 use crate::watcher::{Position, Stream, Watcher};
 
-/// Maximum number of streams that one turn visits before the next batch.
-const VISITS_PER_TURN: usize = 64;
+/// Maximum number of streams that one round visits before the next batch.
+const VISITS_PER_ROUND: usize = 64;
 
-/// Size of ranges in bytes from which on one turn, or one scan, takes no further ones. The index
+/// Size of ranges in bytes from which on one round, or one scan, takes no further ones. The index
 /// compares each of them with dozens of others.
 const RANGE_BYTES_MAX: usize = if cfg!(test) { 10_000 } else { 1 << 20 };
 
@@ -49,30 +50,30 @@ const RANGE_BYTES_MAX: usize = if cfg!(test) { 10_000 } else { 1 << 20 };
 const MISSED_MAX: i64 = 64 * 1024;
 
 /// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it,
-/// the watchers read the change later, in turns.
-const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
+/// the watchers read the change later, in rounds.
+const VISITS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
 
 /// Number of looks after which the hub lets other tasks run before the next change.
-const LOOKS_PER_PAUSE: usize = if cfg!(test) { 64 } else { 1 << 16 };
+const VISITS_PER_PAUSE: usize = if cfg!(test) { 64 } else { 1 << 16 };
 
 /// Number of bytes of a key whose comparison with a range costs as much as a look.
-pub(crate) const BYTES_PER_LOOK: usize = 128;
+pub(crate) const BYTES_PER_VISIT: usize = 128;
 
-/// Maximum number of recent events that one turn checks for watchers that are behind. This takes
+/// Maximum number of recent events that one round checks for watchers that are behind. This takes
 /// well below a millisecond.
-const CHECKS_PER_TURN: usize = 16 * 1024;
+const CHECKS_PER_ROUND: usize = 16 * 1024;
 
 pub(crate) struct Engine {
     history: Arc<dyn History>,
     counters: Arc<Counters>,
     waker: Arc<HubWaker>,
-    streams: Slab<Stream>,
-    watchers: Slab<Watcher>,
-    index: IntervalIndex<Key<Watcher>>,
-    /// Size of the ranges that this turn has added to the index, or removed from it.
+    streams: SlotMap<StreamKey, Stream>,
+    watchers: SlotMap<WatcherKey, Watcher>,
+    index: IntervalIndex<WatcherKey>,
+    /// Size of the ranges that this round has added to the index, or removed from it.
     indexed_bytes: usize,
-    /// Number of looks since the last pause.
-    looks: usize,
+    /// Number of looks since the last yield.
+    visits: usize,
     recent: RecentChanges,
     /// The last revision that is known to exist; may be ahead of `recent` when changes were missed.
     known: Revision,
@@ -87,8 +88,8 @@ pub(crate) struct Engine {
     remote: ScanQueue,
     scanned_memory: ScannedMemory,
     /// Streams that requested progress.
-    asking: Vec<Key<Stream>>,
-    matches: Matches<Key<Watcher>>,
+    requesting: Vec<StreamKey>,
+    matches: Matches<WatcherKey>,
 }
 
 impl Engine {
@@ -102,11 +103,11 @@ impl Engine {
             history,
             counters,
             waker,
-            streams: Slab::new(),
-            watchers: Slab::new(),
+            streams: SlotMap::with_key(),
+            watchers: SlotMap::with_key(),
             index: IntervalIndex::new(),
             indexed_bytes: 0,
-            looks: 0,
+            visits: 0,
             recent: RecentChanges::new(known.next(), CHANGES_MAX),
             known,
             missed_max: MISSED_MAX,
@@ -114,7 +115,7 @@ impl Engine {
             served: ServeQueue::default(),
             remote: ScanQueue::default(),
             scanned_memory: ScannedMemory::default(),
-            asking: Vec::new(),
+            requesting: Vec::new(),
             matches: Matches::new(),
         }
     }
@@ -122,15 +123,15 @@ impl Engine {
     /// Delivers a batch to the live watchers. If earlier changes were missed, the hub reads those
     /// of the batch from the history too, see [`missing_from`](Self::missing_from).
     ///
-    /// Returns false if a pause is due. The caller then lets other tasks run, and calls again with
+    /// Returns false if a yield is due. The caller then lets other tasks run, and calls again with
     /// the same batch.
     #[must_use]
     pub(crate) fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         self.known = self.known.max(batch.revision);
         for change in &batch.changes {
             if change.revision == self.recent.next() {
-                if self.looks >= LOOKS_PER_PAUSE {
-                    self.looks = 0;
+                if self.visits >= VISITS_PER_PAUSE {
+                    self.visits = 0;
                     return false;
                 }
                 self.fan_out(change);
@@ -142,25 +143,25 @@ impl Engine {
     fn fan_out(&mut self, change: &Change) {
         let mut matches = mem::take(&mut self.matches);
         matches.clear();
-        let mut looks = 0;
-        for (place, event) in (0u32..).zip(change.events.iter()) {
-            if looks > LOOKS_MAX {
-                self.looks += looks;
+        let mut visits = 0;
+        for (index, event) in (0u32..).zip(change.events.iter()) {
+            if visits > VISITS_MAX {
+                self.visits += visits;
                 self.postpone(change);
                 return;
             }
             self.index.visit(&event.kv.key, |key| {
-                looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
+                visits += 1 + event.kv.key.len() / BYTES_PER_VISIT;
                 if self
                     .watchers
                     .get(key)
                     .is_some_and(|watcher| watcher.receives(event.kind, change.revision))
                 {
-                    matches.push((key, place));
+                    matches.push((key, index));
                 }
             });
         }
-        self.looks += looks;
+        self.visits += visits;
         let bytes = size_of_change(change);
         let mut delivered = 0;
         for (key, selection) in selections(&mut matches, &change.events) {
@@ -187,7 +188,7 @@ impl Engine {
             .watchers
             .iter()
             .filter(|(_, watcher)| gets(watcher) && overlaps(&watcher.range));
-        let postponed: Vec<(Key<Watcher>, Key<Stream>)> = watchers
+        let postponed: Vec<(WatcherKey, StreamKey)> = watchers
             .map(|(key, watcher)| (key, watcher.stream))
             .collect();
         self.recent.push(change.clone(), size_of_change(change));
@@ -199,7 +200,7 @@ impl Engine {
 
     /// Delivers a change to a live watcher. If the queue has no space, the watcher is behind from
     /// now on. Returns the number of delivered events.
-    fn deliver(&mut self, key: Key<Watcher>, selection: Selection, bytes: usize) -> u64 {
+    fn deliver(&mut self, key: WatcherKey, selection: Selection, bytes: usize) -> u64 {
         let Some(watcher) = self.watchers.get_mut(key) else {
             return 0;
         };
@@ -235,15 +236,15 @@ impl Engine {
     }
 
     /// Checks whether the history has newer changes.
-    pub(crate) fn look_for_missed(&mut self) {
+    pub(crate) fn check_for_missed(&mut self) {
         self.known = self.known.max(self.history.revision());
     }
 
     /// Does all work except batches and reads, for a bounded time.
-    pub(crate) fn take_turn(&mut self) {
+    pub(crate) fn run_round(&mut self) {
         self.to_visit.extend(self.waker.take_streams());
         self.indexed_bytes = 0;
-        for _ in 0..VISITS_PER_TURN {
+        for _ in 0..VISITS_PER_ROUND {
             let Some(queue) = self.to_visit.pop_front() else {
                 break;
             };
@@ -252,11 +253,11 @@ impl Engine {
                 break;
             }
         }
-        self.serve(CHECKS_PER_TURN);
-        self.answer_progress();
+        self.serve(CHECKS_PER_ROUND);
+        self.send_progress();
     }
 
-    /// Whether another turn has work that needs no wait.
+    /// Whether another round has work that needs no wait.
     pub(crate) fn is_busy(&self) -> bool {
         !self.to_visit.is_empty() || !self.served.is_empty()
     }
@@ -292,7 +293,7 @@ impl Engine {
 
     /// Changes the position and the next revision of a watcher, and moves it between the sets that
     /// depend on them.
-    fn put(&mut self, key: Key<Watcher>, position: Position, next: Revision) {
+    fn put(&mut self, key: WatcherKey, position: Position, next: Revision) {
         let Some(watcher) = self.watchers.get_mut(key) else {
             return;
         };
@@ -333,7 +334,7 @@ impl Engine {
     }
 
     /// Updates a watcher that got everything below `next`: it becomes live, or stays behind.
-    fn place(&mut self, key: Key<Watcher>, next: Revision) {
+    fn set_position(&mut self, key: WatcherKey, next: Revision) {
         let position = if next >= self.recent.next() {
             Position::Live
         } else {

@@ -21,7 +21,7 @@ pub trait History: Send + Sync + 'static {
     /// # Errors
     ///
     /// [`HistoryError::Compacted`] if `from` is older than the compact revision;
-    /// [`HistoryError::Fault`].
+    /// [`HistoryError::Fault`] if the store is broken: end the process.
     fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, HistoryError>;
 
     /// The version of `key` as of `revision`, if it existed then.
@@ -29,7 +29,7 @@ pub trait History: Send + Sync + 'static {
     /// # Errors
     ///
     /// [`HistoryError::Compacted`] if `revision` is older than the compact revision;
-    /// [`HistoryError::Fault`].
+    /// [`HistoryError::Fault`] if the store is broken: end the process.
     fn value_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, HistoryError>;
 }
 

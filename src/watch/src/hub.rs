@@ -1,5 +1,5 @@
 //! Task that owns all watchers. It waits for batches, streams, reads of the history and the clock,
-//! and handles them in turn.
+//! and handles them in order.
 
 use std::panic;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::scan::{MissedChanges, Scanned};
 const BATCHES_MAX: usize = 1024;
 
 /// Maximum number of batches that the hub handles before it serves streams.
-const BATCHES_PER_TURN: usize = 64;
+const BATCHES_PER_ROUND: usize = 64;
 
 /// Number of events that the hub delivers to a few watchers in about a millisecond.
 const EVENTS_AT_ONCE: usize = 10_000;
@@ -116,17 +116,18 @@ impl Hub {
         let mut ticks = interval(self.progress_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
-        let mut batches = Vec::with_capacity(BATCHES_PER_TURN);
+        let mut batches = Vec::with_capacity(BATCHES_PER_ROUND);
         loop {
-            self.engine.take_turn();
-            self.look_for_missed();
+            self.engine.run_round();
+            self.check_for_missed();
             self.start_reading();
             tokio::select! {
                 biased;
                 _ = stop.changed() => return Ok(()),
                 Some(read) = self.reading.join_next() => self.take_read(read)?,
                 // Later batches wait until the missed changes are here.
-                count = self.batches.recv_many(&mut batches, BATCHES_PER_TURN), if self.engine.missing_from().is_none() => {
+                count = self.batches.recv_many(&mut batches, BATCHES_PER_ROUND),
+                    if self.engine.missing_from().is_none() => {
                     if count == 0 {
                         return Ok(());
                     }
@@ -144,7 +145,7 @@ impl Hub {
     }
 
     /// Delivers a batch. A large one takes so long that the other tasks of this thread go to
-    /// another one meanwhile. Returns false if the rest of the batch follows after a pause.
+    /// another one meanwhile. Returns false if the rest of the batch follows after a yield.
     fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         let events: usize = batch.changes.iter().map(|change| change.events.len()).sum();
         if events > EVENTS_AT_ONCE && self.reads == Reads::OnThreads {
@@ -156,9 +157,9 @@ impl Hub {
 
     /// Checks for missed changes, but only when no batch waits: a batch costs less than a read from
     /// the history.
-    fn look_for_missed(&mut self) {
+    fn check_for_missed(&mut self) {
         if self.batches.is_empty() && self.waker.take_missed() {
-            self.engine.look_for_missed();
+            self.engine.check_for_missed();
         }
     }
 

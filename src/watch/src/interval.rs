@@ -159,18 +159,18 @@ impl<V: Copy + Ord> IntervalIndex<V> {
             priority,
             farthest: NIL,
         };
-        let place = self
+        let index = self
             .vacant
             .pop()
             .unwrap_or_else(|| u32::try_from(self.nodes.len()).unwrap_or(NIL));
-        assert!(place != NIL, "memory ends before four billion ranges");
-        if place as usize == self.nodes.len() {
+        assert!(index != NIL, "memory ends before four billion ranges");
+        if index as usize == self.nodes.len() {
             self.nodes.push(node);
         } else {
-            self.nodes[place as usize] = node;
+            self.nodes[index as usize] = node;
         }
-        self.nodes[place as usize].farthest = place;
-        place
+        self.nodes[index as usize].farthest = index;
+        index
     }
 
     fn next_priority(&mut self) -> u32 {

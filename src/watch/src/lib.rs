@@ -21,6 +21,7 @@ mod history;
 mod hub;
 mod hub_waker;
 mod interval;
+mod keys;
 mod matches;
 mod message;
 mod queue;
@@ -31,7 +32,6 @@ mod scan;
 mod scan_queue;
 mod scanned_memory;
 mod serve_queue;
-mod slab;
 mod stream;
 mod watcher;
 

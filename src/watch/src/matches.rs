@@ -21,7 +21,7 @@ pub(crate) fn selections<K: Copy + Ord>(
     }
     let of_receivers = matches.chunk_by(|a, b| a.0 == b.0);
     of_receivers.filter_map(|chunk| {
-        let places = chunk.iter().map(|&(_, place)| place).collect();
-        Some((chunk[0].0, Selection::new(events, places)?))
+        let indexes = chunk.iter().map(|&(_, index)| index).collect();
+        Some((chunk[0].0, Selection::new(events, indexes)?))
     })
 }

@@ -23,7 +23,7 @@ pub enum WatchMessage {
         /// Revision of the store. A watcher without a start revision gets the changes after it.
         revision: Revision,
     },
-    /// A watcher was not created. etcd answers with the id -1.
+    /// A watcher was not created. etcd responds with the id -1.
     CreateRefused {
         /// The reason. Its text is etcd's.
         reason: Refusal,
@@ -46,9 +46,9 @@ pub enum WatchMessage {
         /// Revision of the store.
         revision: Revision,
     },
-    /// The next events of the watcher were compacted. Only the answer to a cancel may still follow
-    /// with its id, which stays in use until then (etcd's quirk). etcd answers with a header of
-    /// revision 0.
+    /// The next events of the watcher were compacted. Only the response to a cancel may still
+    /// follow with its id, which stays in use until then (etcd's quirk). etcd responds with a
+    /// header of revision 0.
     Compacted {
         /// The watcher.
         id: i64,
@@ -78,8 +78,8 @@ pub struct WatchEvents {
     pub id: i64,
     /// Revision for the header: that of the events, or that of the store if the watcher was behind.
     pub revision: Revision,
-    /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the answer, even
-    /// if it is present.
+    /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the response,
+    /// even if it is present.
     pub prev_kv: bool,
     pub(crate) selections: Selections,
     /// The memory of events from the history.
@@ -134,14 +134,14 @@ pub struct Selection {
 /// Indexes of events, as ascending ranges. A delete of many keys matches most watchers in one
 /// range.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Places(Vec<Range<u32>>);
+pub(crate) struct EventIndexes(Vec<Range<u32>>);
 
-impl Places {
+impl EventIndexes {
     /// Adds an index. It must be higher than the others.
-    pub(crate) fn push(&mut self, place: u32) {
+    pub(crate) fn push(&mut self, index: u32) {
         match self.0.last_mut() {
-            Some(run) if run.end == place => run.end += 1,
-            Some(_) | None => self.0.push(place..place + 1),
+            Some(run) if run.end == index => run.end += 1,
+            Some(_) | None => self.0.push(index..index + 1),
         }
     }
 
@@ -150,18 +150,18 @@ impl Places {
     }
 }
 
-impl FromIterator<u32> for Places {
-    fn from_iter<I: IntoIterator<Item = u32>>(places: I) -> Self {
+impl FromIterator<u32> for EventIndexes {
+    fn from_iter<I: IntoIterator<Item = u32>>(indexes: I) -> Self {
         let mut all = Self::default();
-        places.into_iter().for_each(|place| all.push(place));
+        indexes.into_iter().for_each(|index| all.push(index));
         all
     }
 }
 
 impl Selection {
-    /// Selects the events at these places; none if there are none.
-    pub(crate) fn new(events: &Arc<[Event]>, places: Places) -> Option<Self> {
-        let picked = places.0;
+    /// Selects the events at these positions; none if there are none.
+    pub(crate) fn new(events: &Arc<[Event]>, indexes: EventIndexes) -> Option<Self> {
+        let picked = indexes.0;
         let first = picked.first()?;
         let is_all = first.len() == events.len();
         Some(Self {

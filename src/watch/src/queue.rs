@@ -4,7 +4,7 @@
 //! - The hub never waits: the queue accepts or refuses a message at once. After a refusal, the
 //!   stream wakes the hub as soon as half of the space is free.
 //! - Only the hub adds messages, and it takes a request only when the queue has space for the
-//!   answer. So if a client does not read, the hub need not store answers for it: the client's
+//!   response. So if a client does not read, the hub need not store responses for it: the client's
 //!   requests wait, and then the task that sends them.
 //! - There is one lock. It is held for a few instructions, never across a wait, and never together
 //!   with another lock.
@@ -17,12 +17,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::hub_waker::HubWaker;
+use crate::keys::StreamKey;
 use crate::message::WatchMessage;
 use crate::reader_id::ReaderId;
 use crate::request::Request;
 use crate::scanned_memory::ScanningStream;
-use crate::slab::Key;
-use crate::watcher::Stream;
 
 /// Maximum number of requests of one stream that wait for the hub.
 pub(crate) const REQUESTS_MAX: usize = 16;
@@ -35,7 +34,7 @@ const BYTES_MAX: usize = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct StreamQueue {
     /// Key of the hub's record of this stream. The hub sets it once.
-    pub(crate) key: OnceLock<Key<Stream>>,
+    pub(crate) key: OnceLock<StreamKey>,
     capacity: usize,
     waker: Arc<HubWaker>,
     state: Mutex<State>,
@@ -70,7 +69,7 @@ struct Queued {
 #[derive(Debug)]
 pub(crate) enum NextRequest {
     Request(Request),
-    /// No request waits, or the queue has no space for an answer.
+    /// No request waits, or the queue has no space for a response.
     Nothing,
     Closed,
 }
@@ -104,11 +103,11 @@ impl StreamQueue {
     /// Sends a request to the hub, and waits while too many others wait. Has no effect after the
     /// hub has ended.
     pub(crate) async fn request(self: &Arc<Self>, request: Request) {
-        self.wait_for_turn(request).await;
+        self.wait_for_permit(request).await;
         self.wake_hub();
     }
 
-    async fn wait_for_turn(&self, request: Request) {
+    async fn wait_for_permit(&self, request: Request) {
         loop {
             {
                 let mut state = self.state.lock();
@@ -190,7 +189,7 @@ impl StreamQueue {
         self.state.lock().is_listed = false;
     }
 
-    /// Takes the next request, if the queue has space for its answer.
+    /// Takes the next request, if the queue has space for its response.
     pub(crate) fn next_request(&self) -> NextRequest {
         let request = {
             let mut state = self.state.lock();

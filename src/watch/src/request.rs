@@ -15,7 +15,7 @@ pub struct Filters {
 impl Filters {
     /// Whether events of this kind pass the filters.
     #[must_use]
-    pub fn lets_through(self, kind: EventKind) -> bool {
+    pub fn accepts(self, kind: EventKind) -> bool {
         match kind {
             EventKind::Put => !self.no_put,
             EventKind::Delete => !self.no_delete,
@@ -66,7 +66,7 @@ impl WatchRequest {
     }
 }
 
-/// Request from a stream to the hub. The hub answers each with at most one message.
+/// Request from a stream to the hub. The hub responds to each with at most one message.
 #[derive(Debug)]
 pub(crate) enum Request {
     Create(WatchRequest),

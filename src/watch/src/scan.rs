@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use model::{Change, KeyRange, Revision};
 
-use crate::engine::BYTES_PER_LOOK;
+use crate::engine::BYTES_PER_VISIT;
 use crate::history::{History, HistoryError};
 use crate::interval::IntervalIndex;
-use crate::message::{Places, Selection};
+use crate::keys::WatcherKey;
+use crate::message::{EventIndexes, Selection};
 use crate::reader_id::ReaderId;
 use crate::recent_changes::size_of_change;
 use crate::request::Filters;
-use crate::slab::Key;
-use crate::watcher::Watcher;
 
 /// Maximum size in bytes of the changes in one read.
 const BYTES_MAX: usize = 1 << 20;
@@ -24,19 +23,19 @@ const WITH_PREVIOUS_BYTES_MAX: usize = 4 * BYTES_MAX;
 
 /// Maximum number of times that a scan looks at a target for one change. Beyond it, the scan serves
 /// fewer targets.
-const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
+const VISITS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
 
 /// One read from the history for many watchers that are about equally far behind.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// The reader whose turn it is.
+    /// The reader that is being served.
     pub(crate) reader: Option<ReaderId>,
     pub(crate) targets: Vec<ScanTarget>,
 }
 
 #[derive(Debug)]
 pub(crate) struct ScanTarget {
-    pub(crate) watcher: Key<Watcher>,
+    pub(crate) watcher: WatcherKey,
     pub(crate) range: KeyRange,
     pub(crate) filters: Filters,
     pub(crate) prev_kv: bool,
@@ -47,7 +46,7 @@ pub(crate) struct ScanTarget {
 /// Result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scanned {
-    /// The reader whose turn it was.
+    /// The reader that was served.
     pub(crate) reader: Option<ReaderId>,
     /// Revision of the store at the time of the read. No event found has a higher one.
     pub(crate) revision: Revision,
@@ -55,7 +54,7 @@ pub(crate) struct Scanned {
     pub(crate) next: Revision,
     /// Memory of all changes that were read. The findings share it.
     pub(crate) bytes: usize,
-    pub(crate) findings: Vec<(Key<Watcher>, Finding)>,
+    pub(crate) findings: Vec<(WatcherKey, Finding)>,
 }
 
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl Scan {
     ///
     /// # Errors
     ///
-    /// [`HistoryError::Fault`]
+    /// [`HistoryError::Fault`]: the store is broken. The owner must end the process.
     pub(crate) fn run(&self, history: &dyn History) -> Result<Scanned, HistoryError> {
         let mut compacted = history.compact_revision();
         loop {
@@ -90,7 +89,7 @@ impl Scan {
     }
 
     fn read(&self, history: &dyn History, compacted: Revision) -> Result<Scanned, HistoryError> {
-        let mut findings: Vec<(Key<Watcher>, Finding)> = self
+        let mut findings: Vec<(WatcherKey, Finding)> = self
             .targets
             .iter()
             .map(|target| (target.watcher, target.finding(compacted)))
@@ -115,7 +114,7 @@ impl Scan {
         let mut changes = history.changes(from, BYTES_MAX)?;
         let mut index = self.index(compacted);
         complete(&mut changes, |change| {
-            self.look_at(history, &mut index, change, &mut findings)
+            self.visit(history, &mut index, change, &mut findings)
         })?;
         let next = end(&changes, from, revision);
         let bytes = changes.iter().map(size_of_change).sum();
@@ -141,17 +140,17 @@ impl Scan {
         index
     }
 
-    fn look_at(
+    fn visit(
         &self,
         history: &dyn History,
         index: &mut IntervalIndex<usize>,
         change: &mut Change,
-        findings: &mut [(Key<Watcher>, Finding)],
+        findings: &mut [(WatcherKey, Finding)],
     ) -> Result<(), HistoryError> {
         let mut served = self.targets.len();
         let (matches, wanted) = loop {
             // The first target always stays, so each scan makes progress.
-            let looks_max = if served > 1 { LOOKS_MAX } else { usize::MAX };
+            let looks_max = if served > 1 { VISITS_MAX } else { usize::MAX };
             if let Some(found) = self.matches(index, change, looks_max) {
                 break found;
             }
@@ -169,11 +168,11 @@ impl Scan {
                 }
             }
         };
-        look_up_previous(history, change, wanted.iter().map(|place| place as usize))?;
+        look_up_previous(history, change, wanted.iter().map(|index| index as usize))?;
         let size = size_of_change(change);
-        for (places, (_, finding)) in matches.into_iter().zip(findings) {
+        for (indexes, (_, finding)) in matches.into_iter().zip(findings) {
             if let Finding::Events { selections, bytes } = finding
-                && let Some(selection) = Selection::new(&change.events, places)
+                && let Some(selection) = Selection::new(&change.events, indexes)
             {
                 selections.push(selection);
                 *bytes += size;
@@ -189,25 +188,25 @@ impl Scan {
         index: &IntervalIndex<usize>,
         change: &Change,
         looks_max: usize,
-    ) -> Option<(Vec<Places>, Places)> {
-        let mut matches = vec![Places::default(); self.targets.len()];
-        let mut wanted = Places::default();
-        let mut looks = 0;
-        for (place, event) in (0u32..).zip(change.events.iter()) {
-            if looks > looks_max {
+    ) -> Option<(Vec<EventIndexes>, EventIndexes)> {
+        let mut matches = vec![EventIndexes::default(); self.targets.len()];
+        let mut wanted = EventIndexes::default();
+        let mut visits = 0;
+        for (position, event) in (0u32..).zip(change.events.iter()) {
+            if visits > looks_max {
                 return None;
             }
             let mut needs_previous = false;
             index.visit(&event.kv.key, |nth| {
-                looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
+                visits += 1 + event.kv.key.len() / BYTES_PER_VISIT;
                 let target = &self.targets[nth];
-                if change.revision >= target.next && target.filters.lets_through(event.kind) {
-                    matches[nth].push(place);
+                if change.revision >= target.next && target.filters.accepts(event.kind) {
+                    matches[nth].push(position);
                     needs_previous |= target.prev_kv;
                 }
             });
             if needs_previous {
-                wanted.push(place);
+                wanted.push(position);
             }
         }
         Some((matches, wanted))
@@ -270,7 +269,7 @@ impl MissedChanges {
     ///
     /// # Errors
     ///
-    /// [`HistoryError::Fault`]
+    /// [`HistoryError::Fault`]: the store is broken. The owner must end the process.
     pub(crate) fn read(history: &dyn History, from: Revision) -> Result<Self, HistoryError> {
         let revision = history.revision();
         let mut changes = match history.changes(from, BYTES_MAX) {
@@ -289,17 +288,17 @@ impl MissedChanges {
 fn look_up_previous(
     history: &dyn History,
     change: &mut Change,
-    places: impl Iterator<Item = usize>,
+    indexes: impl Iterator<Item = usize>,
 ) -> Result<(), HistoryError> {
     let before = change.revision.previous();
-    for place in places {
-        let event = &change.events[place];
+    for index in indexes {
+        let event = &change.events[index];
         if event.is_create() || event.previous.is_some() {
             continue;
         }
         match history.value_at(&event.kv.key, before) {
             Ok(None) => {}
-            Ok(previous) => Arc::make_mut(&mut change.events)[place].previous = previous,
+            Ok(previous) => Arc::make_mut(&mut change.events)[index].previous = previous,
             Err(HistoryError::Compacted(_)) => return Ok(()),
             Err(fault) => return Err(fault),
         }

@@ -1,7 +1,7 @@
 //! Watchers that wait for a scan of the history.
 //!
-//! Their readers take turns. A scan starts at the revision of one reader, so no reader can keep the
-//! scans away from the revisions of the others.
+//! Their readers are served round-robin. A scan starts at the revision of one reader, so no reader
+//! can keep the scans away from the revisions of the others.
 //!
 //! A scan that reads previous versions can take long: one change can have very many. So each client
 //! has at most one scan in progress, another client can have one beside it, and readers share only
@@ -12,15 +12,15 @@ use std::ops::Bound;
 
 use model::Revision;
 
+use crate::keys::WatcherKey;
 use crate::reader_id::ReaderId;
-use crate::slab::Key;
-use crate::watcher::{WaitingWatchers, Watcher};
+use crate::watcher::WaitingWatchers;
 
 /// Maximum number of scans in progress.
 const SCANS_MAX: usize = 2;
 
 /// A watcher with its first revision that was not delivered.
-type Waiting = (Revision, Key<Watcher>);
+type Waiting = (Revision, WatcherKey);
 
 /// The waiting watchers. Streams without a reader count as one reader.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(crate) struct ScanQueue {
     all: WaitingWatchers,
     /// The same watchers by reader. No set is empty.
     by_reader: BTreeMap<Option<ReaderId>, WaitingWatchers>,
-    /// The reader that had the last turn.
+    /// The reader that was served last.
     last: Option<ReaderId>,
     /// The readers whose scans are in progress.
     scanning: BTreeSet<Option<ReaderId>>,
@@ -53,13 +53,13 @@ impl ScanQueue {
         }
     }
 
-    /// Gives the turn to the next reader without a scan in progress. Returns the reader, and up to
+    /// Advances to the next reader without a scan in progress. Returns the reader, and up to
     /// `count` watchers for its scan: its own, and then others that need no earlier revision. The
-    /// turn lasts until [`Self::end_turn`].
-    pub(crate) fn next_turn(
+    /// round lasts until [`Self::end_round`].
+    pub(crate) fn next_round(
         &mut self,
         count: usize,
-        needs_previous: impl Fn(Key<Watcher>) -> bool,
+        needs_previous: impl Fn(WatcherKey) -> bool,
     ) -> Option<(Option<ReaderId>, Vec<Waiting>)> {
         if self.scanning.len() >= SCANS_MAX || self.all.is_empty() {
             return None;
@@ -70,12 +70,16 @@ impl ScanQueue {
         let (reader, own) = later
             .chain(&self.by_reader)
             .find(|(reader, _)| !self.is_scanning(reader.as_ref()))?;
-        let (from, _) = own.first()?;
+        let first = own.first()?;
         let mut watchers: Vec<Waiting> = own.iter().take(count).copied().collect();
         if !watchers.iter().any(|(_, key)| needs_previous(*key)) {
-            let others = self
+            let same_revision = self
                 .all
-                .range((*from, Key::LOWEST)..)
+                .range(..first)
+                .rev()
+                .take_while(|(next, _)| *next == first.0);
+            let others = same_revision
+                .chain(self.all.range(first..))
                 .filter(|waiting| !own.contains(waiting));
             let others = others.take(count - watchers.len());
             watchers.extend(others.filter(|(_, key)| !needs_previous(*key)));
@@ -96,7 +100,7 @@ impl ScanQueue {
     }
 
     /// Records the end of a reader's scan.
-    pub(crate) fn end_turn(&mut self, reader: Option<&ReaderId>) {
+    pub(crate) fn end_round(&mut self, reader: Option<&ReaderId>) {
         self.scanning.retain(|scanning| scanning.as_ref() != reader);
     }
 }
@@ -112,11 +116,11 @@ mod tests {
             for address in 0..2 {
                 queue.insert(
                     Some(ReaderId::of_user(user).at_address(address)),
-                    (Revision::FIRST, Key::LOWEST),
+                    (Revision::FIRST, WatcherKey::default()),
                 );
             }
             assert_eq!(
-                std::iter::from_fn(|| queue.next_turn(1, |_| true)).count(),
+                std::iter::from_fn(|| queue.next_round(1, |_| true)).count(),
                 scans,
                 "{user:?}"
             );

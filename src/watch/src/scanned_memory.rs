@@ -36,7 +36,7 @@ pub(crate) struct ScannedMemory(Arc<Mutex<BTreeMap<ReaderId, Held>>>);
 #[derive(Debug, Default)]
 struct Held {
     bytes: usize,
-    /// Streams that wait until the reader is below its limit, by their place in memory.
+    /// Streams that wait until the reader is below its limit, by their address in memory.
     waiting: BTreeMap<usize, Weak<dyn ScanningStream>>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Charge {
 impl ScannedMemory {
     /// Whether the reader of a stream is below its limit. If not, the stream will wake the hub when
     /// it is.
-    pub(crate) fn has_room_for(&self, queue: &Arc<impl ScanningStream + 'static>) -> bool {
+    pub(crate) fn has_capacity_for(&self, queue: &Arc<impl ScanningStream + 'static>) -> bool {
         let Some(reader) = queue.reader() else {
             return true;
         };
@@ -126,24 +126,24 @@ impl Eq for Charge {}
 mod tests {
     use super::*;
     use crate::WatchRequest;
-    use crate::testing::{Rig, TestStore, events, now, revision, single};
+    use crate::testing::{Harness, TestStore, events, now, revision, single};
 
     #[test]
     fn a_reader_gets_no_more_history_until_it_has_read() {
         let store = Arc::<TestStore>::default();
         let large = "v".repeat(BYTES_MAX);
         store.write(&[("a", Some(large.as_str()))]);
-        let mut rig = Rig::new(&store, 100);
+        let mut harness = Harness::new(&store, 100);
         let [unread, waiting, other] = ["slow", "slow", "other"].map(|reader| {
-            let stream = rig.handle.open_stream(8);
+            let stream = harness.handle.open_stream(8);
             stream.set_reader(ReaderId::of_user(reader));
             now(stream.create(WatchRequest::new(single("a")).starting_at(revision(2)))).unwrap();
-            rig.settle();
+            harness.settle();
             stream
         });
-        assert_eq!(events(&rig.received(&waiting)).len(), 0);
-        assert_eq!(events(&rig.received(&other)).len(), 1);
+        assert_eq!(events(&harness.received(&waiting)).len(), 0);
+        assert_eq!(events(&harness.received(&other)).len(), 1);
         drop(unread);
-        assert_eq!(events(&rig.received(&waiting)).len(), 1);
+        assert_eq!(events(&harness.received(&waiting)).len(), 1);
     }
 }

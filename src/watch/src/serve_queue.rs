@@ -1,21 +1,20 @@
 //! Streams whose watchers catch up from the recent changes.
 //!
-//! Their readers take turns. So a reader with many streams delays the stream of another reader by
-//! one message.
+//! Their readers are served round-robin. So a reader with many streams delays the stream of another
+//! reader by one message.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use crate::keys::StreamKey;
 use crate::reader_id::ReaderId;
-use crate::slab::Key;
-use crate::watcher::Stream;
 
 /// The waiting streams. Streams without a reader count as one reader.
 #[derive(Debug, Default)]
 pub(crate) struct ServeQueue {
     /// The streams of each reader, in order. No list is empty.
-    by_reader: BTreeMap<Option<ReaderId>, VecDeque<Key<Stream>>>,
-    /// The reader that had the last turn.
+    by_reader: BTreeMap<Option<ReaderId>, VecDeque<StreamKey>>,
+    /// The reader that was served last.
     last: Option<ReaderId>,
 }
 
@@ -24,12 +23,12 @@ impl ServeQueue {
         self.by_reader.is_empty()
     }
 
-    pub(crate) fn push(&mut self, reader: Option<ReaderId>, stream: Key<Stream>) {
+    pub(crate) fn push(&mut self, reader: Option<ReaderId>, stream: StreamKey) {
         self.by_reader.entry(reader).or_default().push_back(stream);
     }
 
-    /// Gives the turn to the next reader, and returns its first stream.
-    pub(crate) fn pop(&mut self) -> Option<Key<Stream>> {
+    /// Advances to the next reader, and returns its first stream.
+    pub(crate) fn pop(&mut self) -> Option<StreamKey> {
         let later = self
             .by_reader
             .range((Bound::Excluded(self.last.clone()), Bound::Unbounded));

@@ -11,10 +11,10 @@ use crate::request::{Request, WatchRequest};
 
 /// A set of watchers that share one bounded queue of messages. Dropping it removes them.
 ///
-/// The hub answers requests in order, each with at most one message. While the queue is full, the
-/// hub takes no request, so a request may wait until the client reads messages. A task that does
-/// both must therefore read while it waits for a request. All methods take `&self` for that. Only
-/// one task at a time may read.
+/// The hub responds to requests in order, each with at most one message. While the queue is full,
+/// the hub takes no request, so a request may wait until the client reads messages. A task that
+/// does both must therefore read while it waits for a request. All methods take `&self` for that.
+/// Only one task at a time may read.
 #[derive(Debug)]
 pub struct WatchStream {
     queue: Arc<StreamQueue>,
@@ -27,9 +27,9 @@ impl WatchStream {
         Self { queue, counters }
     }
 
-    /// Names the client. Readers take turns in the scans of the history. The streams of a reader
-    /// share a limit of memory for unsent events from the history. At the limit, their watchers
-    /// that need the history wait. A stream without a reader has no such limit.
+    /// Names the client. Readers are served round-robin in the scans of the history. The streams of
+    /// a reader share a limit of memory for unsent events from the history. At the limit, their
+    /// watchers that need the history wait. A stream without a reader has no such limit.
     pub fn set_reader(&self, reader: ReaderId) {
         self.queue.set_reader(reader);
     }

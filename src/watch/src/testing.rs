@@ -219,7 +219,7 @@ impl History for Arc<TestStore> {
 
 /// The hub's engine with its surroundings, but without a task: a test calls each step that the
 /// hub's task makes.
-pub(crate) struct Rig {
+pub(crate) struct Harness {
     pub(crate) store: Arc<TestStore>,
     pub(crate) engine: Engine,
     pub(crate) handle: HubHandle,
@@ -227,7 +227,7 @@ pub(crate) struct Rig {
     waker: Arc<HubWaker>,
 }
 
-impl Rig {
+impl Harness {
     /// Creates a hub whose queue takes `batches_max` batches.
     pub(crate) fn new(store: &Arc<TestStore>, batches_max: usize) -> Self {
         let (sender, batches) = mpsc::channel(batches_max);
@@ -276,7 +276,7 @@ impl Rig {
     /// Reads missed changes once. Returns whether there were any.
     pub(crate) fn take_missed(&mut self) -> bool {
         if self.batches.is_empty() && self.waker.take_missed() {
-            self.engine.look_for_missed();
+            self.engine.check_for_missed();
         }
         let Some(from) = self.engine.next_missing() else {
             return false;
@@ -299,12 +299,12 @@ impl Rig {
     /// Does all waiting work.
     pub(crate) fn settle(&mut self) {
         loop {
-            self.engine.take_turn();
+            self.engine.run_round();
             if !(self.take_batch() || self.take_missed() || self.scan() || self.engine.is_busy()) {
                 break;
             }
         }
-        self.engine.take_turn();
+        self.engine.run_round();
     }
 
     /// Opens a stream with one watcher, and returns its first messages.
@@ -373,21 +373,4 @@ pub(crate) fn events(messages: &[WatchMessage]) -> Vec<(i64, String)> {
         }
     }
     events
-}
-
-/// Generator of random numbers (splitmix64). The same seed gives the same test.
-pub(crate) struct Dice(pub(crate) u64);
-
-impl Dice {
-    /// A number below `sides`.
-    pub(crate) fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % sides
-    }
-
-    pub(crate) fn choose<T: Copy>(&mut self, items: &[T]) -> T {
-        items[usize::try_from(self.roll(items.len() as u64)).expect("a small number")]
-    }
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use model::{Change, EventKind, KeyRange, Revision};
 
+use crate::keys::{StreamKey, WatcherKey};
 use crate::message::Selection;
 use crate::queue::StreamQueue;
 use crate::reader_id::ReaderId;
 use crate::request::Filters;
-use crate::slab::Key;
 
 /// Waiting watchers by their first revision that was not delivered. Those furthest behind come
 /// first.
-pub(crate) type WaitingWatchers = BTreeSet<(Revision, Key<Watcher>)>;
+pub(crate) type WaitingWatchers = BTreeSet<(Revision, WatcherKey)>;
 
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    pub(crate) stream: Key<Stream>,
+    pub(crate) stream: StreamKey,
     /// Unique on the stream.
     pub(crate) id: i64,
     pub(crate) range: KeyRange,
@@ -63,7 +63,7 @@ impl Position {
 impl Watcher {
     /// Whether the watcher gets an event in its range from a new batch.
     pub(crate) fn receives(&self, kind: EventKind, revision: Revision) -> bool {
-        self.position == Position::Live && revision >= self.next && self.filters.lets_through(kind)
+        self.position == Position::Live && revision >= self.next && self.filters.accepts(kind)
     }
 
     /// Size of the bounds of its range in bytes. The time of a comparison with a key grows with it.
@@ -76,38 +76,39 @@ impl Watcher {
 
     /// Returns the events of a change that match the watcher, if there are any.
     pub(crate) fn select(&self, change: &Change) -> Option<Selection> {
-        let places = (0u32..)
+        let indexes = (0u32..)
             .zip(change.events.iter())
             .filter(|(_, event)| {
-                self.filters.lets_through(event.kind) && self.range.contains(&event.kv.key)
+                self.filters.accepts(event.kind) && self.range.contains(&event.kv.key)
             })
             .map(|(nth, _)| nth)
             .collect();
-        Selection::new(&change.events, places)
+        Selection::new(&change.events, indexes)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) queue: Arc<StreamQueue>,
-    pub(crate) watchers: BTreeMap<i64, Key<Watcher>>,
+    pub(crate) watchers: BTreeMap<i64, WatcherKey>,
     /// Lowest id that a new watcher can get.
     pub(crate) next_id: i64,
     /// Number of watchers that are [`Position::Live`].
     pub(crate) live: usize,
     /// Watchers by their start revision, if the hub had not reached it when it created them.
-    pub(crate) late_starts: BTreeSet<(Revision, Key<Watcher>)>,
+    pub(crate) late_starts: BTreeSet<(Revision, WatcherKey)>,
     /// Watchers that are [`Position::Behind`]. While there are any, live ones wait behind them
     /// instead of overtaking them.
     pub(crate) behind: WaitingWatchers,
     /// Number of watchers that are [`Position::Remote`] or [`Position::Scanned`]. Each will get one
     /// message, for which space in the queue is reserved.
     pub(crate) reserved: usize,
-    /// The reader in whose turn these watchers wait. It changes only while there are none.
+    /// The reader in whose round-robin slot these watchers wait. It changes only while there are
+    /// none.
     pub(crate) reader: Option<ReaderId>,
     /// Whether the stream is in the engine's `served`.
     pub(crate) is_served: bool,
-    /// Revision of a request for progress. The hub answers when it has delivered this revision.
+    /// Revision of a request for progress. The hub responds when it has delivered this revision.
     pub(crate) progress_due: Option<Revision>,
 }
 

@@ -26,7 +26,7 @@ impl Clock {
     }
 }
 
-/// Behaviour of a client when a member does not answer.
+/// Behaviour of a client when a member does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failover {
     /// The client stays with the same member.
@@ -84,7 +84,7 @@ impl Client {
     }
 
     /// Changes to the next member if that is the client's habit. Called when the member in use did
-    /// not answer.
+    /// not respond.
     pub(crate) fn fail_over(&mut self) {
         if self.failover == Failover::NextMember {
             self.at = (self.at + 1) % self.channels.len();

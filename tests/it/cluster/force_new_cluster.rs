@@ -26,7 +26,7 @@ async fn put(cluster: &Cluster, at: usize, key: &str) {
     cluster.until("a write", written).await;
 }
 
-/// Reads through a member. Repeats the read until the member answers.
+/// Reads through a member. Repeats the read until the member responds.
 async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
     let read = RangeRequest {
         key: key.to_owned().into(),

@@ -37,8 +37,8 @@ pub(crate) async fn exchange(
     let mut stream = TcpStream::connect(host).await?;
     let length = body.len();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Type: application/json\r\n\
-         Content-Length: {length}\r\n{headers}\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Type: \
+         application/json\r\nContent-Length: {length}\r\n{headers}\r\n"
     );
     stream.write_all((head + body).as_bytes()).await?;
     let mut response = Vec::new();

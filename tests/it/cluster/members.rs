@@ -146,7 +146,7 @@ impl Cluster {
         MaintenanceClient::new(self.channel(number))
     }
 
-    /// Returns the status of a member, if it answers.
+    /// Returns the status of a member, if it responds.
     pub(crate) async fn status(&self, number: usize) -> Option<StatusResponse> {
         let mut maintenance = self.maintenance(number);
         let request = maintenance.status(StatusRequest {});
@@ -156,7 +156,7 @@ impl Cluster {
         responded.ok().map(tonic::Response::into_inner)
     }
 
-    /// Returns a member's description of the cluster (`GET /v1/cluster`), if it answers.
+    /// Returns a member's description of the cluster (`GET /v1/cluster`), if it responds.
     pub(crate) async fn known(&self, number: usize) -> Option<Value> {
         let request = request(
             &self.members[number].client_url,

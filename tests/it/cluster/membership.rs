@@ -35,7 +35,7 @@ async fn id_of(run: &Run, at: usize, number: usize) -> u64 {
 /// Removes a member, running or not.
 async fn remove(run: &Run, at: usize, id: u64) {
     let removed = async || {
-        // If the first answer was lost, the member is already removed.
+        // If the first response was lost, the member is already removed.
         match run
             .cluster
             .membership(at)

@@ -80,7 +80,7 @@ async fn k31_an_isolated_follower_returns_without_an_election() {
     println!("follower isolated: longest write gap {gap:?}");
 }
 
-/// K21, K31: the majority elects a new leader. The isolated old leader answers nothing, and becomes
+/// K21, K31: the majority elects a new leader. The isolated old leader serves nothing, and becomes
 /// a follower when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k21_an_isolated_leader_is_replaced_and_follows_on_return() {

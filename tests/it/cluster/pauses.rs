@@ -34,13 +34,13 @@ async fn k04_k20_a_leader_that_was_paused_serves_nothing_stale() {
     report("leader paused", gaps(&history, &pauses));
 }
 
-/// K20, K21: a member without a majority answers no linearizable read and no write.
+/// K20, K21: a member without a majority serves no linearizable read and no write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k20_a_majority_that_was_paused_goes_on() {
     let run = Run::start("majority paused", 3, 0, &[]).await;
     for round in 0..4 {
         let leader = run.cluster.leader().await;
-        // The leader is by turns the running member and one of the paused ones.
+        // The leader is alternately the running member and one of the paused ones.
         let awake = if round % 2 == 0 {
             leader
         } else {
@@ -180,7 +180,7 @@ async fn a_leader_that_was_notified_so_elsewhere_goes_on_leading() {
         Clock::new(),
     );
     for round in 0..20 {
-        // The member finishes its earlier work before it answers these writes.
+        // The member finishes its earlier work before it responds to these writes.
         let put = Request::one(Op::Put {
             key: "awake".into(),
             value: round.to_string(),

@@ -9,7 +9,7 @@ use super::members::Cluster;
 use super::program::Program;
 use super::run::Run;
 
-/// Members use certificates of an authority, or issue them from a shared secret. One member is down
+/// Members use certificates of a CA, or issue them from a shared secret. One member is down
 /// when the leader changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_over_tls_serve_and_replace_their_leader() {

@@ -33,7 +33,7 @@ struct Shared {
 struct Seen {
     /// Acknowledged messages.
     sent: BTreeSet<String>,
-    /// Message and token of each loan.
+    /// Message and token of each delivery.
     deliveries: Vec<(String, i64)>,
     /// Token of the delivery under which a message was settled.
     settled: BTreeMap<String, i64>,
@@ -49,7 +49,7 @@ struct Client {
 }
 
 impl Client {
-    /// Sends a request to the member in use. Changes to the next member if it does not answer.
+    /// Sends a request to the member in use. Changes to the next member if it does not respond.
     async fn call(&mut self, method: &str, path: &str, body: &str) -> Option<Reply> {
         let base = &self.shared.urls[self.at % self.shared.urls.len()];
         match tokio::time::timeout(TIMEOUT, http::request(base, method, path, "", body)).await {
@@ -123,7 +123,7 @@ async fn consume(mut client: Client) -> Seen {
     client.seen
 }
 
-/// Works until the queue is empty. Messages on loan return by themselves.
+/// Works until the queue is empty. Messages in flight return by themselves.
 async fn drain(cluster: &Cluster, client: &mut Client) {
     let left = cluster.until("an empty queue", async || {
         client.work().await;

@@ -152,7 +152,7 @@ async fn a_write_that_its_leader_could_not_keep_is_refused_in_etcds_words() {
 async fn the_leadership_goes_to_nobody_who_does_not_respond() {
     let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
-    // A leader without recent answers reports no leader.
+    // A leader without recent responses reports no leader.
     let says = async |member: usize| {
         cluster
             .status(member)

@@ -37,7 +37,7 @@ impl Run {
         Self::of(name, cluster).await
     }
 
-    /// Starts all clients on a running cluster, and waits until it answers them.
+    /// Starts all clients on a running cluster, and waits until it serves them.
     pub(crate) async fn of(name: &'static str, cluster: Cluster) -> Self {
         let load = Load::start(cluster.client_urls(), 20_261_124);
         let term = term(&cluster).await;
@@ -57,7 +57,7 @@ impl Run {
         self.load.now()
     }
 
-    /// Waits until the cluster has answered so many more probes.
+    /// Waits until the cluster has acknowledged so many more probes.
     pub(crate) async fn progress(&self, writes: u64) {
         if tokio::time::timeout(TIMEOUT, self.load.progress(writes))
             .await
@@ -175,7 +175,8 @@ async fn term(cluster: &Cluster) -> u64 {
         .raft_term
 }
 
-/// Returns for each instant the time until the first write that was called after it was answered.
+/// Returns for each instant the time until the first write that was called after it was
+/// acknowledged.
 pub(crate) fn gaps(history: &History, since: &[Instant]) -> Vec<Duration> {
     let gap = |since: &Instant| {
         let writes = history
@@ -192,7 +193,7 @@ pub(crate) fn gaps(history: &History, since: &[Instant]) -> Vec<Duration> {
     since.iter().map(gap).collect()
 }
 
-/// Returns the longest time between two answered writes in a period.
+/// Returns the longest time between two acknowledged writes in a period.
 pub(crate) fn longest_gap(history: &History, from: Instant, to: Instant) -> Duration {
     let mut responses: Vec<Instant> = history
         .records
@@ -206,7 +207,7 @@ pub(crate) fn longest_gap(history: &History, from: Instant, to: Instant) -> Dura
     Duration::from_micros(longest.unwrap_or(u64::MAX))
 }
 
-/// Prints the times without an answered write. Fails if one is longer than [`TIMEOUT`].
+/// Prints the times without an acknowledged write. Fails if one is longer than [`TIMEOUT`].
 /// The simulation checks tighter bounds in virtual time.
 pub(crate) fn report(what: &str, mut gaps: Vec<Duration>) {
     gaps.sort_unstable();
@@ -246,7 +247,8 @@ fn summary(history: &History) -> String {
         .map(|delivery| delivery.events.len())
         .sum();
     format!(
-        "{} requests answered, {unknown} of unknown outcome, {events} events watched, {} lease calls, {} holds of locks",
+        "{} requests answered, {unknown} of unknown outcome, {events} events watched, {} lease \
+         calls, {} holds of locks",
         completed(history),
         history.leases.len(),
         history.holds.len()

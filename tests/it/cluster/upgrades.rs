@@ -1,5 +1,5 @@
-//! An update under load, one member after the other: to the next release, back, and to the next one
-//! again. `make upgrade` builds both programs.
+//! A rolling upgrade under load, one member after the other: to the next release, back, and to the
+//! next one again. `make upgrade` builds both programs.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use super::members::Cluster;
 use super::run::Run;
 
-/// Log message of a member after the cluster has changed to the next level.
+/// Log message of a member after the cluster has changed to the next cluster version.
 const MOVED: &str = "the cluster version is 2 now";
 
 /// Returns the program of the release before the one under test.

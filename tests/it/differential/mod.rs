@@ -32,7 +32,8 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
     (
         &Release::ALL,
         "election: campaign with another value",
-        "the header is of the revision that proclaimed the value; etcd's is of its look before that",
+        "the header is of the revision that proclaimed the value; etcd's is of its look before \
+         that",
     ),
     (
         &[Release::V3_4],
@@ -48,7 +49,7 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
-async fn answers_are_etcds() {
+async fn responses_are_etcds() {
     for release in Release::installed() {
         responses_are_etcds_of(release).await;
     }

@@ -105,8 +105,8 @@ const BEFORE_3_6: &[Release] = &[Release::V3_4, Release::V3_5];
 const EAGER: &str =
     "these releases answer whether or not the watchers of the stream are that far (issue 15220)";
 
-/// Key with its own watcher. When the watcher receives its change, the server has answered all
-/// earlier requests, if it answers them at all.
+/// Key with its own watcher. When the watcher receives its change, the server has responded to all
+/// earlier requests, if it responds to them at all.
 const MARK: &str = "mark";
 const MARK_ID: i64 = 1000;
 
@@ -244,7 +244,8 @@ impl Run<'_> {
                     .map(|event| event.kv.as_ref().map(|kv| kv.mod_revision))
                     .collect();
                 self.output.push(format!(
-                    "{watch_id} at {revision}: created {created} canceled {canceled} compacted {compact_revision} {events:?}\n"
+                    "{watch_id} at {revision}: created {created} canceled {canceled} compacted \
+                     {compact_revision} {events:?}\n"
                 ));
             }
             if is_last(&response) {

@@ -16,7 +16,7 @@ const REQUESTS_MAX: usize = 16;
 
 pub(crate) struct Stream {
     requests: mpsc::Sender<WatchRequest>,
-    /// Call that opens the stream. etcd answers it only with its first response.
+    /// Call that opens the stream. etcd responds to it only with its first response.
     opening: Option<JoinHandle<Streaming<WatchResponse>>>,
     responses: Option<Streaming<WatchResponse>>,
 }

@@ -1,4 +1,4 @@
-//! One of the two servers. It returns answers in a form that can be compared.
+//! One of the two servers. It returns responses in a form that can be compared.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -51,7 +51,7 @@ pub(crate) enum Step {
     Resign(ResignRequest),
     Alarm(AlarmRequest),
     Defragment,
-    /// Creates a watcher and compares only the first answer.
+    /// Creates a watcher and compares only the first response.
     Watch(WatchCreateRequest),
     Auth(AuthStep),
     /// For the following requests, only their success is compared.
@@ -160,7 +160,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Connects, and waits until the server answers.
+    /// Connects, and waits until the server responds.
     pub(crate) async fn connect(url: &str) -> Self {
         let endpoint = Endpoint::from_shared(url.to_owned()).expect("a valid address");
         let mut ticks = tokio::time::interval(Duration::from_millis(20));

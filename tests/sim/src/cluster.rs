@@ -396,12 +396,14 @@ impl Cluster {
         }
     }
 
-    /// Sends a request to a member, as a client does. Returns when the member answers or dies, or
+    /// Sends a request to a member, as a client does. Returns when the member responds or dies, or
     /// after `time_limit`.
     ///
     /// # Errors
     ///
-    /// [`NoResponse`].
+    /// [`NoResponse::Refused`]: the request has no effect, so the caller may retry.
+    /// [`NoResponse::Unknown`]: a write may still commit, so the caller must allow for both
+    /// outcomes.
     pub(crate) async fn send_request<T, F>(
         &self,
         node: NodeIndex,
@@ -505,7 +507,8 @@ impl Cluster {
         if let Some(slot) = self.slots.lock().get_mut(&node) {
             trace!(
                 self.trace,
-                "the store of {node} fails after {partitions} partitions, then its power: {survival:?}"
+                "the store of {node} fails after {partitions} partitions, then its power: \
+                 {survival:?}"
             );
             slot.setup.store.fail_after(partitions);
             slot.planned_cut = Some(survival);

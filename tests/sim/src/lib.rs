@@ -34,13 +34,8 @@ mod watchdog;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Whether a run depends on its seed only. Without tokio's flag for unstable interfaces, its
-/// runtime uses random numbers of its own. `make sim` sets the flag.
-const IS_REPEATABLE: bool = cfg!(tokio_unstable);
-
-/// Default number of seeds. It is small if failures cannot be repeated, because these are hard to
-/// use.
-const SEEDS: u64 = if IS_REPEATABLE { 500 } else { 20 };
+/// Default number of seeds. `make sim` and `make test-long` run more.
+const SEEDS: u64 = 20;
 
 /// Returns a number from the environment.
 fn number(name: &str) -> Option<u64> {
@@ -52,11 +47,11 @@ fn number(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "needs the flags of .cargo/config.toml: unset RUSTFLAGS"
+)]
 fn the_same_seed_gives_the_same_trace() {
-    if !IS_REPEATABLE {
-        println!("not checked: built without tokio_unstable");
-        return;
-    }
     for seed in 0..10 {
         let one = run::run(seed, false);
         let two = run::run(seed, false);

@@ -135,7 +135,8 @@ impl MemberSetup {
 ///
 /// # Errors
 ///
-/// [`Failure`].
+/// The member did not start, for example because its log or its store failed. The caller treats the
+/// process as ended.
 pub(crate) async fn start(
     setup: &MemberSetup,
     network: Network,

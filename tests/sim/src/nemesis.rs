@@ -64,8 +64,8 @@ impl Nemesis {
     }
 
     /// Disconnects members for longer than any lease is valid, and for longer than a member waits
-    /// before it reports an unknown outcome. So late and wrong answers of the disconnected members
-    /// occur in this time.
+    /// before it reports an unknown outcome. So late and wrong responses of the disconnected
+    /// members occur in this time.
     async fn exceed_timeout(&mut self) {
         sleep(Duration::from_millis(self.rng.between(1000, 3000))).await;
         match self.rng.between(0, 2) {

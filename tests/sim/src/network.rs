@@ -26,8 +26,8 @@ pub(crate) type NodeIndex = u64;
 pub(crate) struct Link {
     /// No frames arrive.
     pub(crate) is_cut: bool,
-    /// No calls arrive, as if a firewall closed the receiver's port. Answers to the receiver's own
-    /// calls arrive.
+    /// No calls arrive, as if a firewall closed the receiver's port. Responses to the receiver's
+    /// own calls arrive.
     pub(crate) is_closed: bool,
     /// Percentage of lost calls, and of the frames of a stream that break it.
     pub(crate) lost: u64,
@@ -60,7 +60,7 @@ impl Link {
 pub(crate) enum Frame {
     /// The frame belongs to a call of the sender.
     Call,
-    /// The frame answers a call of the receiver.
+    /// The frame responds to a call of the receiver.
     Response,
 }
 

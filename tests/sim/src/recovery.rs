@@ -17,7 +17,7 @@ use crate::trace::{trace, violation};
 /// behind.
 const QUIET: Duration = Duration::from_secs(12);
 
-/// Time limit after the last fault until every member answers again.
+/// Time limit after the last fault until every member responds again.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(15);
 
 /// Checks a cluster whose failures have just been repaired.

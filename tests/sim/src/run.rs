@@ -36,7 +36,7 @@ pub(crate) struct Report {
     pub(crate) tail: Vec<String>,
     /// Elapsed virtual time.
     pub(crate) simulated: Duration,
-    /// Number of answered requests, and of all.
+    /// Number of completed requests, and of all.
     pub(crate) completed: (usize, usize),
 }
 

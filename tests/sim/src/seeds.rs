@@ -95,8 +95,8 @@ impl fmt::Display for Campaign {
         let took = self.took.as_secs_f64();
         write!(
             f,
-            "{} seeds, {} failed; {} of {} requests answered; {simulated:.0} s simulated in {took:.0} s on {} threads: {:.0} times real \
-             time a thread",
+            "{} seeds, {} failed; {} of {} requests answered; {simulated:.0} s simulated in \
+             {took:.0} s on {} threads: {:.0} times real time a thread",
             self.runs,
             self.failures.len(),
             self.completed,

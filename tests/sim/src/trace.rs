@@ -100,7 +100,11 @@ macro_rules! trace {
 
 /// Records a violation of an invariant.
 macro_rules! violation {
-    ($trace:expr, $invariant:expr, $($what:tt)*) => { $trace.violation($invariant, format_args!($($what)*)) };
+    (
+        $trace:expr,
+        $invariant:expr,
+        $($what:tt)*
+    ) => { $trace.violation($invariant, format_args!($($what)*)) };
 }
 
 pub(crate) use {trace, violation};

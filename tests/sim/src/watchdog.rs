@@ -16,7 +16,8 @@ pub(crate) async fn watch(seed: u64) {
     std::thread::spawn(move || {
         if is_stalled(&seconds, TIMEOUT) {
             eprintln!(
-                "seed {seed} does not end: a task runs without waiting; see where: make sim SEED={seed}"
+                "seed {seed} does not end: a task runs without waiting; see where: make sim \
+                 SEED={seed}"
             );
             std::process::exit(1);
         }

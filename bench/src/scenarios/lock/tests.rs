@@ -1,4 +1,4 @@
-//! Tests of locks over REST, with a server that gives prepared answers.
+//! Tests of locks over REST, with a server that gives prepared responses.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-/// Answers of the server, in order.
+/// Responses of the server, in order.
 type Script = Vec<(StatusCode, &'static str)>;
 /// Received requests: method, path, `If-Match` and body.
 type Seen = Arc<Mutex<Vec<(Method, String, Option<String>, Bytes)>>>;

@@ -78,11 +78,13 @@ fn step() -> impl Strategy<Value = Step> {
         Just(RolloutAction::Promote)
     ];
     prop_oneof![
-        3 => (0..2_u8, proptest::option::of(0..3_u8)).prop_map(|(item, value)| Step::Edit(item, value)),
+        3 => (0..2_u8, proptest::option::of(0..3_u8))
+            .prop_map(|(item, value)| Step::Edit(item, value)),
         1 => (0..2_u8, 0..3_u8).prop_map(|(item, value)| Step::Raw(item, value)),
         5 => release_options().prop_map(Step::Publish),
         1 => (0..6_u64).prop_map(Step::Label),
-        8 => (0..4_u8, 0..6_u64, status).prop_map(|(client, version, status)| Step::Ack(client, version, status)),
+        8 => (0..4_u8, 0..6_u64, status)
+            .prop_map(|(client, version, status)| Step::Ack(client, version, status)),
         2 => (0..6_u64, action).prop_map(|(version, action)| Step::Control(version, action)),
         3 => proptest::bool::weighted(0.8).prop_map(Step::EndWait),
         1 => Just(Step::Restart),
@@ -96,7 +98,7 @@ struct Rolling {
     on_failure: OnFailure,
     step: usize,
     acks: BTreeMap<u8, bool>,
-    forgiven: u32,
+    ignored_failures: u32,
     /// Whether it has a start time that has not passed.
     is_scheduled: bool,
     /// Whether steps have a bake time.
@@ -113,7 +115,7 @@ impl Rolling {
     fn advance(&mut self) {
         self.is_baking = false;
         while self.state == RolloutState::Running && !self.is_scheduled {
-            if self.count(false) - self.forgiven > 1 {
+            if self.count(false) - self.ignored_failures > 1 {
                 self.state = match self.on_failure {
                     OnFailure::Halt => RolloutState::Halted,
                     OnFailure::Rollback => RolloutState::RolledBack,
@@ -252,7 +254,7 @@ impl Model {
                     on_failure: on_failure(version),
                     step: 0,
                     acks: BTreeMap::new(),
-                    forgiven: 0,
+                    ignored_failures: 0,
                     is_scheduled: takes_time,
                     bakes: takes_time,
                     is_baking: false,
@@ -270,7 +272,7 @@ impl Model {
         if let Some(rolling) = self.active().filter(|rolling| rolling.version == version)
             && rolling.acks.insert(client, applied) != Some(applied)
         {
-            rolling.forgiven = rolling.forgiven.min(rolling.count(false));
+            rolling.ignored_failures = rolling.ignored_failures.min(rolling.count(false));
             self.advance();
         }
     }
@@ -296,7 +298,7 @@ impl Model {
             RolloutAction::Resume if rolling.state == RolloutState::Running => {}
             RolloutAction::Resume => {
                 rolling.state = RolloutState::Running;
-                rolling.forgiven = rolling.count(false);
+                rolling.ignored_failures = rolling.count(false);
                 self.advance();
             }
         }
@@ -343,7 +345,7 @@ impl Model {
         expected.extend(
             self.clients
                 .iter()
-                .map(|(client, said)| (format!("clients/{client}"), said.clone())),
+                .map(|(client, reported)| (format!("clients/{client}"), reported.clone())),
         );
         if let Some(rolling) = &self.rolling {
             let mark = |applied: bool| if applied { "applied" } else { "failed" };
@@ -374,7 +376,7 @@ impl Model {
                     found.step,
                     found.applied,
                     found.failed,
-                    found.forgiven
+                    found.ignored_failures
                 ),
                 (
                     rolling.version,
@@ -383,7 +385,7 @@ impl Model {
                     rolling.step,
                     rolling.count(true),
                     rolling.count(false),
-                    rolling.forgiven
+                    rolling.ignored_failures
                 )
             );
         }
@@ -501,12 +503,12 @@ impl Pair {
         }: ReleaseOptions,
     ) {
         let latest = self.model.latest();
-        let hindrance = self
+        let obstacle = self
             .model
             .active()
             .map(|rolling| rolling.version)
             .filter(|_| target > 0);
-        let present = match hindrance {
+        let present = match obstacle {
             Some(_) if aborts => self.model.items_without_rollout(),
             _ => self.model.items.clone(),
         };
@@ -567,11 +569,11 @@ impl Pair {
             rollback_to,
             draft: Some(since),
             expect: Some(if newest { latest } else { latest + 1 }),
-            aborts: hindrance.filter(|_| aborts),
+            aborts: obstacle.filter(|_| aborts),
             ..release(target_of(target, latest + 1))
         };
         let outcome = publish(&mut self.store, publish_this);
-        let may = newest && is_still && (hindrance.is_none() || aborts);
+        let may = newest && is_still && (obstacle.is_none() || aborts);
         assert_eq!(
             matches!(outcome, PublishOutcome::Published { .. }),
             may,
@@ -607,7 +609,9 @@ fn target_of(target: u8, version: u64) -> Target {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, rng_seed: RngSeed::Fixed(5), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 400, rng_seed: RngSeed::Fixed(5), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn keys_match_the_model(steps in vec(step(), 1..60)) {

@@ -619,7 +619,7 @@ fn an_acknowledgement_repeated_writes_nothing() {
     let before = store.clone();
     assert_eq!(
         first,
-        AckOutcome::Noted {
+        AckOutcome::Recorded {
             revision: store.latest(),
             is_new: true
         }
@@ -627,7 +627,7 @@ fn an_acknowledgement_repeated_writes_nothing() {
     let second = ack(&mut store, "a", 1, AckStatus::Applied);
     assert_eq!(
         second,
-        AckOutcome::Noted {
+        AckOutcome::Recorded {
             revision: store.latest(),
             is_new: false
         }

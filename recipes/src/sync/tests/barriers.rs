@@ -409,7 +409,9 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
 
     #[test]
     fn a_double_barrier_is_its_model(steps in vec((0..4_u8, 1..=5_i64), 1..60)) {
@@ -420,13 +422,14 @@ proptest! {
                 0 | 1 => {
                     let expected = model.enter(id);
                     let got = enter(&mut ledger, id, 3);
-                    let (said, generation) = match got {
+                    let (reported, generation) = match got {
                         EnterOutcome::Entering { generation, .. } => ("entering", generation),
                         EnterOutcome::Ready { generation, .. } => ("ready", generation),
                         EnterOutcome::Full { generation } => ("full", generation),
-                        EnterOutcome::Mismatch { .. } | EnterOutcome::NoSession(_) => panic!("{got:?}"),
+                        EnterOutcome::Mismatch { .. } | EnterOutcome::NoSession(_) =>
+                            panic!("{got:?}"),
                     };
-                    prop_assert_eq!((said, generation), (expected, model.generation));
+                    prop_assert_eq!((reported, generation), (expected, model.generation));
                 }
                 2 => {
                     model.inside.remove(&id);

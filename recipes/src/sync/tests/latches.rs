@@ -187,7 +187,9 @@ proptest! {
                 counted.insert(party);
             }
             let name = ["a", "b", "c", "d", "e", "f"][party];
-            let LatchOutcome::Counted { remaining, .. } = count_down(&mut ledger, Some(name)) else { panic!("it stands") };
+            let LatchOutcome::Counted { remaining, .. } = count_down(&mut ledger, Some(name)) else {
+                panic!("it stands")
+            };
             prop_assert_eq!(remaining, 4 - counted.len() as u64);
         }
     }

@@ -1,4 +1,4 @@
-//! Work queues: each message is on loan to one consumer at a time, and none is lost.
+//! Work queues: each message is in flight to one consumer at a time, and none is lost.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +83,7 @@ fn settle(
     run(ledger, settle)
 }
 
-/// The message with its loan, and the number of its loans so far.
+/// The message with its delivery, and the number of its deliveries so far.
 #[track_caller]
 fn taken(outcome: TakeOutcome) -> ((KeyValue, KeyValue), u64) {
     match outcome {
@@ -140,7 +140,7 @@ fn a_message_whose_consumer_died_is_taken_again_and_the_dead_settle_nothing() {
     assert_eq!((again.0.value.as_ref(), attempt), (&b"job"[..], 2));
     assert!(
         again.1.create_revision > lost.1.create_revision,
-        "the token of a loan rises"
+        "the token of a delivery rises"
     );
     let before = ledger.clone();
     for verdict in [Verdict::Done, Verdict::Return { delay: None }] {
@@ -154,7 +154,7 @@ fn a_message_whose_consumer_died_is_taken_again_and_the_dead_settle_nothing() {
 }
 
 #[test]
-fn a_loan_may_have_a_lease_of_its_own() {
+fn a_delivery_may_have_a_lease_of_its_own() {
     let mut ledger = MemoryLedger::default();
     send(&mut ledger, "job", None);
     taken(take(&mut ledger, Session::New(opening(7))));
@@ -278,14 +278,16 @@ fn a_message_of_etcds_own_recipe_is_taken_too_unless_its_name_is_too_long() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
 
-    /// A message is free, on loan, or done. A consumer gets the oldest free one.
+    /// A message is free, in flight, or done. A consumer gets the oldest free one.
     #[test]
     fn a_queue_is_its_model(steps in vec((0..6_u8, 1..=4_i64), 1..80)) {
         let mut ledger = with_leases(4);
         let mut free: BTreeMap<Bytes, ()> = BTreeMap::new();
-        let mut loans: BTreeMap<Bytes, (i64, (KeyValue, KeyValue))> = BTreeMap::new();
+        let mut deliveries: BTreeMap<Bytes, (i64, (KeyValue, KeyValue))> = BTreeMap::new();
         for (kind, id) in steps {
             match kind {
                 0 | 1 => {
@@ -294,16 +296,19 @@ proptest! {
                 2 | 3 => match (take(&mut ledger, existing(id)), free.pop_first()) {
                     (TakeOutcome::Taken { message, hold, .. }, Some((oldest, ()))) => {
                         prop_assert_eq!(&message.key, &oldest);
-                        prop_assert!(loans.insert(oldest, (id, (message, hold))).is_none());
+                        prop_assert!(deliveries.insert(oldest, (id, (message, hold))).is_none());
                     }
                     (TakeOutcome::Empty { .. }, None) => {}
                     other => prop_assert!(false, "{other:?}"),
                 },
                 4 => {
-                    if let Some((key, (_, loan))) = loans.pop_first() {
+                    if let Some((key, (_, delivery))) = deliveries.pop_first() {
                         let returns = id % 2 == 0;
-                        let verdict = if returns { Verdict::Return { delay: None } } else { Verdict::Done };
-                        prop_assert_eq!(settle(&mut ledger, &loan, verdict), SettleOutcome::Settled);
+                        let verdict =
+                            if returns { Verdict::Return { delay: None } } else { Verdict::Done };
+                        prop_assert_eq!(
+                            settle(&mut ledger, &delivery, verdict), SettleOutcome::Settled
+                        );
                         if returns {
                             free.insert(key, ());
                         }
@@ -313,14 +318,18 @@ proptest! {
                     ledger.revoke(lease(id));
                     ledger.grant(lease(id), 10);
                     let ended: Vec<Bytes> =
-                        loans.iter().filter(|(_, (by, _))| *by == id).map(|(key, _)| key.clone()).collect();
+                        deliveries
+                            .iter()
+                            .filter(|(_, (by, _))| *by == id)
+                            .map(|(key, _)| key.clone())
+                            .collect();
                     for key in ended {
-                        loans.remove(&key);
+                        deliveries.remove(&key);
                         free.insert(key, ());
                     }
                 }
             }
-            prop_assert_eq!(names(&ledger, MESSAGES).len(), free.len() + loans.len());
+            prop_assert_eq!(names(&ledger, MESSAGES).len(), free.len() + deliveries.len());
         }
     }
 }

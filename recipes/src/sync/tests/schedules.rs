@@ -9,22 +9,23 @@ const MESSAGES: &str = "/ns/queues/jobs/";
 /// Commands with any content.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
     let key = || prop_oneof![bytes(), Just(Bytes::from_static(b"/ns/schedules/a"))];
-    let timetable = (
+    let spec = (
         "[a-z]{0,3}",
         "[a-zü]{0,3}",
         "[a-z/]{0,3}",
         option::of(any::<bool>()),
         any::<u64>(),
     )
-        .prop_map(|(cron, time_zone, queue, paused, next_at_ms)| Timetable {
-            cron,
-            time_zone,
-            queue,
-            paused,
-            next_at_ms,
-        });
-    let set =
-        (key(), option::of(timetable)).prop_map(|(key, timetable)| SetSchedule { key, timetable });
+        .prop_map(
+            |(cron, time_zone, queue, paused, next_at_ms)| ScheduleSpec {
+                cron,
+                time_zone,
+                queue,
+                paused,
+                next_at_ms,
+            },
+        );
+    let set = (key(), option::of(spec)).prop_map(|(key, spec)| SetSchedule { key, spec });
     let tick = (key(), any::<u64>(), option::of(any::<u64>()), bytes()).prop_map(
         |(key, due_ms, next_ms, value)| Tick {
             key,
@@ -48,7 +49,7 @@ fn set(
     let cron = cron.to_owned();
     let time_zone = "UTC".to_owned();
     let queue = "jobs".to_owned();
-    let timetable = Some(Timetable {
+    let spec = Some(ScheduleSpec {
         cron,
         time_zone,
         queue,
@@ -59,7 +60,7 @@ fn set(
         ledger,
         SetSchedule {
             key: KEY.into(),
-            timetable,
+            spec,
         },
     );
     (schedule.expect("it is set"), is_new)
@@ -151,7 +152,7 @@ fn a_deleted_schedule_is_never_due() {
         &mut ledger,
         SetSchedule {
             key: KEY.into(),
-            timetable: None,
+            spec: None,
         },
     );
     assert_eq!((value(&ledger, KEY), value(&ledger, TIMER)), (None, None));
@@ -172,10 +173,10 @@ fn a_deleted_schedule_is_never_due() {
 fn a_schedule_reaches_only_queues_of_its_namespace() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);
-    let bent = value(&ledger, KEY)
+    let tampered = value(&ledger, KEY)
         .unwrap()
         .replace("jobs", "../../other/queues/jobs");
-    ledger.put_all([(KEY.into(), bent.into(), LeaseId::NONE)]);
+    ledger.put_all([(KEY.into(), tampered.into(), LeaseId::NONE)]);
     assert_eq!(tick(&mut ledger, 100, 200), None);
     assert_eq!(names(&ledger, "/").len(), 1, "the schedule, and no message");
     for key in [
@@ -187,7 +188,7 @@ fn a_schedule_reaches_only_queues_of_its_namespace() {
     ] {
         let set = SetSchedule {
             key: key.into(),
-            timetable: None,
+            spec: None,
         };
         assert_eq!(set.check(), Err(Invalid::BadName), "{key}");
     }
@@ -197,8 +198,8 @@ fn a_schedule_reaches_only_queues_of_its_namespace() {
 fn a_schedule_reaches_only_the_queue_with_which_it_was_set() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);
-    let bent = value(&ledger, KEY).unwrap().replace("jobs", "payments");
-    ledger.put_all([(KEY.into(), bent.into(), LeaseId::NONE)]);
+    let tampered = value(&ledger, KEY).unwrap().replace("jobs", "payments");
+    ledger.put_all([(KEY.into(), tampered.into(), LeaseId::NONE)]);
     for _ in 0..2 {
         assert_eq!(tick(&mut ledger, 100, 200), None);
         assert_eq!(

@@ -28,7 +28,7 @@ class AnyQuorate(Client, Generic[Block]):
     def lock(self, name: str, *, wait: float | None = None, meta: dict[str, Any] | None = None) -> Block:
         """Waits for a lock, and holds it for a `with` block. Raises LockHeld if the lock is not free after `wait`
         seconds; 0 tries once. If the lock is lost during the block, the block ends in LockLost. Others see `meta`."""
-        return self._hold(self, "locks", name, wait, {"hold": secrets.token_hex(8), "keep_place": wait != 0, "meta": meta})
+        return self._hold(self, "locks", name, wait, {"hold": secrets.token_hex(8), "keep_position": wait != 0, "meta": meta})
 
     def elect(self, name: str, value: str = "", *, wait: float | None = None) -> Block:
         """Waits to lead an election, and leads it for a `with` block. Others see `value`, such as an address."""

@@ -1,4 +1,4 @@
-//! A line of the audit log. It begins with the request, and is written with the answer.
+//! A line of the audit log. It begins with the request, and is written with the response.
 
 use bytes::Bytes;
 use model::Rejection;
@@ -6,19 +6,19 @@ use serde::Serialize;
 use tonic::{Code, Status};
 
 use super::log::{AuditScope, now};
-use super::objects::{AuditedAnswer, AuditedRequest, Category, Object, Objects};
-use super::request_origin::Trail;
+use super::objects::{AuditedRequest, AuditedResponse, Category, Object, Objects};
+use super::request_origin::SharedOrigin;
 use crate::methods::Method;
 
 /// A pending line; empty without an audit log. If it is dropped before its end, the line states
-/// that the client did not wait for the answer.
+/// that the client did not wait for the response.
 #[derive(Debug)]
-#[must_use = "the line is written with the answer"]
+#[must_use = "the line is written with the response"]
 pub struct Entry(Option<Box<Draft>>);
 
 #[derive(Debug)]
 struct Draft {
-    trail: Trail,
+    trail: SharedOrigin,
     action: Action,
     objects: Objects,
     category: Category,
@@ -40,12 +40,12 @@ pub enum Outcome {
     Denied(String),
     /// The request failed for this reason.
     Failed(String),
-    /// The client did not wait for the answer. The request may have succeeded.
+    /// The client did not wait for the response. The request may have succeeded.
     Canceled,
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct LogLine<'a> {
     time: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<&'a str>,
@@ -73,7 +73,7 @@ fn is_zero(number: &usize) -> bool {
 impl Entry {
     /// The line of a call of `method`.
     pub(crate) fn of_call(
-        trail: Option<Trail>,
+        trail: Option<SharedOrigin>,
         method: Method,
         request: &impl AuditedRequest,
     ) -> Self {
@@ -92,7 +92,7 @@ impl Entry {
 
     /// The line of a request of the REST API.
     pub fn of_http(
-        trail: Trail,
+        trail: SharedOrigin,
         method: http::Method,
         path: impl Into<Bytes>,
         category: Category,
@@ -107,13 +107,13 @@ impl Entry {
         })))
     }
 
-    /// Writes the line of a call with one answer, which is `result`.
-    pub(crate) fn end_call<T: AuditedAnswer>(self, result: &Result<T, Status>) {
-        self.end_with(result.as_ref().map(AuditedAnswer::revision));
+    /// Writes the line of a call with one response, which is `result`.
+    pub(crate) fn end_call<T: AuditedResponse>(self, result: &Result<T, Status>) {
+        self.end_with(result.as_ref().map(AuditedResponse::revision));
     }
 
     /// Writes the line of a stream that was begun or refused.
-    pub(crate) fn end_beginning<T>(self, begun: &Result<T, Status>) {
+    pub(crate) fn log_stream_start<T>(self, begun: &Result<T, Status>) {
         self.end_with(begun.as_ref().map(|_| None));
     }
 
@@ -155,7 +155,7 @@ impl Draft {
             Outcome::Failed(reason) => ("failed", Some(&**reason)),
             Outcome::Canceled => ("canceled", None),
         };
-        let line = Line {
+        let line = LogLine {
             time: now(),
             user: origin.user.get().map(String::as_str),
             certificate: origin.certificate.as_deref(),
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_for_who_asked_is_told_from_other_failures() {
+    fn a_refusal_for_who_asked_is_distinguished_from_other_failures() {
         let of = |rejection: Rejection| Outcome::of(&crate::error::status(rejection));
         for rejection in [
             Rejection::PermissionDenied,

@@ -23,7 +23,7 @@ const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 /// The destination of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AuditPlace {
+pub enum AuditTarget {
     /// The standard error of the process, among its other messages.
     Stderr,
     /// A file. It is created if it does not exist; new lines are appended.
@@ -53,9 +53,9 @@ impl Audit {
     /// # Errors
     ///
     /// The file cannot be created or written.
-    pub fn open(place: AuditPlace, scope: AuditScope) -> io::Result<Self> {
+    pub fn open(target: AuditTarget, scope: AuditScope) -> io::Result<Self> {
         Ok(Self {
-            log: Log::open(place)?,
+            log: Log::open(target)?,
             scope,
         })
     }
@@ -104,8 +104,8 @@ struct Waiting {
 }
 
 impl Log {
-    pub(super) fn open(place: AuditPlace) -> io::Result<Arc<Self>> {
-        let out = open(&place)?;
+    pub(super) fn open(target: AuditTarget) -> io::Result<Arc<Self>> {
+        let out = open(&target)?;
         let log = Arc::new(Self {
             queue: Mutex::default(),
             changed: Condvar::new(),
@@ -113,7 +113,7 @@ impl Log {
         });
         let writer = Writer {
             log: Arc::clone(&log),
-            place,
+            target,
             out,
             missing: 0,
             is_failing: false,
@@ -171,7 +171,7 @@ impl Log {
 /// The state of the writing thread.
 struct Writer {
     log: Arc<Log>,
-    place: AuditPlace,
+    target: AuditTarget,
     out: Box<dyn Write + Send>,
     /// Number of lost lines that the log does not report yet.
     missing: u64,
@@ -191,10 +191,13 @@ impl Writer {
     }
 
     fn reopen(&mut self) {
-        match open(&self.place) {
+        match open(&self.target) {
             Ok(out) => self.out = out,
             Err(error) => {
-                tracing::error!(%error, "cannot open the audit log again; continuing with the old file")
+                tracing::error!(
+                    %error,
+                    "cannot open the audit log again; continuing with the old file"
+                )
             }
         }
     }
@@ -227,10 +230,10 @@ impl Writer {
     }
 }
 
-fn open(place: &AuditPlace) -> io::Result<Box<dyn Write + Send>> {
-    Ok(match place {
-        AuditPlace::Stderr => Box::new(io::stderr()),
-        AuditPlace::File(path) => Box::new(append(path)?),
+fn open(target: &AuditTarget) -> io::Result<Box<dyn Write + Send>> {
+    Ok(match target {
+        AuditTarget::Stderr => Box::new(io::stderr()),
+        AuditTarget::File(path) => Box::new(append(path)?),
     })
 }
 
@@ -286,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_counted_and_said() {
+    fn what_finds_no_capacity_is_counted_and_reported() {
         let log = Arc::new(queue());
         let line = vec![b'x'; QUEUE_BYTES_MAX / 2];
         (0..4).for_each(|_| log.add(&line));
@@ -295,7 +298,7 @@ mod tests {
         let out = Box::new(Flaky(Arc::clone(&disk)));
         let mut writer = Writer {
             log: Arc::clone(&log),
-            place: AuditPlace::Stderr,
+            target: AuditTarget::Stderr,
             out,
             missing: 0,
             is_failing: false,
@@ -309,13 +312,13 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_written_is_said_once_it_can() {
+    fn what_could_not_be_written_is_reported_once_it_can() {
         let log = Arc::new(queue());
         let disk = Arc::new(Mutex::new((0, Vec::new())));
         let out = Box::new(Flaky(Arc::clone(&disk)));
         let mut writer = Writer {
             log: Arc::clone(&log),
-            place: AuditPlace::Stderr,
+            target: AuditTarget::Stderr,
             out,
             missing: 0,
             is_failing: false,
@@ -339,7 +342,7 @@ mod tests {
     fn a_file_that_was_moved_away_is_left_when_asked() {
         let folder = tempfile::tempdir().expect("a folder");
         let [path, moved] = ["audit", "audit.1"].map(|name| folder.path().join(name));
-        let log = Log::open(AuditPlace::File(path.clone())).expect("a file");
+        let log = Log::open(AuditTarget::File(path.clone())).expect("a file");
         log.add(b"a\n");
         while std::fs::read(&path).expect("a file").is_empty() {
             thread::yield_now();

@@ -1,10 +1,10 @@
 //! The audit log: the user, origin, operation and outcome of each request; one JSON object per
 //! line, the same for gRPC, JSON and REST.
 //!
-//! A request carries a [`Trail`], to which authentication adds the user. The handler begins an
-//! [`Entry`], and ends it with the answer. The log has names and keys, but never values, passwords
-//! or tokens. No request waits for the log. Lines that do not fit into its queue are counted, and
-//! the log reports their number (`log.rs`).
+//! A request carries a [`SharedOrigin`], to which authentication adds the user. The handler begins
+//! an [`Entry`], and ends it with the response. The log has names and keys, but never values,
+//! passwords or tokens. No request waits for the log. Lines that do not fit into its queue are
+//! counted, and the log reports their number (`log.rs`).
 //!
 //! Other modules decide about permissions (`node`, `state`). An external tool rotates the files;
 //! the log opens them again on request.
@@ -15,7 +15,7 @@ mod objects;
 mod request_origin;
 
 pub use entry::{Entry, Outcome};
-pub use log::{Audit, AuditPlace, AuditScope};
+pub use log::{Audit, AuditScope, AuditTarget};
 pub use objects::Category;
-pub(crate) use objects::{AuditedAnswer, AuditedRequest, Objects, category_of};
-pub use request_origin::Trail;
+pub(crate) use objects::{AuditedRequest, AuditedResponse, Objects, category_of};
+pub use request_origin::SharedOrigin;

@@ -33,8 +33,8 @@ pub(crate) trait AuditedRequest {
     fn describe(&self, on: &mut Objects) -> Category;
 }
 
-/// The answer to such a request.
-pub(crate) trait AuditedAnswer: Message {
+/// The response to such a request.
+pub(crate) trait AuditedResponse: Message {
     /// Returns the store's revision in the header, which identifies a change in the history of a
     /// key.
     fn revision(&self) -> Option<i64>;

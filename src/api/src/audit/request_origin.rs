@@ -9,7 +9,7 @@ use super::log::Audit;
 
 /// The origin of a request. It is in the extensions of each request if there is an audit log.
 #[derive(Clone, Debug)]
-pub struct Trail {
+pub struct SharedOrigin {
     pub(super) origin: Arc<Origin>,
     /// Whether the JSON gateway has translated the request to gRPC.
     pub(super) is_translated: bool,
@@ -25,7 +25,7 @@ pub(super) struct Origin {
     pub(super) user: OnceLock<String>,
 }
 
-impl Trail {
+impl SharedOrigin {
     /// The trail of a request from `address`.
     pub(crate) fn new(audit: Audit, address: SocketAddr, certificate: Option<String>) -> Self {
         let origin = Origin {

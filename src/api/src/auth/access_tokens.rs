@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use issuers::{Issuers, Refusal, Settings};
+use jwt::issuers::{Issuers, Refusal, Settings};
 
 use super::token_grant::TokenGrant;
 
@@ -17,7 +17,7 @@ impl AccessTokens {
     /// # Errors
     ///
     /// The file is invalid. The error names the issuer.
-    pub fn of_file(path: &Path) -> Result<Self, issuers::SettingsError> {
+    pub fn of_file(path: &Path) -> Result<Self, jwt::issuers::SettingsError> {
         Issuers::new(Settings::read(path)?, TokenGrant::of).map(Self)
     }
 

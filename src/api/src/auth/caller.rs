@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::audit::{Audit, Trail};
+use crate::audit::{Audit, SharedOrigin};
 use crate::auth::logins::{LoginFrom, is_login};
 use crate::connection::account::{Account, AddressMemory};
 use crate::connection::activity::Activity;
@@ -55,7 +55,7 @@ impl Caller {
         if has_to_be_known {
             request.extensions_mut().insert(self.activity.clone());
         } else if !self.activity.is_known() {
-            self.activity.know();
+            self.activity.mark_trusted();
         }
         if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
             request.extensions_mut().insert(LoginFrom(address));
@@ -82,7 +82,7 @@ impl Caller {
                 .certificate
                 .as_ref()
                 .map(|certificate| certificate.common_name.clone());
-            extensions.insert(Trail::new(audit.clone(), *address, certificate));
+            extensions.insert(SharedOrigin::new(audit.clone(), *address, certificate));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use issuers::Refusal;
+use jwt::issuers::Refusal;
 use model::{Identity, Rejection};
 use node::Handle;
 use tonic::Extensions;
@@ -147,12 +147,12 @@ impl Credentials {
         let (access_tokens, token) = access_tokens
             .zip(self.token.as_deref())
             .filter(|_| handle.auth().is_enabled())?;
-        self.turn_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some())
+        self.permit_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some())
             .await;
         let token_grant = access_tokens.token_grant(token).await?;
-        self.note_token(token_grant.is_err());
+        self.record_token(token_grant.is_err());
         if let Ok(token_grant) = &token_grant {
-            self.note_known(&token_grant.identity);
+            self.record_known(&token_grant.identity);
         }
         Some(token_grant)
     }
@@ -162,43 +162,44 @@ impl Credentials {
     ///
     /// # Errors
     ///
-    /// [`Rejection::InvalidAuthToken`].
+    /// [`Rejection::InvalidAuthToken`]: the token is invalid or has expired. The client must
+    /// authenticate again.
     pub async fn identify(&self, handle: &Handle) -> Result<Identity, Rejection> {
         let identity = match (&self.token, &self.common_name) {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
             (None, None) => Identity::default(),
             (Some(token), _) => {
-                self.turn_for_token(|| user_of_cached(token, handle, None).is_some())
+                self.permit_for_token(|| user_of_cached(token, handle, None).is_some())
                     .await;
                 let identity = handle.auth().identify(Some(token.as_str())).await;
-                self.note_token(identity.is_err());
+                self.record_token(identity.is_err());
                 identity?
             }
         };
         if !identity.user.is_empty() {
-            self.note_known(&identity);
+            self.record_known(&identity);
         }
         Ok(identity)
     }
 
-    async fn turn_for_token(&self, is_cached: impl FnOnce() -> bool) {
+    async fn permit_for_token(&self, is_cached: impl FnOnce() -> bool) {
         if let Some(activity) = &self.activity {
-            activity.turn_for_token(is_cached).await;
+            activity.permit_for_token(is_cached).await;
         }
     }
 
-    fn note_token(&self, is_refused: bool) {
+    fn record_token(&self, is_refused: bool) {
         if let Some(activity) = &self.activity {
-            activity.note_token(is_refused);
+            activity.record_token(is_refused);
         }
     }
 
     /// Records that the client of the connection is authenticated, and that the request is of this
     /// user.
-    fn note_known(&self, identity: &Identity) {
+    fn record_known(&self, identity: &Identity) {
         let client = identity.client();
         if let Some(activity) = &self.activity {
-            activity.know_as(identity.tenant(), &client, identity.grant.as_ref());
+            activity.mark_authenticated(identity.tenant(), &client, identity.grant.as_ref());
         }
         if let Some(account) = &self.account {
             account.move_to(&client);

@@ -1,13 +1,14 @@
 //! The order of password checks. A check is slow by design, and the queues for it are bounded.
 //!
-//! Each address has a few places in the queues, and its other logins wait for these: many clients
+//! Each address has a few permits in the queues, and its other logins wait for these: many clients
 //! can share an address. A probable guess waits behind other logins. That is a login of a user who
 //! has failed several times recently, or from an address that has failed, unless the user has
 //! logged in from that address before. So guesses from many addresses delay only each other. An
-//! address that has failed has only one guess in the queue, so such addresses take turns.
+//! address that has failed has only one guess in the queue, so such addresses are served
+//! round-robin.
 //!
-//! Each user has a few places in the first queue, so a user with many addresses cannot fill it with
-//! correct passwords.
+//! Each user has a few permits in the first queue, so a user with many addresses cannot fill it
+//! with correct passwords.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -47,12 +48,12 @@ pub(crate) struct Logins(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// The places of each address.
-    places: KeyedSemaphore,
-    /// The one place of each address in the queue of probable guesses.
-    turns: KeyedSemaphore,
-    /// The places of each user in the first queue.
-    user_places: KeyedSemaphore,
+    /// The permits of each address.
+    slots: KeyedSemaphore,
+    /// The one permit of each address in the queue of probable guesses.
+    permits: KeyedSemaphore,
+    /// The permits of each user in the first queue.
+    user_slots: KeyedSemaphore,
     state: Mutex<State>,
 }
 
@@ -78,9 +79,9 @@ struct Failures(HashMap<u64, (u32, Instant)>);
 #[derive(Debug)]
 pub(crate) struct Login {
     all: Logins,
-    _place: OwnedSemaphorePermit,
-    /// The turn of its address if it is a probable guess, or else the place of its user.
-    turn: Option<OwnedSemaphorePermit>,
+    _slot: OwnedSemaphorePermit,
+    /// The permit of its address if it is a probable guess, or else the permit of its user.
+    permit: Option<OwnedSemaphorePermit>,
     priority: LoginPriority,
     user: u64,
     address: u64,
@@ -101,40 +102,40 @@ pub(crate) fn is_login(path: &str) -> bool {
 
 impl Default for Logins {
     fn default() -> Self {
-        let places = KeyedSemaphore::new(LOGINS_MAX);
-        let turns = KeyedSemaphore::new(1);
+        let slots = KeyedSemaphore::new(LOGINS_MAX);
+        let permits = KeyedSemaphore::new(1);
         Self(Arc::new(Shared {
-            places,
-            turns,
-            user_places: KeyedSemaphore::new(LOGINS_MAX),
+            slots,
+            permits,
+            user_slots: KeyedSemaphore::new(LOGINS_MAX),
             state: Mutex::default(),
         }))
     }
 }
 
 impl Logins {
-    /// Begins a login of `user`. Waits until its address has a free place. If its address has
+    /// Begins a login of `user`. Waits until its address has a free permit. If its address has
     /// failed, a probable guess also waits for the earlier guesses of that address. Other logins
-    /// wait until their user has a free place.
+    /// wait until their user has a free permit.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into_bytes();
-        let place = self
+        let slot = self
             .0
-            .places
+            .slots
             .of(&key)
             .acquire_owned()
             .await
             .expect("the semaphore is never closed");
-        let mut login = self.count(address, user, place);
-        let turns = match login.priority {
-            LoginPriority::High => self.0.user_places.of(login.user.to_string().as_bytes()),
+        let mut login = self.count(address, user, slot);
+        let permits = match login.priority {
+            LoginPriority::High => self.0.user_slots.of(login.user.to_string().as_bytes()),
             LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => {
-                self.0.turns.of(&key)
+                self.0.permits.of(&key)
             }
             LoginPriority::Low => return login,
         };
-        login.turn = Some(
-            turns
+        login.permit = Some(
+            permits
                 .acquire_owned()
                 .await
                 .expect("the semaphore is never closed"),
@@ -143,7 +144,7 @@ impl Logins {
     }
 
     /// Counts a login as failed until it succeeds, and chooses its priority.
-    fn count(&self, address: IpAddr, user: &str, place: OwnedSemaphorePermit) -> Login {
+    fn count(&self, address: IpAddr, user: &str, slot: OwnedSemaphorePermit) -> Login {
         let network = network(address);
         let mut state = self.0.state.lock();
         let hasher = &state.hasher;
@@ -164,8 +165,8 @@ impl Logins {
         };
         Login {
             all: self.clone(),
-            _place: place,
-            turn: None,
+            _slot: slot,
+            permit: None,
             priority,
             user,
             address,
@@ -194,8 +195,8 @@ impl Drop for Login {
             state.failed.add(self.address);
             return;
         }
-        state.users.take_back(self.user);
-        state.addresses.take_back(self.address);
+        state.users.undo(self.user);
+        state.addresses.undo(self.address);
         if state.good.len() >= REMEMBERED_MAX {
             state.good.clear();
         }
@@ -225,7 +226,7 @@ impl Failures {
     }
 
     /// Undoes [`Self::add`].
-    fn take_back(&mut self, who: u64) {
+    fn undo(&mut self, who: u64) {
         if let Some((count, _)) = self.0.get_mut(&who) {
             *count -= 1;
             if *count == 0 {
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_logins_from_one_address_wait_for_each_other_and_leave_room_for_others() {
+    async fn many_logins_from_one_address_wait_for_each_other_and_leave_capacity_for_others() {
         let logins = Logins::default();
         let begin = |address| logins.begin(from(address), "alice").now_or_never();
         begin("10.0.0.1").expect("a first login").succeed();
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn correct_passwords_of_one_user_from_many_addresses_leave_room_for_others() {
+    async fn correct_passwords_of_one_user_from_many_addresses_leave_capacity_for_others() {
         let logins = Logins::default();
         let begin = |host: usize, user| {
             logins
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn logins_are_told_by_their_path() {
+    fn logins_are_identified_by_their_path() {
         for path in [
             "/etcdserverpb.Auth/Authenticate",
             "/v3/auth/authenticate",

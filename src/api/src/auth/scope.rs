@@ -5,7 +5,7 @@
 //! locks, elections, sync    read | acquire | admin          sync: all other coordination recipes
 //! config                    read | write | publish | admin
 //! kv                        read | write                    keys below /<namespace>/kv/
-//! cluster                   admin                           everything; with places, everything in them
+//! cluster                   admin                           everything (within its key scopes)
 //! ```
 //!
 //! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows

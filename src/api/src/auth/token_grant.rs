@@ -1,5 +1,5 @@
-//! The permissions of an access token. Its scopes limit the operations, and its places limit the
-//! resources; both have to allow a request.
+//! The permissions of an access token. Its scopes limit the operations, and its key scopes limit
+//! the resources; both have to allow a request.
 //!
 //! ```text
 //! scope   "locks:acquire config:read"
@@ -40,8 +40,8 @@ impl TokenGrant {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Claims`]: the token has an invalid namespace, or so many places that they would slow down every
-    /// command.
+    /// [`Refusal::Claims`]: the token has an invalid namespace, or so many key scopes that they
+    /// would slow down every command.
     pub(crate) fn of(token: AccessToken, issuer: &Settings) -> Result<Self, Refusal> {
         let is_bounded = !issuer.namespaces.is_empty();
         let default = [default_key_scope(issuer)];
@@ -73,7 +73,7 @@ impl TokenGrant {
             parts.extend(granted);
         }
         // An issuer that is limited to some namespaces cannot grant access to others. A token with
-        // places is limited to those.
+        // key scopes is limited to those.
         let is_everything =
             !is_bounded && token.key_scopes.is_none() && allows_everything(&token.scopes);
         let grant = if is_everything {
@@ -117,7 +117,7 @@ fn allows_everything(scopes: &[String]) -> bool {
     scopes.iter().any(|scope| scope == EVERYTHING)
 }
 
-/// The place of a token without the claim `coord`.
+/// The key scope of a token without the claim `coord`.
 fn default_key_scope(issuer: &Settings) -> KeyScope {
     let first = issuer.namespaces.first().cloned();
     KeyScope::Namespace {
@@ -128,7 +128,7 @@ fn default_key_scope(issuer: &Settings) -> KeyScope {
     }
 }
 
-/// The rights that both the scopes and the place allow, for each kind that has any.
+/// The rights that both the scopes and the key scope allow, for each kind that has any.
 fn rights_by_kind(scopes: &[String], key_scope: &KeyScope) -> Vec<(ScopeKind, RightSet)> {
     let (KeyScope::Namespace { kinds, verbs, .. } | KeyScope::Keys { kinds, verbs, .. }) =
         key_scope;

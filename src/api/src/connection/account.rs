@@ -18,7 +18,7 @@ use crate::connection::activity::Activity;
 use crate::connection::request_memory::RequestMemory;
 use crate::connection::response_memory::{ResponseMemory, Sending};
 
-/// Number of bytes that a pass allows for a request, and again for its answer.
+/// Number of bytes that a pass allows for a request, and again for its response.
 const PASS_BYTES: usize = 16 * 1024;
 
 /// Maximum number of bytes in the anonymous pools of all addresses. A client can have very many
@@ -28,7 +28,7 @@ pub(crate) const ANONYMOUS_BYTES_MAX: usize = 1024 * 1024 * 1024;
 /// Number of users whose pools an address keeps although they are unused.
 const IDLE_USERS_MAX: usize = 16;
 
-/// The memory for incoming requests and for answers.
+/// The memory for incoming requests and for responses.
 #[derive(Debug, Default)]
 struct Pools {
     requests: RequestMemory,
@@ -69,13 +69,13 @@ pub(crate) struct Anonymous {
     pass: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
-/// The memory of a request, which counts until its answer has ended.
+/// The memory of a request, which counts until its response has ended.
 #[derive(Debug)]
 pub(crate) struct Charge {
     part: MemoryReservation,
     /// `None` if `part` is not in the anonymous pool.
     anonymous: Option<Arc<Anonymous>>,
-    /// Number of bytes that the answer has added to a full pool.
+    /// Number of bytes that the response has added to a full pool.
     excess_bytes: usize,
 }
 
@@ -142,7 +142,7 @@ impl AddressMemory {
 }
 
 impl Account {
-    /// An account with this limit for answers.
+    /// An account with this limit for responses.
     #[cfg(test)]
     pub(crate) fn with_limit(bytes_max: usize) -> Self {
         let pools = Pools {
@@ -174,7 +174,7 @@ impl Account {
         self.at_head.requests.of_request(self.anonymous.clone())
     }
 
-    /// The memory for the answers and watchers of the request.
+    /// The memory for the responses and watchers of the request.
     pub(crate) fn responses(&self) -> &ResponseMemory {
         &self
             .anonymous
@@ -214,7 +214,7 @@ impl Anonymous {
 
 impl Charge {
     /// Moves the request to the pool of its user, if a handler has identified it and the pool has
-    /// room. Frees its pass.
+    /// capacity. Frees its pass.
     pub(crate) fn settle(&mut self) {
         if let Some(anonymous) = &self.anonymous
             && let Some(user) = anonymous.user.get()
@@ -225,7 +225,7 @@ impl Charge {
         }
     }
 
-    /// Counts bytes of the answer. Returns `None` if the pool is full and no pass allows them.
+    /// Counts bytes of the response. Returns `None` if the pool is full and no pass allows them.
     pub(crate) fn sending(&mut self, bytes: Bytes) -> Option<Sending> {
         let mut part = self.part.another();
         if part.grow(bytes.len()).is_ok() {
@@ -254,10 +254,10 @@ mod tests {
     }
 
     fn is_served(account: &Account) -> bool {
-        let answer = account
+        let response = account
             .charge(true)
             .and_then(|mut charge| charge.sending("answer".into()));
-        answer.is_some() && account.requests().of_call().is_some()
+        response.is_some() && account.requests().of_call().is_some()
     }
 
     #[test]
@@ -278,16 +278,16 @@ mod tests {
     fn the_anonymous_pools_of_all_addresses_have_one_limit() {
         let total = MemoryBudget::new(1 << 20);
         let anonymous = || AddressMemory::new(&total).anonymous(&Activity::default());
-        let has_room = || {
+        let has_capacity = || {
             (
                 anonymous().requests().share().resize(1 << 19),
                 anonymous().responses().part().grow(1).is_ok(),
             )
         };
         let mut body = anonymous().requests().share();
-        let mut answer = anonymous().responses().part();
-        assert!(body.resize(1 << 20) && answer.grow(1).is_ok());
-        assert_eq!(has_room(), (false, false));
+        let mut response = anonymous().responses().part();
+        assert!(body.resize(1 << 20) && response.grow(1).is_ok());
+        assert_eq!(has_capacity(), (false, false));
         assert!(is_served(&anonymous()), "with a pass");
         assert!(
             AddressMemory::new(&total)
@@ -297,7 +297,7 @@ mod tests {
                 .resize(1 << 20)
         );
         drop(body);
-        assert_eq!(has_room(), (true, true));
+        assert_eq!(has_capacity(), (true, true));
     }
 
     #[test]
@@ -305,13 +305,13 @@ mod tests {
         let address = AddressMemory::default();
         let connection = Activity::default();
         let _full = fill(&address.anonymous(&Activity::default()));
-        let answer = |bytes| {
+        let response = |bytes| {
             address
                 .anonymous(&connection)
                 .charge(true)?
                 .sending(vec![7; bytes].into())
         };
-        assert!(answer(PASS_BYTES + 1).is_none());
+        assert!(response(PASS_BYTES + 1).is_none());
         assert!(
             !address
                 .anonymous(&connection)
@@ -319,7 +319,9 @@ mod tests {
                 .share()
                 .resize(PASS_BYTES + 1)
         );
-        let unread: Vec<Sending> = std::iter::from_fn(|| answer(PASS_BYTES)).take(10).collect();
+        let unread: Vec<Sending> = std::iter::from_fn(|| response(PASS_BYTES))
+            .take(10)
+            .collect();
         assert_eq!(unread.len(), 2);
         assert!(
             is_served(&address.anonymous(&Activity::default())),

@@ -1,5 +1,5 @@
-//! Use of a connection: requests in progress, time of the last answer, and the authenticated user.
-//! At the connection limit, the server chooses by these which connection it closes
+//! Use of a connection: requests in progress, time of the last response, and the authenticated
+//! user. At the connection limit, the server chooses by these which connection it closes
 //! (`admission.rs`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -28,11 +28,11 @@ pub(crate) struct Activity(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Number of requests whose answers have not ended.
+    /// Number of requests whose responses have not ended.
     requests: AtomicUsize,
     /// Number of requests so far.
     begun: AtomicU64,
-    /// Time of the last answer or of the connection's start, in nanoseconds.
+    /// Time of the last response or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
     /// Its lock comes before that of the shares.
@@ -46,7 +46,7 @@ struct Inner {
     /// Whether the last token was refused.
     has_bad_token: AtomicBool,
     /// After a refusal, its holder has the next token checked.
-    token_turn: Semaphore,
+    token_permit: Semaphore,
     passes: Arc<Semaphore>,
     /// Its holder checks the token of a request before the request counts in a pool.
     early_check: Arc<Semaphore>,
@@ -58,7 +58,7 @@ struct Inner {
 /// longest.
 pub(crate) type Priority = (bool, bool, u64);
 
-/// A request in progress, until its answer has ended.
+/// A request in progress, until its response has ended.
 #[derive(Debug)]
 pub(crate) struct ActiveRequest {
     activity: Activity,
@@ -89,7 +89,7 @@ impl Activity {
             listed,
             is_unlisted: AtomicBool::new(false),
             has_bad_token: AtomicBool::new(false),
-            token_turn: Semaphore::new(1),
+            token_permit: Semaphore::new(1),
             passes: Arc::new(Semaphore::new(PASSES)),
             early_check: Arc::new(Semaphore::new(1)),
             task: OnceLock::new(),
@@ -132,7 +132,7 @@ impl Activity {
     }
 
     /// Records that the client does not have to authenticate.
-    pub(crate) fn know(&self) {
+    pub(crate) fn mark_trusted(&self) {
         self.0.is_known.store(true, Ordering::Relaxed);
         self.unlist();
     }
@@ -142,7 +142,7 @@ impl Activity {
     ///
     /// The connection passes to this user if it has no other request in progress, or if this token
     /// expires later than that of its owner.
-    pub(crate) fn know_as(&self, tenant: &str, user: &str, grant: Option<&Arc<Grant>>) {
+    pub(crate) fn mark_authenticated(&self, tenant: &str, user: &str, grant: Option<&Arc<Grant>>) {
         self.0.is_known.store(true, Ordering::Relaxed);
         let Some((shares, number)) = &self.0.listed else {
             return;
@@ -187,27 +187,27 @@ impl Activity {
     }
 
     /// Records the result of the check of a token.
-    pub(crate) fn note_token(&self, is_refused: bool) {
+    pub(crate) fn record_token(&self, is_refused: bool) {
         self.0.has_bad_token.store(is_refused, Ordering::Relaxed);
     }
 
     /// Waits until a token may be checked. A forged signature costs up to milliseconds each time.
-    /// So after a refusal, the requests of the connection take turns, and other tasks run in
+    /// So after a refusal, the requests of the connection run one at a time, and other tasks run in
     /// between. A token that `is_cached` does not wait, because it may belong to another client of
     /// a proxy.
-    pub(crate) async fn turn_for_token(&self, is_cached: impl FnOnce() -> bool) {
+    pub(crate) async fn permit_for_token(&self, is_cached: impl FnOnce() -> bool) {
         if !self.0.has_bad_token.load(Ordering::Relaxed) || is_cached() {
             return;
         }
         let connection = Arc::clone(&self.0);
         // A separate task, because the stream of a client that does not read is not polled, and
-        // would keep the turn.
-        let turn = in_own_task(async move {
-            let _turn = connection.token_turn.acquire().await;
+        // would keep the permit.
+        let permit = in_own_task(async move {
+            let _permit = connection.token_permit.acquire().await;
             yield_now().await;
         });
         // On the heap, because each request has this future.
-        Box::pin(turn).await;
+        Box::pin(permit).await;
     }
 
     /// Records the task that serves the connection.
@@ -225,7 +225,7 @@ impl Activity {
         may_be_closed.then(|| (is_known, is_busy, self.0.used_at.load(Ordering::Relaxed)))
     }
 
-    /// The priority of a connection that has no place in a share. Its authentication does not
+    /// The priority of a connection that has no slot in a share. Its authentication does not
     /// protect it.
     pub(crate) fn anonymous_priority(&self) -> Option<Priority> {
         self.0.task.get().map(|_| {
@@ -272,16 +272,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn tokens_wait_for_their_turn_only_after_a_refusal() {
+    async fn tokens_wait_for_their_permit_only_after_a_refusal() {
         let activity = Activity::default();
         for is_refused in [false, true, false] {
-            activity.note_token(is_refused);
+            activity.record_token(is_refused);
             assert_eq!(
-                activity.turn_for_token(|| false).now_or_never().is_none(),
+                activity.permit_for_token(|| false).now_or_never().is_none(),
                 is_refused
             );
-            assert!(activity.turn_for_token(|| true).now_or_never().is_some());
-            activity.turn_for_token(|| false).await;
+            assert!(activity.permit_for_token(|| true).now_or_never().is_some());
+            activity.permit_for_token(|| false).await;
         }
     }
 }

@@ -3,11 +3,11 @@
 //! At the connection limit, a new connection replaces the one with the lowest priority
 //! (`activity.rs`). If its address is at its own limit, the replaced one is of the same address;
 //! otherwise it is of an address with the most connections. A connection is only refused if all
-//! others are in use. Without authentication, the last places are reserved for addresses without a
+//! others are in use. Without authentication, the last slots are reserved for addresses without a
 //! connection, so that no client can keep all others out.
 //!
-//! A user can have many addresses. So with authentication, the last places are for anonymous
-//! connections instead, and a new connection replaces one of these. Tenants share the other places
+//! A user can have many addresses. So with authentication, the last slots are for anonymous
+//! connections instead, and a new connection replaces one of these. Tenants share the other slots
 //! (`shares.rs`).
 //!
 //! An address means the network of one customer: an IPv4 address, or a 64-bit network of IPv6. The
@@ -32,7 +32,7 @@ use crate::connection::shares::{Connections, Shares, may_warn};
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// One in this many places is reserved for addresses without a connection, or for anonymous
+/// One in this many slots is reserved for addresses without a connection, or for anonymous
 /// connections.
 const RESERVED_PART: usize = 8;
 
@@ -43,7 +43,7 @@ const ADDRESSES_MAX: usize = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     slots: Arc<Semaphore>,
-    /// Places reserved for addresses without a connection.
+    /// Slots reserved for addresses without a connection.
     reserved: usize,
     addresses: Arc<Addresses>,
 }
@@ -68,7 +68,7 @@ impl fmt::Debug for Addresses {
 #[derive(Default)]
 struct Open {
     /// The connections of each address. Every address here has at least one.
-    of: HashMap<IpAddr, OfAddress>,
+    of: HashMap<IpAddr, AddressConnections>,
     /// The addresses by the number of their connections.
     by_count: BTreeSet<(usize, IpAddr)>,
     /// It has its own lock, which requests take without the lock of `Open`.
@@ -78,7 +78,7 @@ struct Open {
 }
 
 /// The connections of one address.
-struct OfAddress {
+struct AddressConnections {
     connections: Connections,
     memory: AddressMemory,
 }
@@ -92,7 +92,7 @@ pub(crate) enum Full {
     Address,
 }
 
-/// The place of an admitted connection. Dropping it frees the place.
+/// The slot of an admitted connection. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Admitted {
     addresses: Arc<Addresses>,
@@ -141,11 +141,11 @@ impl Admission {
     ///
     /// # Errors
     ///
-    /// All places are in use. The connection is to be closed.
+    /// All slots are in use. The connection is to be closed.
     pub(crate) async fn admit(&self, address: IpAddr, is_auth_on: bool) -> Result<Admitted, Full> {
         let mut admitted = self.enter(network(address), is_auth_on)?;
         if admitted.slot.is_none() {
-            // The closed connection frees its place at once, when its task ends.
+            // The closed connection frees its slot at once, when its task ends.
             let slot = Arc::clone(&self.slots).acquire_owned().await;
             admitted.slot = Some(slot.expect("the semaphore is never closed"));
         }
@@ -175,7 +175,11 @@ impl Admission {
                 } else {
                     "refused a connection"
                 };
-                tracing::warn!(address = %network, limit = ?full, "connection limit reached: {done}");
+                tracing::warn!(
+                    address = %network,
+                    limit = ?full,
+                    "connection limit reached: {done}"
+                );
             }
             if !has_closed_one {
                 return Err(full);
@@ -210,7 +214,7 @@ impl Open {
         let number = self.next;
         let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
-        let new = || OfAddress {
+        let new = || AddressConnections {
             connections: Connections::default(),
             memory: AddressMemory::new(anonymous_total),
         };
@@ -316,7 +320,7 @@ const NEVER_REFUSED: [&str; 4] = [
 pub(crate) struct NeverRefused;
 
 /// Counts a gRPC call to `path`. Returns whether to refuse it. Marks the call if it is exempt.
-pub(crate) fn is_one_too_many(path: &str, extensions: &mut http::Extensions) -> bool {
+pub(crate) fn exceeds_call_limit(path: &str, extensions: &mut http::Extensions) -> bool {
     if NEVER_REFUSED.contains(&path) {
         extensions.insert(NeverRefused);
         return false;
@@ -439,8 +443,8 @@ mod tests {
         let (logging_in, logs_in) = open(&admission, "10.0.0.1").await;
         let _watch = watching.begin();
         let _login = logging_in.begin();
-        watching.know();
-        resting.know();
+        watching.mark_trusted();
+        resting.mark_trusted();
         // They are not closed: no task serves them yet.
         let mut newcomers = Vec::new();
         for next in [silent, logs_in, rests] {
@@ -497,7 +501,7 @@ mod tests {
         let request = activity.begin();
         let _further = activity.begin();
         for (tenant, user) in owners {
-            activity.know_as(tenant, user, None);
+            activity.mark_authenticated(tenant, user, None);
         }
         tokio::task::yield_now().await;
         (request, task)
@@ -572,7 +576,7 @@ mod tests {
     async fn the_largest_user_of_the_largest_tenant_loses_an_idle_connection_or_its_newest() {
         let admission = Admission::new(16, usize::MAX, None);
         let (resting, rests) = open(&admission, "10.0.0.2").await;
-        resting.know_as("shop", "modest", None);
+        resting.mark_authenticated("shop", "modest", None);
         let mut greedy = Vec::new();
         for host in 0..13 {
             greedy.push(stream(&admission, host, &[("shop", "greedy")]).await);
@@ -633,13 +637,13 @@ mod tests {
         for host in 0..11 {
             let (activity, task) = open_with(&admission, &format!("10.2.0.{host}"), true).await;
             let request = activity.begin();
-            activity.know_as("shop", &format!("former {host}"), Some(&grant));
+            activity.mark_authenticated("shop", &format!("former {host}"), Some(&grant));
             former.push((activity, request, task));
         }
         // A proxy also uses this connection for another client.
         let (shared, _request, kept) = former.pop().expect("a connection");
         let _overlapping = shared.begin();
-        shared.know_as("bank", "teller", None);
+        shared.mark_authenticated("bank", "teller", None);
         is_withdrawn.store(true, Ordering::Relaxed);
         let mut present = Vec::new();
         for host in 0..4 {
@@ -668,7 +672,7 @@ mod tests {
             .admit(address("10.0.0.1"), false)
             .await
             .expect("room");
-        early.activity.know_as("user", "user", None);
+        early.activity.mark_authenticated("user", "user", None);
         drop(early);
         let late = admission
             .admit(address("10.0.0.1"), false)
@@ -676,7 +680,7 @@ mod tests {
             .expect("room")
             .activity
             .clone();
-        late.know_as("user", "user", None);
+        late.mark_authenticated("user", "user", None);
         assert_eq!(
             admission
                 .addresses
@@ -727,7 +731,7 @@ mod tests {
             .expect("room");
         let mut extensions = http::Extensions::new();
         extensions.insert(admitted.allowance().expect("there is a bound"));
-        let mut refused = |path| is_one_too_many(path, &mut extensions);
+        let mut refused = |path| exceeds_call_limit(path, &mut extensions);
         let range = "/etcdserverpb.KV/Range";
         assert_eq!(
             [refused(range), refused(range), refused(range)],
@@ -737,7 +741,7 @@ mod tests {
             assert!(!refused(path), "{path}");
         }
         assert!(
-            !is_one_too_many(range, &mut http::Extensions::new()),
+            !exceeds_call_limit(range, &mut http::Extensions::new()),
             "without a limit there is no refusal"
         );
         let other = admission

@@ -46,7 +46,7 @@ impl Repair {
     pub(crate) fn receive(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
         self.is_over |= bytes.is_empty();
-        while !self.is_over && self.look_at_frame() {}
+        while !self.is_over && self.inspect_frame() {}
         if self.is_over {
             self.ready.unsplit(self.received.split());
         }
@@ -66,7 +66,7 @@ impl Repair {
     }
 
     /// Inspects the next frame or a part of it. Returns false if it needs more bytes.
-    fn look_at_frame(&mut self) -> bool {
+    fn inspect_frame(&mut self) -> bool {
         if self.passing > 0 {
             let part = self
                 .received
@@ -109,7 +109,7 @@ pub(super) fn payload_bytes(&[high, middle, low, ..]: &[u8; FRAME_HEAD_BYTES]) -
 
 /// The headers frame with a valid authority; `None` if its own is valid.
 fn repaired(frame: &[u8]) -> Option<Vec<u8>> {
-    let (place, value) = authority(frame)?;
+    let (position, value) = authority(frame)?;
     if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
         return None;
     }
@@ -119,7 +119,7 @@ fn repaired(frame: &[u8]) -> Option<Vec<u8>> {
         .map(|byte| if is_of_name(byte) { *byte } else { b'-' })
         .collect();
     let value = [&string_head(allowed.len())[..], &allowed].concat();
-    let mut repaired = [&frame[..place.start], &value, &frame[place.end..]].concat();
+    let mut repaired = [&frame[..position.start], &value, &frame[position.end..]].concat();
     let length = repaired.len() - FRAME_HEAD_BYTES;
     let [.., high, middle, low] = length.to_be_bytes();
     repaired[..3].copy_from_slice(&[high, middle, low]);

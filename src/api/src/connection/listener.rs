@@ -5,22 +5,18 @@
 //! No connection above the limit is left waiting (`admission.rs`). The stop is bounded: connections
 //! that have not ended by the drain deadline are closed.
 
-use std::io;
-use std::net::SocketAddr;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use tokio::task::{JoinError, JoinSet};
-use tokio::time::{sleep, timeout};
+use net::socket::Socket;
+use net::tasks::{join_all, log_panic};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::connection::Connections;
 use crate::connection::admission::Admission;
 use crate::draining::Draining;
-use crate::socket::{Socket, Stream};
 use crate::wake_queue::Queueable;
-
-/// Pause after a lack of resources. An error such as "too many open files" persists until the
-/// process closes a file.
-const BACK_OFF: Duration = Duration::from_millis(50);
 
 /// Serves `listener` until the server drains, and then for up to `drain_deadline`.
 pub(crate) async fn serve(
@@ -35,10 +31,14 @@ pub(crate) async fn serve(
         tokio::select! {
             biased;
             () = draining.begun() => break,
-            Some(ended) = tasks.join_next(), if !tasks.is_empty() => report(ended),
-            (stream, address) = accept(&listener) => {
+            Some(ended) = tasks.join_next(), if !tasks.is_empty() => log_panic(ended),
+            (stream, address) = listener.accept() => {
+                // Clients of a Unix domain socket count as clients on the loopback address.
+                let address = address.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
                 let is_auth_on = connections.router.needs_authentication();
-                let Ok(admitted) = admission.admit(address.ip(), is_auth_on).await else { continue };
+                let Ok(admitted) = admission.admit(address.ip(), is_auth_on).await else {
+                    continue
+                };
                 let activity = admitted.activity.clone();
                 let connection = connections.clone();
                 let served = async move { connection.serve(stream, address, &admitted).await };
@@ -53,9 +53,7 @@ pub(crate) async fn serve(
 /// Waits for the connections, which close by themselves, until the deadline.
 async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Duration) {
     let all = async {
-        while let Some(ended) = tasks.join_next().await {
-            report(ended);
-        }
+        join_all(&mut tasks).await;
         connections.requests_ended().await;
     };
     if timeout(deadline, all).await.is_err() {
@@ -64,42 +62,5 @@ async fn drain(mut tasks: JoinSet<()>, connections: &Connections, deadline: Dura
             "closed connections whose requests did not end in time"
         );
         tasks.shutdown().await;
-    }
-}
-
-/// The next connection and its address.
-///
-/// # Cancel safety
-///
-/// No connection is lost when the future is dropped.
-async fn accept(listener: &Socket) -> (Stream, SocketAddr) {
-    loop {
-        match listener.accept().await {
-            Ok(accepted) => return accepted,
-            Err(error) if concerns_one_connection(&error) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept connections; trying again");
-                sleep(BACK_OFF).await;
-            }
-        }
-    }
-}
-
-/// Whether the peer disconnected before it was accepted. Such an error does not affect later
-/// connections.
-fn concerns_one_connection(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused
-            | io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-    )
-}
-
-fn report(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        tracing::error!(%error, "a connection's task panicked");
     }
 }

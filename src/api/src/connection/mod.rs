@@ -2,7 +2,7 @@
 //!
 //! Guarantees: a peer cannot occupy it without sending a request (deadlines for the preface and for
 //! HTTP/1 heads). The known floods of HTTP/2 end it (limits below). When the server drains, it
-//! answers the requests in progress, and refuses new ones (GOAWAY).
+//! responds to the requests in progress, and refuses new ones (GOAWAY).
 
 pub(crate) mod account;
 pub(crate) mod activity;
@@ -23,10 +23,11 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
-use cork::cork;
 use hyper::rt::Executor;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use net::cork::cork;
+use net::socket::Stream;
 use tls::{Acceptor, HandshakeWarnings, ServerStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -39,7 +40,6 @@ use crate::draining::Draining;
 use crate::options::Options;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
-use crate::socket::Stream;
 use crate::wake_queue::Queueable;
 
 /// Largest header list in bytes, as HTTP/2 counts it. Also the most that HTTP/1 buffers before the
@@ -152,18 +152,12 @@ impl Connections {
             audit: self.audit.take().map(|audit| (audit, address)),
         };
         match (stream, self.tls.clone()) {
-            (Stream::Unix(stream), None) => self.serve_plain(stream, caller).await,
-            (Stream::Unix(stream), Some(tls)) => {
+            (Stream::Right(stream), None) => self.serve_plain(stream, caller).await,
+            (Stream::Right(stream), Some(tls)) => {
                 self.serve_secured(&tls, tls.accept(stream), address, caller)
                     .await
             }
-            (Stream::Tcp(mut stream), tls) => {
-                // Nagle's algorithm would delay small answers until the last one is acknowledged:
-                // 40 ms per request.
-                if let Err(error) = stream.set_nodelay(true) {
-                    tracing::debug!(%error, "a connection ended before it began");
-                    return;
-                }
+            (Stream::Left(mut stream), tls) => {
                 let Some(tls) = tls else {
                     return self.serve_plain(stream, caller).await;
                 };
@@ -217,7 +211,11 @@ impl Connections {
         let opened = tokio::select! {
             biased;
             () = self.draining.begun() => return,
-            opened = protocol_sniff::open(stream, self.head_deadline, self.router.activity().clone()) => opened,
+            opened = protocol_sniff::open(
+                stream,
+                self.head_deadline,
+                self.router.activity().clone()
+            ) => opened,
         };
         let served = match opened {
             Ok(opened) => self.serve_opened(opened).await,

@@ -30,9 +30,9 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const READ_BYTES: usize = 4096;
 
 /// Time after which a connection lets other tasks run, although it could read more.
-const TURN: Duration = Duration::from_millis(2);
+const YIELD_AFTER: Duration = Duration::from_millis(2);
 
-/// etcd's answer to plain HTTP on a TLS port. Without it, curl would report unintelligible bytes.
+/// etcd's response to plain HTTP on a TLS port. Without it, curl would report unintelligible bytes.
 const WITHOUT_TLS: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
@@ -99,8 +99,8 @@ async fn read_head<S: AsyncRead + Unpin>(mut stream: S) -> io::Result<Opened<S>>
     })
 }
 
-/// Answers a client that sends plain HTTP to a TLS port, and leaves other connections untouched.
-/// HTTP begins with a capital letter, TLS never does.
+/// Responds to a client that sends plain HTTP to a TLS port, and leaves other connections
+/// untouched. HTTP begins with a capital letter, TLS never does.
 ///
 /// # Errors
 ///
@@ -111,7 +111,7 @@ pub(crate) async fn refuse_plain(stream: &mut TcpStream) -> io::Result<()> {
     if !first[0].is_ascii_uppercase() {
         return Ok(());
     }
-    // Unread bytes would reset the connection before the client has read the answer.
+    // Unread bytes would reset the connection before the client has read the response.
     let _ = stream.try_read(&mut [0; 4096]);
     stream.write_all(WITHOUT_TLS).await?;
     stream.shutdown().await?;
@@ -136,8 +136,8 @@ impl<S: AsyncRead + Unpin> Opened<S> {
                 self.repair = None;
                 break;
             }
-            let mut room = [0; READ_BYTES];
-            let mut received = ReadBuf::new(&mut room);
+            let mut buffer = [0; READ_BYTES];
+            let mut received = ReadBuf::new(&mut buffer);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut received))?;
             repair.receive(received.filled());
         }
@@ -153,7 +153,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
             let since = self.reading_since.take();
-            if since.is_some_and(|since| since.elapsed() >= TURN) {
+            if since.is_some_and(|since| since.elapsed() >= YIELD_AFTER) {
                 // Unlike a plain wake, this lets the runtime poll the sockets of other connections
                 // first.
                 ready!(pin!(yield_now()).poll(cx));
@@ -290,7 +290,7 @@ mod tests {
                 if other.is_finished() {
                     return true;
                 }
-                std::thread::sleep(TURN);
+                std::thread::sleep(YIELD_AFTER);
             }
             false
         });

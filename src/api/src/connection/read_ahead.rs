@@ -1,6 +1,6 @@
 //! The body of a stream of requests over HTTP/2, read ahead by a task of its own.
 //!
-//! A stream handles no requests while its client reads no answers. Each unread frame then keeps a
+//! A stream handles no requests while its client reads no responses. Each unread frame then keeps a
 //! whole buffer of the HTTP/2 library, and flow control counts only its payload. So the task copies
 //! all frames at once, into memory that counts in the pool of the request.
 

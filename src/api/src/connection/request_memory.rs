@@ -165,7 +165,7 @@ impl RequestMemory {
 }
 
 impl MemoryShare {
-    /// The pace of the pool. Its large and compressed messages take turns in it.
+    /// The pace of the pool. Its large and compressed messages share its permit.
     pub(crate) fn pace(&self) -> Arc<Pace> {
         Arc::clone(&self.all.shared.pace)
     }
@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_room_for_so_much_and_gets_it_back() {
+    fn an_address_has_capacity_for_so_much_and_gets_it_back() {
         let memory = RequestMemory::default();
         let mut calls: Vec<MemoryShare> = std::iter::from_fn(|| memory.of_call()).collect();
         assert_eq!(calls.len(), BYTES_MAX / CALL_BYTES);

@@ -1,5 +1,5 @@
-//! Limit of the memory that answers occupy in one pool (`account.rs`). A client can read its
-//! answers slowly or never, and keep idle streams and watchers open.
+//! Limit of the memory that responses occupy in one pool (`account.rs`). A client can read its
+//! responses slowly or never, and keep idle streams and watchers open.
 //!
 //! Large messages of streams get half of the limit, and wait for it. So they end no stream, and
 //! cause no refusal.
@@ -16,7 +16,7 @@ use crate::connection::account::Anonymous;
 /// Maximum number of bytes of one pool. Beyond that, its requests are refused.
 const BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// Bytes that a request occupies until its answer has ended.
+/// Bytes that a request occupies until its response has ended.
 const REQUEST_BYTES: usize = 8 * 1024;
 
 /// The same while authentication is on: the size of a REST watch, with its credentials and its
@@ -24,9 +24,10 @@ const REQUEST_BYTES: usize = 8 * 1024;
 const TENANT_REQUEST_BYTES: usize = 20 * 1024;
 
 /// The error for a pool that has reached the limit.
-pub(crate) const LIMIT_REACHED: &str = "memory limit reached: this user or address has too many requests, or does not read its answers";
+pub(crate) const LIMIT_REACHED: &str = "memory limit reached: this user or address has too many \
+    requests, or does not read its responses";
 
-/// The memory for the answers of one pool.
+/// The memory for the responses of one pool.
 #[derive(Debug)]
 pub(crate) struct ResponseMemory {
     /// The number of the pool. No other pool has it.
@@ -38,7 +39,7 @@ pub(crate) struct ResponseMemory {
 /// The share of large messages of streams.
 #[derive(Debug)]
 struct LargeShare {
-    turn: Semaphore,
+    permits: Semaphore,
     /// A permit for each free byte.
     free: Arc<Semaphore>,
     bytes_max: u32,
@@ -46,9 +47,9 @@ struct LargeShare {
 
 /// The right to encode a large message. A share has one, so at most one message is beyond it.
 #[derive(Debug)]
-pub(crate) struct TurnOfLarge<'a> {
+pub(crate) struct LargeResponsePermit<'a> {
     share: &'a LargeShare,
-    _turn: SemaphorePermit<'a>,
+    _permit: SemaphorePermit<'a>,
 }
 
 /// A large message with its part of the share.
@@ -99,12 +100,12 @@ impl ResponseMemory {
     }
 
     /// Waits until the earlier large messages of the pool are admitted.
-    pub(crate) async fn turn_of_large(&self) -> TurnOfLarge<'_> {
+    pub(crate) async fn large_response_permit(&self) -> LargeResponsePermit<'_> {
         let share = &self.large;
-        TurnOfLarge {
+        LargeResponsePermit {
             share,
-            _turn: share
-                .turn
+            _permit: share
+                .permits
                 .acquire()
                 .await
                 .expect("the semaphore is never closed"),
@@ -144,14 +145,14 @@ impl LargeShare {
     fn new(bytes: usize) -> Self {
         let bytes_max = u32::try_from(bytes).expect("a limit of a few GiB at most");
         Self {
-            turn: Semaphore::new(1),
+            permits: Semaphore::new(1),
             free: Arc::new(Semaphore::new(bytes)),
             bytes_max,
         }
     }
 }
 
-impl TurnOfLarge<'_> {
+impl LargeResponsePermit<'_> {
     /// Waits until the share has room for a message, or is empty. The returned bytes count until
     /// they are dropped.
     pub(crate) async fn admit(self, encoded: Bytes) -> Bytes {
@@ -218,13 +219,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_room_for_fewer_requests_with_authentication() {
+    fn an_address_has_capacity_for_fewer_requests_with_authentication() {
         let memory = ResponseMemory::default();
-        let room = |is_on| {
+        let capacity = |is_on| {
             std::iter::from_fn(|| memory.of_request(is_on).ok())
                 .collect::<Vec<_>>()
                 .len()
         };
-        assert_eq!((room(false), room(true)), (65_537, 26_215));
+        assert_eq!((capacity(false), capacity(true)), (65_537, 26_215));
     }
 }

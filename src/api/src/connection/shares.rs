@@ -1,10 +1,10 @@
 //! Fair shares of the connections. Authenticated connections have their own limit, below the limit
-//! of all connections. So every client finds a place to authenticate. At this limit, the tenant
+//! of all connections. So every client finds a slot to authenticate. At this limit, the tenant
 //! with the most connections loses one, from its user with the most.
 //!
 //! A client can get tokens for many subjects, and sometimes for many
 //! [tenants](model::Identity::tenant). So a small tenant loses no busy connection of its share.
-//! Instead, the new connection stays among the anonymous ones until a place is free.
+//! Instead, the new connection stays among the anonymous ones until a slot is free.
 //!
 //! Connections whose access tokens have expired are closed before all others. Their clients may no
 //! longer belong to the tenant.
@@ -21,7 +21,7 @@ use crate::connection::activity::{Activity, Priority};
 
 /// Number of connections that are compared to find one to close. Comparing all for each new
 /// connection would let a client that opens many occupy the processor.
-const LOOKED_AT_MAX: usize = 64;
+const EXAMINED_MAX: usize = 64;
 
 /// Number of equal parts of the limit. A tenant within one part keeps its connections with requests
 /// in progress.
@@ -54,15 +54,15 @@ pub(crate) struct Owner {
 pub(crate) struct Connections {
     pub(crate) by_number: BTreeMap<u64, Activity>,
     /// Start of the next search for a connection to close.
-    next_look: u64,
+    next_check: u64,
 }
 
 /// The open connections by their owners. Connections that need no authentication are not listed.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
-    /// The connections that are not authenticated yet, or that got no place in a share.
+    /// The connections that are not authenticated yet, or that got no slot in a share.
     pub(crate) anonymous: BTreeMap<u64, Activity>,
-    /// The owners of those that got no place.
+    /// The owners of those that got no slot.
     waiting: BTreeMap<u64, Owner>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
@@ -87,11 +87,11 @@ impl Connections {
     /// The connection with the lowest priority among the next few; `None` if none of them may be
     /// closed.
     pub(crate) fn least(&mut self) -> Option<u64> {
-        let before = self.by_number.range(..self.next_look);
-        let after = self.by_number.range(self.next_look..);
-        let looked_at: Vec<(&u64, &Activity)> = after.chain(before).take(LOOKED_AT_MAX).collect();
-        self.next_look = looked_at.last().map_or(0, |(number, _)| **number + 1);
-        least_of(looked_at.into_iter(), Activity::priority)
+        let before = self.by_number.range(..self.next_check);
+        let after = self.by_number.range(self.next_check..);
+        let examined: Vec<(&u64, &Activity)> = after.chain(before).take(EXAMINED_MAX).collect();
+        self.next_check = examined.last().map_or(0, |(number, _)| **number + 1);
+        least_of(examined.into_iter(), Activity::priority)
     }
 }
 
@@ -122,7 +122,7 @@ impl Shares {
     /// Closes one of the oldest anonymous connections. Returns whether it closed one.
     pub(crate) fn close_anonymous(&mut self) -> bool {
         let number = least_of(
-            self.anonymous.iter().take(LOOKED_AT_MAX),
+            self.anonymous.iter().take(EXAMINED_MAX),
             Activity::anonymous_priority,
         );
         number
@@ -239,7 +239,7 @@ impl Shares {
         Some(largest)
     }
 
-    /// Removes a connection. The oldest connection without a place gets its place.
+    /// Removes a connection. The oldest connection without a slot gets its slot.
     pub(crate) fn remove(&mut self, number: u64, owner: Option<&Owner>) {
         self.anonymous.remove(&number);
         self.waiting.remove(&number);

@@ -1,7 +1,7 @@
-//! The part of a request's body that its handler has not read. HTTP/2 allows an answer before the
+//! The part of a request's body that its handler has not read. HTTP/2 allows a response before the
 //! end of the request. But curl 7.88 and other clients treat that as a stream error, and lose the
-//! answer. With HTTP/1.1, an unread rest ends the connection, and the client's next request fails.
-//! So the server reads a small rest first.
+//! response. With HTTP/1.1, an unread rest ends the connection, and the client's next request
+//! fails. So the server reads a small rest first.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Watched {
     rest: Rest,
 }
 
-/// The place for the unread rest of a body.
+/// The slot for the unread rest of a body.
 #[derive(Clone)]
 pub(crate) struct Rest {
     body: Arc<Mutex<Option<RequestBody>>>,
@@ -57,8 +57,8 @@ pub(crate) fn watched(request: Request<RequestBody>) -> (Request<Watched>, Rest)
 
 impl Rest {
     /// Reads the rest if it is small. Otherwise, announces the end of an HTTP/1.1 connection in the
-    /// headers of the `answer`.
-    pub(crate) async fn read(self, answer: &mut HeaderMap) {
+    /// headers of the `response`.
+    pub(crate) async fn read(self, response: &mut HeaderMap) {
         let Some(mut body) = self.body.lock().take() else {
             return;
         };
@@ -73,7 +73,7 @@ impl Rest {
             false
         };
         if timeout(WAIT_MAX, reaches_end).await != Ok(true) && self.is_http1 {
-            answer.insert(CONNECTION, HeaderValue::from_static("close"));
+            response.insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Conversions from the model to the wire. Callers provide the headers. As in etcd, headers inside
-//! the answer of a transaction only have the revision.
+//! the response of a transaction only have the revision.
 
 use model::{
     DeleteResponse, Event, EventKind, KeyValue, OpResponse, PutResponse, RangeResponse, Revision,
     TxnResponse,
 };
-use node::{Selection, WatchEvents, beside_other_tasks};
+use node::{Selection, WatchEvents, block_in_place};
 use proto::mvccpb::event::EventType;
 use proto::{etcdserverpb as pb, mvccpb};
 
@@ -27,13 +27,13 @@ pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
 fn key_values(kvs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {
     let convert = |kvs: Vec<KeyValue>| kvs.into_iter().map(key_value).collect();
     if kvs.len() > AT_ONCE {
-        beside_other_tasks(|| convert(kvs))
+        block_in_place(|| convert(kvs))
     } else {
         convert(kvs)
     }
 }
 
-/// Converts the answer to a read.
+/// Converts the response to a read.
 pub(crate) fn range_response(
     header: pb::ResponseHeader,
     response: RangeResponse,
@@ -41,7 +41,7 @@ pub(crate) fn range_response(
     range_part(Some(header), response.kvs, response.more, response.count)
 }
 
-/// Converts a part of an answer to a read.
+/// Converts a part of a response to a read.
 pub(crate) fn range_part(
     header: Option<pb::ResponseHeader>,
     kvs: Vec<KeyValue>,
@@ -56,7 +56,7 @@ pub(crate) fn range_part(
     }
 }
 
-/// Converts the answer to a write.
+/// Converts the response to a write.
 pub(crate) fn put_response(header: pb::ResponseHeader, response: PutResponse) -> pb::PutResponse {
     pb::PutResponse {
         header: Some(header),
@@ -64,7 +64,7 @@ pub(crate) fn put_response(header: pb::ResponseHeader, response: PutResponse) ->
     }
 }
 
-/// Converts the answer to a deletion.
+/// Converts the response to a deletion.
 pub(crate) fn delete_response(
     header: pb::ResponseHeader,
     response: DeleteResponse,
@@ -76,7 +76,7 @@ pub(crate) fn delete_response(
     }
 }
 
-/// Converts the answer to a transaction.
+/// Converts the response to a transaction.
 pub(crate) fn txn_response(header: pb::ResponseHeader, response: TxnResponse) -> pb::TxnResponse {
     pb::TxnResponse {
         header: Some(header),
@@ -123,7 +123,7 @@ pub(crate) fn events(events: &WatchEvents) -> Vec<mvccpb::Event> {
     };
     let count: usize = events.selections().iter().map(Selection::len).sum();
     if count > AT_ONCE {
-        beside_other_tasks(convert)
+        block_in_place(convert)
     } else {
         convert()
     }

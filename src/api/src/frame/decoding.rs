@@ -1,5 +1,5 @@
-//! Turns for decoding. An address decodes its compressed and its large messages one at a time, with
-//! pauses. tonic only gets plain messages.
+//! Permits for decoding. An address decodes its compressed and its large messages one at a time,
+//! with pauses. tonic only gets plain messages.
 
 use std::sync::Arc;
 
@@ -10,23 +10,23 @@ use tonic::Status;
 use crate::grpc::Inflater;
 use crate::user_pace::Pace;
 
-/// Largest message in bytes that is decoded without a turn of its pool.
+/// Largest message in bytes that is decoded without a permit of its pool.
 pub(super) const AT_ONCE_BYTES: usize = 64 * 1024;
 
-/// Delivers bytes when it is the turn of their message. Dropping it ends the turn.
-pub(super) type Turn = mpsc::Receiver<Result<Bytes, Status>>;
+/// Delivers bytes when their message has a permit. Dropping it releases the permit.
+pub(super) type DecodePermit = mpsc::Receiver<Result<Bytes, Status>>;
 
-/// Holds back the end of a message until its turn in `pace`. With `inflater`, `bytes` are a whole
-/// compressed message, which may inflate to `bytes_max`.
+/// Holds back the end of a message until it has a permit of `pace`. With `inflater`, `bytes` are a
+/// whole compressed message, which may inflate to `bytes_max`.
 ///
-/// A separate task takes the turns, because a client can stop the polls of its stream.
-pub(super) fn turn(
+/// A separate task takes the permits, because a client can stop the polls of its stream.
+pub(super) fn acquire_permit(
     bytes: Bytes,
     inflater: Option<Inflater>,
     bytes_max: usize,
     pace: Option<Arc<Pace>>,
-) -> Turn {
-    let (sender, turn) = mpsc::channel(1);
+) -> DecodePermit {
+    let (sender, permit) = mpsc::channel(1);
     tokio::spawn(async move {
         let plain = match &inflater {
             Some(inflater) => tokio::select! {
@@ -46,5 +46,5 @@ pub(super) fn turn(
             None => decoding.await,
         }
     });
-    turn
+    permit
 }

@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::connection::read_ahead::RequestBody;
 use crate::connection::request_memory::MemoryShare;
 use crate::error::too_many_requests;
-use crate::frame::decoding::{AT_ONCE_BYTES, Turn, turn};
+use crate::frame::decoding::{AT_ONCE_BYTES, DecodePermit, acquire_permit};
 use crate::frame::limits::{Messages, bytes_max_of, too_large};
 use crate::gateway;
 use crate::grpc::Inflater;
@@ -50,10 +50,10 @@ pub(crate) struct Inbound<B> {
     inflater: Option<Inflater>,
     /// Received bytes of an incomplete compressed message.
     compressed: BytesMut,
-    /// The end of a message that waits for its turn.
-    waiting: Option<Turn>,
-    /// The turn in which tonic decodes the last message.
-    decoding: Option<Turn>,
+    /// The end of a message that waits for its permit.
+    waiting: Option<DecodePermit>,
+    /// The permit with which tonic decodes the last message.
+    decoding: Option<DecodePermit>,
 }
 
 impl<B> Inbound<B> {
@@ -125,25 +125,30 @@ impl<B> Inbound<B> {
             self.compressed.extend_from_slice(&piece);
             if is_complete {
                 let message = std::mem::take(&mut self.compressed).freeze();
-                self.wait_for_turn(message, self.inflater.clone());
+                self.wait_for_permit(message, self.inflater.clone());
             }
         } else if is_complete && largest > AT_ONCE_BYTES && !self.is_stream {
-            self.wait_for_turn(piece, None);
+            self.wait_for_permit(piece, None);
         } else {
             return Ok(piece);
         }
         Ok(Bytes::new())
     }
 
-    /// Holds back the end of a message until its turn. A stream has no turn while tonic decodes,
-    /// because a client can stop its polls. Its messages are small.
-    fn wait_for_turn(&mut self, bytes: Bytes, inflater: Option<Inflater>) {
+    /// Holds back the end of a message until it has a permit. A stream has no permit while tonic
+    /// decodes, because a client can stop its polls. Its messages are small.
+    fn wait_for_permit(&mut self, bytes: Bytes, inflater: Option<Inflater>) {
         let pace = self
             .share
             .as_ref()
             .filter(|_| !self.is_stream)
             .map(MemoryShare::pace);
-        self.waiting = Some(turn(bytes, inflater, self.message_bytes_max, pace));
+        self.waiting = Some(acquire_permit(
+            bytes,
+            inflater,
+            self.message_bytes_max,
+            pace,
+        ));
     }
 }
 
@@ -160,8 +165,8 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         // tonic polls again as soon as it has decoded a single request.
         self.decoding = None;
-        if let Some(turn) = &mut self.waiting {
-            let bytes = ready!(turn.poll_recv(cx))
+        if let Some(permit) = &mut self.waiting {
+            let bytes = ready!(permit.poll_recv(cx))
                 .unwrap_or_else(|| Err(Status::internal("the request was not decoded")));
             self.decoding = self.waiting.take();
             return Poll::Ready(Some(bytes.map(Frame::data)));

@@ -7,17 +7,17 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::Response;
 use http_body::{Body, Frame, SizeHint};
-use node::beside_other_tasks;
+use node::block_in_place;
 use prometheus_client::metrics::counter::Counter;
 
-use crate::large_messages::{LargeAnswer, LargeMessages};
+use crate::large_messages::{LargeMessages, LargeResponse};
 
 /// A response's body.
 #[derive(Debug)]
 pub(crate) struct Outbound<B> {
     body: B,
     sent: Counter,
-    /// Whether the next frame is that of a [`LargeAnswer`].
+    /// Whether the next frame is that of a [`LargeResponse`].
     is_large: bool,
     large: Option<LargeMessages>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Outbound<B> {
 impl<B> Outbound<B> {
     /// Adds the bytes of the response to `sent`.
     pub(crate) fn of(response: Response<B>, sent: Counter) -> Response<Self> {
-        let is_large = response.extensions().get::<LargeAnswer>().is_some();
+        let is_large = response.extensions().get::<LargeResponse>().is_some();
         // The gateway takes its lines itself.
         let large = response
             .extensions()
@@ -52,7 +52,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Outbound<B> {
         let is_large = std::mem::take(&mut self.is_large);
         let mut poll = || Pin::new(&mut self.body).poll_frame(cx);
         let polled = if is_large {
-            beside_other_tasks(poll)
+            block_in_place(poll)
         } else {
             poll()
         };

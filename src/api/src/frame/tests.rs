@@ -1,4 +1,4 @@
-//! Bodies of calls: limits, compression, turns and counters.
+//! Bodies of calls: limits, compression, permits and counters.
 
 use std::io::Write;
 
@@ -148,7 +148,8 @@ async fn a_message_of_empty_blocks_lets_other_messages_pass() {
     tokio::select! {
         biased;
         _ = &mut slow => panic!("the other message has waited"),
-        other = read(call_of(&memory, PUT, &[&gzipped(1, Compression::fast())])) => assert_eq!(other, Ok(message(1))),
+        other = read(call_of(&memory, PUT, &[&gzipped(1, Compression::fast())])) =>
+            assert_eq!(other, Ok(message(1))),
     }
     assert_eq!(slow.await, Ok(message(0)));
 }
@@ -200,19 +201,19 @@ async fn methods_for_small_messages_refuse_large_ones() {
 
 #[tokio::test]
 async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
-    let room = |memory: &RequestMemory| {
+    let capacity = |memory: &RequestMemory| {
         std::iter::from_fn(|| memory.of_call())
             .collect::<Vec<_>>()
             .len()
     };
     for sent in [message(100_000), gzipped(100_000, Compression::fast())] {
         let memory = RequestMemory::default();
-        let before = room(&memory);
+        let before = capacity(&memory);
         let mut body = call_of(&memory, STREAMS[0], &[&sent, &message(0)]);
         read_only(&mut body, 100_000 + 2 * PREFIX_BYTES).await;
-        assert!(room(&memory) <= before - 12);
+        assert!(capacity(&memory) <= before - 12);
         drop(body);
-        assert_eq!(room(&memory), before);
+        assert_eq!(capacity(&memory), before);
     }
 }
 
@@ -315,11 +316,11 @@ async fn only_streams_get_a_second_request() {
 async fn a_stream_of_requests_lets_other_tasks_run() {
     let requests = message(0).repeat(1280);
     let mut reading = std::pin::pin!(inbound(STREAMS[0], &[&requests]).collect());
-    let mut turns = 0;
+    let mut polls = 0;
     let read = std::future::poll_fn(|cx| {
-        turns += 1;
+        polls += 1;
         reading.as_mut().poll(cx)
     });
     assert_eq!(read.await.expect("requests").to_bytes(), requests);
-    assert!(turns >= 10, "{turns} turns");
+    assert!(polls >= 10, "{polls} turns");
 }

@@ -1,21 +1,15 @@
 //! The deadline of a call: the header `Grpc-Timeout`, as in grpc-gateway. It covers the whole
-//! answer, even a stream.
+//! response, even a stream.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame};
+use net::grpc_timeout::{HEADER, parse};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
-
-const HEADER: &str = "grpc-timeout";
-
-/// Longest timeout: a year. A longer one counts as none, because timers overflow near the end of
-/// the clock.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The deadline of a request; `None` without one.
 ///
@@ -32,21 +26,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
             "invalid grpc-timeout: expected a number followed by H, M, S, m, u or n",
         )
     })?;
-    Ok((duration <= TIMEOUT_MAX).then(|| Instant::now() + duration))
-}
-
-fn parse(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number: u64 = number.parse().ok()?;
-    Some(match unit {
-        "H" => Duration::from_secs(number.saturating_mul(3600)),
-        "M" => Duration::from_secs(number.saturating_mul(60)),
-        "S" => Duration::from_secs(number),
-        "m" => Duration::from_millis(number),
-        "u" => Duration::from_micros(number),
-        "n" => Duration::from_nanos(number),
-        _ => return None,
-    })
+    Ok(Some(Instant::now() + duration))
 }
 
 /// The status after the deadline, with Go's text.
@@ -87,35 +67,5 @@ impl<B: Body<Data = Bytes, Error = Status> + Unpin> Body for Until<B> {
         };
         ready!(deadline.as_mut().poll(cx));
         Poll::Ready(Some(Err(exceeded())))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_timeout_is_a_number_and_a_unit() {
-        for (text, expected) in [
-            ("2H", Some(Duration::from_secs(7200))),
-            ("3M", Some(Duration::from_secs(180))),
-            ("5S", Some(Duration::from_secs(5))),
-            ("100m", Some(Duration::from_millis(100))),
-            ("7u", Some(Duration::from_micros(7))),
-            ("9n", Some(Duration::from_nanos(9))),
-            ("", None),
-            ("S", None),
-            ("5", None),
-            ("5s", None),
-            ("-5S", None),
-            ("5ä", None),
-        ] {
-            assert_eq!(parse(text), expected, "{text}");
-        }
-        let mut headers = HeaderMap::new();
-        for endless in ["18446744073709551615H", "9223372036000000000S"] {
-            headers.insert(HEADER, endless.parse().expect("a value"));
-            assert_eq!(of(&headers).expect("a timeout"), None);
-        }
     }
 }

@@ -36,12 +36,12 @@ struct StreamError<'a> {
 
 /// The response for a failed call.
 pub(crate) fn refusal(status: &Status) -> Response {
-    answer(http_status_of(status), status.code(), status.message())
+    respond(http_status_of(status), status.code(), status.message())
 }
 
 /// The response for a request without a method: the text of `http`, and its gRPC code.
 pub(crate) fn no_route(http: StatusCode, code: Code) -> Response {
-    answer(http, code, http.canonical_reason().unwrap_or_default())
+    respond(http, code, http.canonical_reason().unwrap_or_default())
 }
 
 /// The last line of a stream that fails after it has begun.
@@ -60,7 +60,7 @@ pub(crate) fn last_line(status: &Status) -> Bytes {
     line.into()
 }
 
-fn answer(http: StatusCode, code: Code, message: &str) -> Response {
+fn respond(http: StatusCode, code: Code, message: &str) -> Response {
     let body = to_json(&Refusal {
         error: message,
         code: code.into(),

@@ -66,7 +66,7 @@ pub(crate) fn objects(text: &[u8]) -> usize {
 ///
 /// # Errors
 ///
-/// `Internal`: a service of this server has answered with another type of message.
+/// `Internal`: a service of this server has responded with another type of message.
 pub(crate) fn write(
     descriptor: &MessageDescriptor,
     encoded: Bytes,
@@ -91,7 +91,7 @@ pub(crate) fn write(
 }
 
 /// The only field of a message with its type and content, if that field is a message too. Each
-/// answer in a transaction has this form.
+/// response in a transaction has this form.
 fn wrapped(
     descriptor: &MessageDescriptor,
     mut encoded: Bytes,
@@ -261,7 +261,7 @@ mod tests {
             format!(r#"{{"response_txn":{{"succeeded":true,"responses":[{range},{range}]}}}}"#);
         let encoded = Bytes::from(
             parse(&operation, json.as_bytes())
-                .expect("an answer")
+                .expect("a response")
                 .encode_to_vec(),
         );
         let mut text = BytesMut::new();
@@ -289,24 +289,17 @@ mod tests {
             .expect("a message of etcd's");
         let good = br#"{"compare":[{"key":"YQ==","result":"EQUAL","target":1,"mod_revision":"7"}],
             "success":[{"requestPut":{"key":"YQ==","lease":3}}],"failure":[{"request_range":{"key":"AA==","limit":"-1"}}]}"#;
-        fuzz::run(
-            "bodies of the gateway",
-            vec![good.to_vec()],
-            |input| match parse(&transaction, input) {
-                Ok(message) => {
-                    let mut text = BytesMut::new();
-                    write(&transaction, message.encode_to_vec().into(), &mut text)
-                        .expect("a message can be written");
-                    let again = parse(&transaction, &text).expect("the written JSON is valid");
-                    assert_eq!(
-                        again.encode_to_vec(),
-                        message.encode_to_vec(),
-                        "the message is unchanged"
-                    );
-                    "a message".to_owned()
-                }
-                Err(status) => status.message().to_owned(),
-            },
-        );
+        bolero::check!()
+            .with_generator(testkit::Edits::of([good]))
+            .for_each(|input| {
+                let Ok(message) = parse(&transaction, input) else {
+                    return;
+                };
+                let mut text = BytesMut::new();
+                write(&transaction, message.encode_to_vec().into(), &mut text)
+                    .expect("a message can be written");
+                let again = parse(&transaction, &text).expect("the written JSON is valid");
+                assert_eq!(again.encode_to_vec(), message.encode_to_vec());
+            });
     }
 }

@@ -10,13 +10,13 @@ pub(crate) struct Objects {
     /// Number of inspected bytes of `text`.
     seen: usize,
     depth: usize,
-    place: Place,
+    state: ParserState,
     bytes_max: usize,
 }
 
 /// The position of the next byte within an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ParserState {
     Structure,
     Text,
     /// The byte after a backslash.
@@ -30,7 +30,7 @@ impl Objects {
             text: BytesMut::new(),
             seen: 0,
             depth: 0,
-            place: Place::Structure,
+            state: ParserState::Structure,
             bytes_max,
         }
     }
@@ -93,14 +93,14 @@ impl Objects {
 
     /// Advances by one byte. Returns whether it ends an object.
     fn ends_with(&mut self, byte: u8) -> bool {
-        self.place = match (self.place, byte) {
-            (Place::Structure, b'"') => Place::Text,
-            (Place::Text, b'"') => Place::Structure,
-            (Place::Text, b'\\') => Place::Escape,
-            (Place::Escape, _) => Place::Text,
-            (place, _) => place,
+        self.state = match (self.state, byte) {
+            (ParserState::Structure, b'"') => ParserState::Text,
+            (ParserState::Text, b'"') => ParserState::Structure,
+            (ParserState::Text, b'\\') => ParserState::Escape,
+            (ParserState::Escape, _) => ParserState::Text,
+            (state, _) => state,
         };
-        if self.place == Place::Structure {
+        if self.state == ParserState::Structure {
             match byte {
                 b'{' => self.depth += 1,
                 b'}' => self.depth = self.depth.saturating_sub(1),

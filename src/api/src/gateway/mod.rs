@@ -5,12 +5,12 @@
 //! descriptors of the API. Streams and errors have the format of grpc-gateway, which etcd's clients
 //! know. The size of bodies is limited, and so is the time for them to arrive.
 
-mod answer;
 mod deadline;
 mod error;
 mod json;
 mod messages;
 mod requests;
+mod response;
 mod routes;
 mod sender;
 #[cfg(test)]
@@ -32,10 +32,10 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use crate::audit::Trail;
+use crate::audit::SharedOrigin;
 use crate::auth::Credentials;
 use crate::auth::caller::ClientCertificate;
-use crate::connection::admission::is_one_too_many;
+use crate::connection::admission::exceeds_call_limit;
 use crate::connection::request_memory::RequestMemory;
 use crate::error::too_many_requests;
 use crate::frame::{Inbound, Outbound, bytes_max_of};
@@ -91,22 +91,23 @@ async fn call(
     if request.method() != http::Method::POST {
         return error::no_route(http::StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented);
     }
-    let answer = match deadline::of(request.headers()) {
+    let response = match deadline::of(request.headers()) {
         Ok(Some(deadline)) => {
-            let answer =
+            let response =
                 timeout_at(deadline, gateway.forward(route, request, Some(deadline))).await;
-            answer.unwrap_or_else(|_| Err(deadline::exceeded()))
+            response.unwrap_or_else(|_| Err(deadline::exceeded()))
         }
         Ok(None) => gateway.forward(route, request, None).await,
         Err(status) => Err(status),
     };
-    answer.unwrap_or_else(|status| error::refusal(&status))
+    response.unwrap_or_else(|status| error::refusal(&status))
 }
 
-/// etcd's answer to a client certificate with a name. It does not identify the caller here, because
-/// it may belong to a proxy.
+/// etcd's response to a client certificate with a name. It does not identify the caller here,
+/// because it may belong to a proxy.
 fn named_by_certificate() -> Response {
-    let text = "The JSON API does not authenticate by the name in a client certificate: use a certificate without a name, or gRPC.\n";
+    let text = "The JSON API does not authenticate by the name in a client certificate: use a \
+        certificate without a name, or gRPC.\n";
     (http::StatusCode::BAD_REQUEST, text).into_response()
 }
 
@@ -125,10 +126,10 @@ impl Gateway {
             ..
         } = self;
         let (mut parts, body) = request.into_parts();
-        if is_one_too_many(route.grpc_path.path(), &mut parts.extensions) {
+        if exceeds_call_limit(route.grpc_path.path(), &mut parts.extensions) {
             return Err(too_many_requests());
         }
-        Trail::translate(&mut parts.extensions);
+        SharedOrigin::translate(&mut parts.extensions);
         if route.responses == Responses::Stream {
             parts.extensions.insert(JsonLines {
                 output: route.output.clone(),
@@ -172,6 +173,6 @@ impl Gateway {
             }
             Err(never) => match never {},
         };
-        answer::translate(route, response, sender).await
+        response::translate(route, response, sender).await
     }
 }

@@ -37,7 +37,7 @@ const JSON_FACTOR: usize = 2;
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;
 
-/// Largest text in bytes, with those for its objects, that is converted without a turn of its
+/// Largest text in bytes, with those for its objects, that is converted without a permit of its
 /// sender.
 const AT_ONCE_BYTES: usize = 64 * 1024;
 
@@ -182,7 +182,7 @@ impl Reading {
                 Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => {
                     return Err(too_many_requests());
                 }
-                // A client that disconnects in the middle needs no answer.
+                // A client that disconnects in the middle needs no response.
                 Some(Err(_)) => return Ok(None),
                 None if self.objects.is_empty() => return Ok(None),
                 None => {
@@ -207,7 +207,7 @@ mod tests {
     use crate::user_pace::Paces;
 
     #[tokio::test]
-    async fn a_short_text_with_many_objects_waits_for_a_turn() {
+    async fn a_short_text_with_many_objects_waits_for_a_permit() {
         let routes = Routes::new();
         let sender = Sender {
             address: Paces::default().of(""),

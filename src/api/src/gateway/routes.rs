@@ -133,8 +133,8 @@ mod tests {
                 (true, false) => "client_stream",
                 (true, true) => "bidi_stream",
             };
-            let [(_, told), ..] = method.labels();
-            assert_eq!(told, kind, "{method}");
+            let [(_, label), ..] = method.labels();
+            assert_eq!(label, kind, "{method}");
             assert_eq!(
                 method.json_paths().is_empty(),
                 described.name() == WITHOUT_ROUTE,

@@ -1,4 +1,4 @@
-//! The sender of a request, in whose turns the gateway converts large messages.
+//! The sender of a request, with whose permits the gateway converts large messages.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::grpc::ServiceContext;
 use crate::user_pace::Pace;
 
 /// A user, or an address if the request has no user. Tenants can share an address, so a user has
-/// its own turns.
+/// its own permits.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     /// The pace of the address.

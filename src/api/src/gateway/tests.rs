@@ -22,7 +22,7 @@ fn request<M: Message + Default>(path: &str, text: &str) -> Result<M, tonic::Sta
     Ok(M::decode(&frame[PREFIX_BYTES..]).expect("a message"))
 }
 
-/// The JSON of the answer `message` at `path`.
+/// The JSON of the response `message` at `path`.
 fn response(path: &str, message: &impl Message) -> String {
     let routes = Routes::new();
     let mut text = BytesMut::new();
@@ -98,7 +98,7 @@ fn what_is_no_request_is_refused() {
 }
 
 #[test]
-fn one_of_many_is_said_by_its_name() {
+fn one_of_many_is_reported_by_its_name() {
     let txn: TxnRequest = request(
         "kv/txn",
         r#"{"compare":[{"target":"VALUE","result":"EQUAL","key":"Zm9v","value":"YmFy"}],"success":[{"requestPut":{"key":"Zm9v"}}]}"#,

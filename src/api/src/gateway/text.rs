@@ -1,4 +1,4 @@
-//! The text of an answer's messages: a JSON object, which in a stream has a line of its own.
+//! The text of a response's messages: a JSON object, which in a stream has a line of its own.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl JsonLines {
     ///
     /// # Errors
     ///
-    /// As [`json::write`].
+    /// `Internal`: the frame has another type of message. End the response with this status.
     pub(crate) async fn of_frame(&self, frame: Bytes, pace: &Arc<Pace>) -> Result<Bytes, Status> {
         self.sent.inc_by(frame.len() as u64);
         line(self.output.clone(), frame.slice(PREFIX_BYTES..), async {

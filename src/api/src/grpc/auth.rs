@@ -9,10 +9,10 @@ use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
 use tonic::{Request, Status};
 
-use crate::audit::{AuditedAnswer, AuditedRequest};
+use crate::audit::{AuditedRequest, AuditedResponse};
 use crate::auth::logins::Login;
 use crate::error::status;
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::methods::Method;
 
 /// The Auth service.
@@ -45,16 +45,17 @@ impl Auth {
         Ok(Some(self.context.header(revision)))
     }
 
-    /// Executes the command that `command` makes of the request. The answer has only a header.
-    async fn change<T: AuditedRequest, A: AuditedAnswer>(
+    /// Executes the command that `command` makes of the request. The response has only a header.
+    async fn change<T: AuditedRequest, A: AuditedResponse>(
         &self,
         method: Method,
         request: Request<T>,
         command: impl FnOnce(T) -> AuthCommand,
-        answer: impl FnOnce(Option<pb::ResponseHeader>) -> A,
-    ) -> Answer<A> {
-        let change = async |caller, asked| self.execute(caller, command(asked)).await.map(answer);
-        self.context.answer(method, request, change).await
+        response: impl FnOnce(Option<pb::ResponseHeader>) -> A,
+    ) -> GrpcResult<A> {
+        let change =
+            async |caller, request| self.execute(caller, command(request)).await.map(response);
+        self.context.respond(method, request, change).await
     }
 
     /// Hashes the password of a request. Refuses a request that has only a hash, because its user
@@ -111,7 +112,7 @@ impl pb::auth_server::Auth for Auth {
     async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
-    ) -> Answer<pb::AuthEnableResponse> {
+    ) -> GrpcResult<pb::AuthEnableResponse> {
         self.change(
             Method::AuthEnable,
             request,
@@ -124,7 +125,7 @@ impl pb::auth_server::Auth for Auth {
     async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
-    ) -> Answer<pb::AuthDisableResponse> {
+    ) -> GrpcResult<pb::AuthDisableResponse> {
         self.change(
             Method::AuthDisable,
             request,
@@ -137,10 +138,10 @@ impl pb::auth_server::Auth for Auth {
     async fn auth_status(
         &self,
         request: Request<pb::AuthStatusRequest>,
-    ) -> Answer<pb::AuthStatusResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthStatusResponse> {
+        let result = self
             .context
-            .answer(Method::AuthStatus, request, async |caller, _| {
+            .respond(Method::AuthStatus, request, async |caller, _| {
                 let auth = self
                     .context
                     .handle()
@@ -156,16 +157,16 @@ impl pb::auth_server::Auth for Auth {
                     auth_revision,
                 })
             });
-        answered.await
+        result.await
     }
 
     /// Logs a user in. The request needs no token.
     async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
-    ) -> Answer<pb::AuthenticateResponse> {
+    ) -> GrpcResult<pb::AuthenticateResponse> {
         let call = self.context.unary(Method::Authenticate, &request);
-        let answer = async {
+        let response = async {
             self.context.admit(request.metadata())?;
             let login = self
                 .context
@@ -186,22 +187,22 @@ impl pb::auth_server::Auth for Auth {
                 token,
             })
         };
-        call.answer(answer.await)
+        call.respond(response.await)
     }
 
     async fn user_add(
         &self,
         request: Request<pb::AuthUserAddRequest>,
-    ) -> Answer<pb::AuthUserAddResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthUserAddResponse> {
+        let result = self
             .context
-            .answer(Method::UserAdd, request, async |caller, asked| {
+            .respond(Method::UserAdd, request, async |caller, request| {
                 let pb::AuthUserAddRequest {
                     name,
                     password,
                     options,
                     hashed_password,
-                } = asked;
+                } = request;
                 let has_password = !options.is_some_and(|options| options.no_password);
                 let password = if has_password {
                     Some(self.hash(password, &hashed_password).await?)
@@ -213,21 +214,21 @@ impl pb::auth_server::Auth for Auth {
                     .await?;
                 Ok(pb::AuthUserAddResponse { header })
             });
-        answered.await
+        result.await
     }
 
     async fn user_get(
         &self,
         request: Request<pb::AuthUserGetRequest>,
-    ) -> Answer<pb::AuthUserGetResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthUserGetResponse> {
+        let result = self
             .context
-            .answer(Method::UserGet, request, async |caller, asked| {
+            .respond(Method::UserGet, request, async |caller, request| {
                 let roles = self
                     .context
                     .handle()
                     .auth()
-                    .user_roles(&caller, &asked.name)
+                    .user_roles(&caller, &request.name)
                     .await
                     .map_err(status)?;
                 Ok(pb::AuthUserGetResponse {
@@ -235,16 +236,16 @@ impl pb::auth_server::Auth for Auth {
                     roles,
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn user_list(
         &self,
         request: Request<pb::AuthUserListRequest>,
-    ) -> Answer<pb::AuthUserListResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthUserListResponse> {
+        let result = self
             .context
-            .answer(Method::UserList, request, async |caller, _| {
+            .respond(Method::UserList, request, async |caller, _| {
                 let auth = self
                     .context
                     .handle()
@@ -257,15 +258,15 @@ impl pb::auth_server::Auth for Auth {
                     users: auth.users().map(str::to_owned).collect(),
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Answer<pb::AuthUserDeleteResponse> {
+    ) -> GrpcResult<pb::AuthUserDeleteResponse> {
         let command =
-            |asked: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: asked.name };
+            |request: pb::AuthUserDeleteRequest| AuthCommand::UserDelete { name: request.name };
         self.change(Method::UserDelete, request, command, |header| {
             pb::AuthUserDeleteResponse { header }
         })
@@ -275,17 +276,19 @@ impl pb::auth_server::Auth for Auth {
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        let answered = self.context.answer(
+    ) -> GrpcResult<pb::AuthUserChangePasswordResponse> {
+        let result = self.context.respond(
             Method::UserChangePassword,
             request,
-            async |caller, asked| {
-                let password = self.hash(asked.password, &asked.hashed_password).await?;
+            async |caller, request| {
+                let password = self
+                    .hash(request.password, &request.hashed_password)
+                    .await?;
                 let header = self
                     .execute(
                         caller,
                         AuthCommand::UserChangePassword {
-                            name: asked.name,
+                            name: request.name,
                             password,
                         },
                     )
@@ -293,13 +296,13 @@ impl pb::auth_server::Auth for Auth {
                 Ok(pb::AuthUserChangePasswordResponse { header })
             },
         );
-        answered.await
+        result.await
     }
 
     async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Answer<pb::AuthUserGrantRoleResponse> {
+    ) -> GrpcResult<pb::AuthUserGrantRoleResponse> {
         let command =
             |pb::AuthUserGrantRoleRequest { user, role }| AuthCommand::UserGrantRole { user, role };
         self.change(Method::UserGrantRole, request, command, |header| {
@@ -311,7 +314,7 @@ impl pb::auth_server::Auth for Auth {
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Answer<pb::AuthUserRevokeRoleResponse> {
+    ) -> GrpcResult<pb::AuthUserRevokeRoleResponse> {
         let command = |pb::AuthUserRevokeRoleRequest { name, role }| AuthCommand::UserRevokeRole {
             user: name,
             role,
@@ -325,8 +328,8 @@ impl pb::auth_server::Auth for Auth {
     async fn role_add(
         &self,
         request: Request<pb::AuthRoleAddRequest>,
-    ) -> Answer<pb::AuthRoleAddResponse> {
-        let command = |asked: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: asked.name };
+    ) -> GrpcResult<pb::AuthRoleAddResponse> {
+        let command = |request: pb::AuthRoleAddRequest| AuthCommand::RoleAdd { name: request.name };
         self.change(Method::RoleAdd, request, command, |header| {
             pb::AuthRoleAddResponse { header }
         })
@@ -336,15 +339,15 @@ impl pb::auth_server::Auth for Auth {
     async fn role_get(
         &self,
         request: Request<pb::AuthRoleGetRequest>,
-    ) -> Answer<pb::AuthRoleGetResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthRoleGetResponse> {
+        let result = self
             .context
-            .answer(Method::RoleGet, request, async |caller, asked| {
+            .respond(Method::RoleGet, request, async |caller, request| {
                 let permissions = self
                     .context
                     .handle()
                     .auth()
-                    .role_permissions(&caller, &asked.role)
+                    .role_permissions(&caller, &request.role)
                     .await
                     .map_err(status)?;
                 Ok(pb::AuthRoleGetResponse {
@@ -352,16 +355,16 @@ impl pb::auth_server::Auth for Auth {
                     perm: permissions.into_iter().map(to_wire).collect(),
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,
-    ) -> Answer<pb::AuthRoleListResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::AuthRoleListResponse> {
+        let result = self
             .context
-            .answer(Method::RoleList, request, async |caller, _| {
+            .respond(Method::RoleList, request, async |caller, _| {
                 let auth = self
                     .context
                     .handle()
@@ -374,15 +377,15 @@ impl pb::auth_server::Auth for Auth {
                     roles: auth.roles().map(str::to_owned).collect(),
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Answer<pb::AuthRoleDeleteResponse> {
+    ) -> GrpcResult<pb::AuthRoleDeleteResponse> {
         let command =
-            |asked: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: asked.role };
+            |request: pb::AuthRoleDeleteRequest| AuthCommand::RoleDelete { name: request.role };
         self.change(Method::RoleDelete, request, command, |header| {
             pb::AuthRoleDeleteResponse { header }
         })
@@ -392,14 +395,14 @@ impl pb::auth_server::Auth for Auth {
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
-        let answered = self.context.answer(
+    ) -> GrpcResult<pb::AuthRoleGrantPermissionResponse> {
+        let result = self.context.respond(
             Method::RoleGrantPermission,
             request,
-            async |caller, asked| {
-                let permission = from_wire(asked.perm).map_err(status)?;
+            async |caller, request| {
+                let permission = from_wire(request.perm).map_err(status)?;
                 let command = AuthCommand::RoleGrantPermission {
-                    role: asked.name,
+                    role: request.name,
                     permission,
                 };
                 Ok(pb::AuthRoleGrantPermissionResponse {
@@ -407,13 +410,13 @@ impl pb::auth_server::Auth for Auth {
                 })
             },
         );
-        answered.await
+        result.await
     }
 
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
+    ) -> GrpcResult<pb::AuthRoleRevokePermissionResponse> {
         let command = |pb::AuthRoleRevokePermissionRequest {
                            role,
                            key,

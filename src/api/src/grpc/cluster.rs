@@ -7,7 +7,7 @@ use tonic::{Request, Status};
 
 use crate::error::{members_status, status};
 use crate::grpc::peer_urls::check_peer_urls;
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::methods::Method;
 
 /// The Cluster service.
@@ -36,7 +36,7 @@ impl Cluster {
         changed.map(members).map_err(members_status)
     }
 
-    /// The header of this service's answers. It has no revision, because they are not about the
+    /// The header of this service's responses. It has no revision, because they are not about the
     /// store.
     fn header(&self) -> Option<pb::ResponseHeader> {
         Some(self.context.header(Revision::ZERO))
@@ -59,10 +59,10 @@ impl pb::cluster_server::Cluster for Cluster {
     async fn member_list(
         &self,
         request: Request<pb::MemberListRequest>,
-    ) -> Answer<pb::MemberListResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::MemberListResponse> {
+        let result = self
             .context
-            .answer(Method::MemberList, request, async |_, request| {
+            .respond(Method::MemberList, request, async |_, request| {
                 if request.linearizable {
                     self.context
                         .handle()
@@ -76,16 +76,16 @@ impl pb::cluster_server::Cluster for Cluster {
                     members,
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
-    ) -> Answer<pb::MemberAddResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::MemberAddResponse> {
+        let result = self
             .context
-            .answer(Method::MemberAdd, request, async |caller, request| {
+            .respond(Method::MemberAdd, request, async |caller, request| {
                 let pb::MemberAddRequest {
                     peer_ur_ls,
                     is_learner,
@@ -112,16 +112,16 @@ impl pb::cluster_server::Cluster for Cluster {
                     members: all,
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
-    ) -> Answer<pb::MemberRemoveResponse> {
-        let answered =
+    ) -> GrpcResult<pb::MemberRemoveResponse> {
+        let result =
             self.context
-                .answer(Method::MemberRemove, request, async |caller, request| {
+                .respond(Method::MemberRemove, request, async |caller, request| {
                     let members = self
                         .change(&caller, MemberChange::Remove(MemberId::new(request.id)))
                         .await?;
@@ -130,16 +130,16 @@ impl pb::cluster_server::Cluster for Cluster {
                         members,
                     })
                 });
-        answered.await
+        result.await
     }
 
     async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
-    ) -> Answer<pb::MemberUpdateResponse> {
-        let answered =
+    ) -> GrpcResult<pb::MemberUpdateResponse> {
+        let result =
             self.context
-                .answer(Method::MemberUpdate, request, async |caller, request| {
+                .respond(Method::MemberUpdate, request, async |caller, request| {
                     let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
                     check_peer_urls(&peer_ur_ls)?;
                     let change = MemberChange::Update {
@@ -151,16 +151,16 @@ impl pb::cluster_server::Cluster for Cluster {
                         members: self.change(&caller, change).await?,
                     })
                 });
-        answered.await
+        result.await
     }
 
     async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
-    ) -> Answer<pb::MemberPromoteResponse> {
-        let answered =
+    ) -> GrpcResult<pb::MemberPromoteResponse> {
+        let result =
             self.context
-                .answer(Method::MemberPromote, request, async |caller, request| {
+                .respond(Method::MemberPromote, request, async |caller, request| {
                     let members = self
                         .change(&caller, MemberChange::Promote(MemberId::new(request.id)))
                         .await?;
@@ -169,6 +169,6 @@ impl pb::cluster_server::Cluster for Cluster {
                         members,
                     })
                 });
-        answered.await
+        result.await
     }
 }

@@ -97,7 +97,7 @@ impl Services {
         }
     }
 
-    /// Answers a gRPC request.
+    /// Responds to a gRPC request.
     pub(crate) fn call(&self, request: Request<CallBody>) -> ResponseFuture {
         match service_name(request.uri().path()) {
             KvServer::<()>::NAME => self.kv.clone().call(request),

@@ -10,12 +10,12 @@ use crate::error::status;
 use crate::grpc::service_context::ServiceContext;
 use crate::version;
 
-/// Answers a request.
+/// Responds to a request.
 ///
 /// # Errors
 ///
 /// The version is invalid or not the one before the cluster's, or another downgrade is in progress.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     context: &ServiceContext,
     caller: Identity,
     pb::DowngradeRequest { action, version }: pb::DowngradeRequest,
@@ -57,7 +57,7 @@ pub(crate) async fn answer(
     })
 }
 
-/// The downgrade in the answer of `Status`.
+/// The downgrade in the response of `Status`.
 pub(crate) fn info(context: &ServiceContext) -> pb::DowngradeInfo {
     let target = context.handle().maintenance().downgrade_target();
     pb::DowngradeInfo {

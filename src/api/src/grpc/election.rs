@@ -19,10 +19,10 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
 use crate::convert;
-use crate::grpc::conversation::{Conversation, StreamCall};
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::stream_handler::{StreamCall, StreamHandler};
 use crate::methods::Method;
 
 /// etcd's error for a caller that does not lead.
@@ -52,7 +52,7 @@ impl Election {
         Self { context }
     }
 
-    async fn answer_campaign(
+    async fn serve_campaign(
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<pb::CampaignResponse, Status> {
@@ -75,7 +75,7 @@ impl Election {
         self.context
             .handle()
             .locks()
-            .check_line(&caller, &prefix)
+            .check_wait_queue(&caller, &prefix)
             .map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = CampaignRequest {
@@ -84,7 +84,7 @@ impl Election {
             value,
             about: None,
             wait: AS_LONG_AS_IT_TAKES,
-            keep_place: false,
+            keep_position: false,
         };
         let tenant = caller.tenant().to_owned();
         let campaign = pin!(self.context.handle().elections().campaign(caller, request));
@@ -148,7 +148,7 @@ impl Election {
         {
             return Ok(None);
         }
-        handle.locks().check_line(&caller, &prefix)?;
+        handle.locks().check_wait_queue(&caller, &prefix)?;
         let (revision, outcome) = handle
             .run(
                 caller,
@@ -194,19 +194,19 @@ struct Observation {
     follower: KeyFollower,
     end: StreamEnd,
     /// The last leader in the stream.
-    told: Option<KeyValue>,
+    last_sent: Option<KeyValue>,
 }
 
 impl Observation {
     /// The leader, if the stream has not sent it yet.
-    async fn untold(&mut self) -> Option<KeyValue> {
+    async fn unsent(&mut self) -> Option<KeyValue> {
         let keys = self.follower.keys();
         // A leader remains while its key does, because new keys are younger.
-        let same = |told: &KeyValue| {
-            keys.get(&told.key)
-                .filter(|now| now.create_revision == told.create_revision)
+        let same = |last_sent: &KeyValue| {
+            keys.get(&last_sent.key)
+                .filter(|now| now.create_revision == last_sent.create_revision)
         };
-        let head = match self.told.as_ref().and_then(same) {
+        let head = match self.last_sent.as_ref().and_then(same) {
             Some(head) => head,
             None => {
                 // The search takes all keys, and a stream that is behind would search again and
@@ -215,15 +215,13 @@ impl Observation {
                 keys.first_created()?
             }
         };
-        if self
-            .told
-            .as_ref()
-            .is_some_and(|told| (&told.key, told.mod_revision) == (&head.key, head.mod_revision))
-        {
+        if self.last_sent.as_ref().is_some_and(|last_sent| {
+            (&last_sent.key, last_sent.mod_revision) == (&head.key, head.mod_revision)
+        }) {
             return None;
         }
-        self.told = Some(head.clone());
-        self.told.clone()
+        self.last_sent = Some(head.clone());
+        self.last_sent.clone()
     }
 }
 
@@ -239,12 +237,12 @@ fn end_status(error: Error) -> Status {
     }
 }
 
-impl Conversation for Observation {
-    type Answer = pb::LeaderResponse;
+impl StreamHandler for Observation {
+    type Response = pb::LeaderResponse;
 
     async fn next(&mut self, _: &StreamCall) -> Result<Option<pb::LeaderResponse>, Status> {
         loop {
-            if let Some(head) = self.untold().await {
+            if let Some(head) = self.unsent().await {
                 let header = Some(self.context.header(self.follower.keys().revision()));
                 return Ok(Some(pb::LeaderResponse {
                     header,
@@ -265,11 +263,11 @@ impl pb::election_server::Election for Election {
     async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,
-    ) -> Answer<pb::CampaignResponse> {
+    ) -> GrpcResult<pb::CampaignResponse> {
         let call = self.context.unary(Method::Campaign, &request);
-        call.answer(
+        call.respond(
             self.context
-                .unless_stopping(self.answer_campaign(request))
+                .unless_stopping(self.serve_campaign(request))
                 .await,
         )
     }
@@ -277,10 +275,10 @@ impl pb::election_server::Election for Election {
     async fn proclaim(
         &self,
         request: Request<pb::ProclaimRequest>,
-    ) -> Answer<pb::ProclaimResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::ProclaimResponse> {
+        let result = self
             .context
-            .answer(Method::Proclaim, request, async |caller, request| {
+            .respond(Method::Proclaim, request, async |caller, request| {
                 let leader = request
                     .leader
                     .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
@@ -302,13 +300,13 @@ impl pb::election_server::Election for Election {
                     header: Some(self.context.header(revision)),
                 })
             });
-        answered.await
+        result.await
     }
 
-    async fn leader(&self, request: Request<pb::LeaderRequest>) -> Answer<pb::LeaderResponse> {
-        let answered = self
+    async fn leader(&self, request: Request<pb::LeaderRequest>) -> GrpcResult<pb::LeaderResponse> {
+        let result = self
             .context
-            .answer(Method::Leader, request, async |caller, request| {
+            .respond(Method::Leader, request, async |caller, request| {
                 let range = RangeRequest {
                     order: SortOrder::Ascend,
                     target: SortTarget::Create,
@@ -331,12 +329,15 @@ impl pb::election_server::Election for Election {
                     kv,
                 })
             });
-        answered.await
+        result.await
     }
 
     type ObserveStream = BoxStream<pb::LeaderResponse>;
 
-    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answer<Self::ObserveStream> {
+    async fn observe(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> GrpcResult<Self::ObserveStream> {
         let begun = self
             .context
             .stream(Method::Observe, request, async |caller, request, end| {
@@ -351,17 +352,17 @@ impl pb::election_server::Election for Election {
                     context: self.context.clone(),
                     follower,
                     end,
-                    told: None,
+                    last_sent: None,
                 })
             });
         begun.await
     }
 
     /// Resigns. As in etcd, resigning from a past term succeeds.
-    async fn resign(&self, request: Request<pb::ResignRequest>) -> Answer<pb::ResignResponse> {
-        let answered = self
+    async fn resign(&self, request: Request<pb::ResignRequest>) -> GrpcResult<pb::ResignResponse> {
+        let result = self
             .context
-            .answer(Method::Resign, request, async |caller, request| {
+            .respond(Method::Resign, request, async |caller, request| {
                 let leader = request
                     .leader
                     .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
@@ -375,6 +376,6 @@ impl pb::election_server::Election for Election {
                     header: Some(self.context.header_now()),
                 })
             });
-        answered.await
+        result.await
     }
 }

@@ -47,8 +47,8 @@ impl Inflater {
         Self(Arc::new(Mutex::new(share)))
     }
 
-    /// Converts a compressed message to a plain one, both with their prefix. Each step takes a turn
-    /// of the address.
+    /// Converts a compressed message to a plain one, both with their prefix. Each step takes a
+    /// permit of the address.
     ///
     /// # Errors
     ///
@@ -121,7 +121,7 @@ fn too_large(bytes_max: usize) -> Status {
     ))
 }
 
-/// Sets the encoding of the answer in the headers of a request. Returns whether the call needs an
+/// Sets the encoding of the response in the headers of a request. Returns whether the call needs an
 /// [`Inflater`].
 ///
 /// # Errors
@@ -146,7 +146,7 @@ pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
 }
 
 /// The encoding that [`settle`] has set in a request.
-pub(crate) fn of_answer(metadata: &MetadataMap) -> Option<CompressionEncoding> {
+pub(crate) fn of_response(metadata: &MetadataMap) -> Option<CompressionEncoding> {
     AsRef::<HeaderMap>::as_ref(metadata)
         .contains_key(ACCEPTED)
         .then_some(CompressionEncoding::Gzip)

@@ -86,11 +86,11 @@ mod tests {
             let pieces = cut(whole.clone(), 700);
             let mut joined = response(vec![]);
             let last = pieces.len() - 1;
-            for (place, piece) in pieces.into_iter().enumerate() {
+            for (index, piece) in pieces.into_iter().enumerate() {
                 assert!(piece.encoded_len() < 700, "{} bytes", piece.encoded_len());
                 assert_eq!(
                     (piece.watch_id, piece.header, piece.fragment),
-                    (9, whole.header, place < last)
+                    (9, whole.header, index < last)
                 );
                 joined.events.extend(piece.events);
             }

@@ -1,4 +1,4 @@
-//! The KV service: reads in one answer or as a stream, writes, deletions, transactions and
+//! The KV service: reads in one response or as a stream, writes, deletions, transactions and
 //! compaction.
 
 use model::Revision;
@@ -9,7 +9,7 @@ use tonic::{Request, Status};
 use crate::convert;
 use crate::error::status;
 use crate::grpc::range_stream::{RangeResponses, streamable};
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::methods::Method;
 
 /// The KV service.
@@ -23,7 +23,7 @@ impl Kv {
         Self { context }
     }
 
-    async fn answer_range(
+    async fn serve_range(
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<pb::RangeResponse, Status> {
@@ -52,9 +52,9 @@ impl Kv {
 
 #[tonic::async_trait]
 impl pb::kv_server::Kv for Kv {
-    async fn range(&self, request: Request<pb::RangeRequest>) -> Answer<pb::RangeResponse> {
+    async fn range(&self, request: Request<pb::RangeRequest>) -> GrpcResult<pb::RangeResponse> {
         let call = self.context.unary(Method::Range, &request);
-        call.answer(self.answer_range(request).await)
+        call.respond(self.serve_range(request).await)
     }
 
     type RangeStreamStream = BoxStream<pb::RangeStreamResponse>;
@@ -62,7 +62,7 @@ impl pb::kv_server::Kv for Kv {
     async fn range_stream(
         &self,
         request: Request<pb::RangeRequest>,
-    ) -> Answer<Self::RangeStreamStream> {
+    ) -> GrpcResult<Self::RangeStreamStream> {
         let begun = self.context.stream(
             Method::RangeStream,
             request,
@@ -83,10 +83,10 @@ impl pb::kv_server::Kv for Kv {
         begun.await
     }
 
-    async fn put(&self, request: Request<pb::PutRequest>) -> Answer<pb::PutResponse> {
-        let answered = self
+    async fn put(&self, request: Request<pb::PutRequest>) -> GrpcResult<pb::PutResponse> {
+        let result = self
             .context
-            .answer(Method::Put, request, async |caller, request| {
+            .respond(Method::Put, request, async |caller, request| {
                 let response = self
                     .context
                     .handle()
@@ -98,34 +98,34 @@ impl pb::kv_server::Kv for Kv {
                     response,
                 ))
             });
-        answered.await
+        result.await
     }
 
     async fn delete_range(
         &self,
         request: Request<pb::DeleteRangeRequest>,
-    ) -> Answer<pb::DeleteRangeResponse> {
-        let answered =
-            self.context
-                .answer(Method::DeleteRange, request, async |caller, request| {
-                    let response = self
-                        .context
-                        .handle()
-                        .delete(caller, convert::delete(request))
-                        .await
-                        .map_err(status)?;
-                    Ok(convert::delete_response(
-                        self.context.header(response.revision),
-                        response,
-                    ))
-                });
-        answered.await
+    ) -> GrpcResult<pb::DeleteRangeResponse> {
+        let result = self
+            .context
+            .respond(Method::DeleteRange, request, async |caller, request| {
+                let response = self
+                    .context
+                    .handle()
+                    .delete(caller, convert::delete(request))
+                    .await
+                    .map_err(status)?;
+                Ok(convert::delete_response(
+                    self.context.header(response.revision),
+                    response,
+                ))
+            });
+        result.await
     }
 
-    async fn txn(&self, request: Request<pb::TxnRequest>) -> Answer<pb::TxnResponse> {
-        let answered = self
+    async fn txn(&self, request: Request<pb::TxnRequest>) -> GrpcResult<pb::TxnResponse> {
+        let result = self
             .context
-            .answer(Method::Txn, request, async |caller, request| {
+            .respond(Method::Txn, request, async |caller, request| {
                 let txn = convert::txn(request, self.context.handle().limits()).map_err(status)?;
                 let response = self
                     .context
@@ -138,16 +138,16 @@ impl pb::kv_server::Kv for Kv {
                     response,
                 ))
             });
-        answered.await
+        result.await
     }
 
     async fn compact(
         &self,
         request: Request<pb::CompactionRequest>,
-    ) -> Answer<pb::CompactionResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::CompactionResponse> {
+        let result = self
             .context
-            .answer(Method::Compact, request, async |caller, request| {
+            .respond(Method::Compact, request, async |caller, request| {
                 let pb::CompactionRequest { revision, physical } = request;
                 let compacted = self
                     .context
@@ -159,6 +159,6 @@ impl pb::kv_server::Kv for Kv {
                     header: Some(self.context.header(compacted.map_err(status)?)),
                 })
             });
-        answered.await
+        result.await
     }
 }

@@ -44,7 +44,7 @@ pub(crate) enum RequiredLeader {
     /// The leader is checked once per election timeout.
     Required {
         handle: Handle,
-        looks: Interval,
+        checks: Interval,
         /// Number of successive checks without a leader.
         missing: u32,
     },
@@ -62,11 +62,11 @@ impl RequiredLeader {
             .cluster()
             .wait_for_leader(Instant::now() + TIMEOUTS_WITHOUT_LEADER * timeout)
             .await?;
-        let mut looks = interval(timeout);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut checks = interval(timeout);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self::Required {
             handle,
-            looks,
+            checks,
             missing: 0,
         })
     }
@@ -81,10 +81,10 @@ impl RequiredLeader {
             Self::NotRequired => std::future::pending().await,
             Self::Required {
                 handle,
-                looks,
+                checks,
                 missing,
             } => loop {
-                looks.tick().await;
+                checks.tick().await;
                 *missing = if handle.status().leader.is_some() {
                     0
                 } else {

@@ -8,12 +8,12 @@ use tonic::{Extensions, Request, Status, Streaming};
 
 use crate::auth::Credentials;
 use crate::error::status;
-use crate::grpc::conversation::{Conversation, StreamCall, answers};
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
 use crate::methods::Method;
 
-/// The TTL in the answer to `LeaseTimeToLive` for a lease that does not exist.
+/// The TTL in the response to `LeaseTimeToLive` for a lease that does not exist.
 const TTL_OF_NO_LEASE: i64 = -1;
 
 /// The Lease service.
@@ -28,7 +28,7 @@ impl Lease {
     }
 }
 
-/// One stream of keepalives: each request is answered before the next is taken.
+/// One stream of keepalives: each request is served before the next is taken.
 struct KeepAlives {
     context: ServiceContext,
     metadata: MetadataMap,
@@ -60,11 +60,11 @@ impl KeepAlives {
     }
 }
 
-impl Conversation for KeepAlives {
-    type Answer = pb::LeaseKeepAliveResponse;
+impl StreamHandler for KeepAlives {
+    type Response = pb::LeaseKeepAliveResponse;
 
     // A renewal must not wait behind events.
-    fn is_paced(_: &Self::Answer) -> bool {
+    fn is_paced(_: &Self::Response) -> bool {
         false
     }
 
@@ -82,7 +82,7 @@ impl Conversation for KeepAlives {
         };
         call.received();
         // As in etcd, the revision is from before the renewal. The lease lasts at least as long as
-        // the answer states.
+        // the response states.
         let header = Some(self.context.header_now());
         let lease = LeaseId::new(id);
         // A stream can outlive tokens and permissions, so they are checked for each renewal.
@@ -117,10 +117,10 @@ impl pb::lease_server::Lease for Lease {
     async fn lease_grant(
         &self,
         request: Request<pb::LeaseGrantRequest>,
-    ) -> Answer<pb::LeaseGrantResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::LeaseGrantResponse> {
+        let result = self
             .context
-            .answer(Method::LeaseGrant, request, async |caller, request| {
+            .respond(Method::LeaseGrant, request, async |caller, request| {
                 let granted = self
                     .context
                     .handle()
@@ -136,29 +136,29 @@ impl pb::lease_server::Lease for Lease {
                     error: String::new(),
                 })
             });
-        answered.await
+        result.await
     }
 
     async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
-    ) -> Answer<pb::LeaseRevokeResponse> {
-        let answered =
-            self.context
-                .answer(Method::LeaseRevoke, request, async |caller, request| {
-                    let id = LeaseId::new(request.id);
-                    let revision = self
-                        .context
-                        .handle()
-                        .leases()
-                        .revoke(caller, id)
-                        .await
-                        .map_err(status)?;
-                    Ok(pb::LeaseRevokeResponse {
-                        header: Some(self.context.header(revision)),
-                    })
-                });
-        answered.await
+    ) -> GrpcResult<pb::LeaseRevokeResponse> {
+        let result = self
+            .context
+            .respond(Method::LeaseRevoke, request, async |caller, request| {
+                let id = LeaseId::new(request.id);
+                let revision = self
+                    .context
+                    .handle()
+                    .leases()
+                    .revoke(caller, id)
+                    .await
+                    .map_err(status)?;
+                Ok(pb::LeaseRevokeResponse {
+                    header: Some(self.context.header(revision)),
+                })
+            });
+        result.await
     }
 
     type LeaseKeepAliveStream = BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>;
@@ -166,7 +166,7 @@ impl pb::lease_server::Lease for Lease {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
+    ) -> GrpcResult<Self::LeaseKeepAliveStream> {
         let (call, end) = self
             .context
             .begin_stream(Method::LeaseKeepAlive, request.metadata())
@@ -183,16 +183,16 @@ impl pb::lease_server::Lease for Lease {
             requests,
             end,
         };
-        Ok(answers(keep_alives, call, large))
+        Ok(responses(keep_alives, call, large))
     }
 
     async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Answer<pb::LeaseTimeToLiveResponse> {
-        let answered =
+    ) -> GrpcResult<pb::LeaseTimeToLiveResponse> {
+        let result =
             self.context
-                .answer(Method::LeaseTimeToLive, request, async |caller, request| {
+                .respond(Method::LeaseTimeToLive, request, async |caller, request| {
                     let pb::LeaseTimeToLiveRequest { id, keys } = request;
                     let lease = self
                         .context
@@ -203,11 +203,11 @@ impl pb::lease_server::Lease for Lease {
                         .map_err(status)?;
                     let header = Some(self.context.header_now());
                     Ok(match lease {
-                        Some((life, keys)) => pb::LeaseTimeToLiveResponse {
+                        Some((lifetime, keys)) => pb::LeaseTimeToLiveResponse {
                             header,
                             id,
-                            ttl: life.remaining,
-                            granted_ttl: life.granted_ttl,
+                            ttl: lifetime.remaining,
+                            granted_ttl: lifetime.granted_ttl,
                             keys,
                         },
                         None => pb::LeaseTimeToLiveResponse {
@@ -218,16 +218,16 @@ impl pb::lease_server::Lease for Lease {
                         },
                     })
                 });
-        answered.await
+        result.await
     }
 
     async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
-    ) -> Answer<pb::LeaseLeasesResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::LeaseLeasesResponse> {
+        let result = self
             .context
-            .answer(Method::LeaseLeases, request, async |caller, _| {
+            .respond(Method::LeaseLeases, request, async |caller, _| {
                 let auth = self.context.handle().auth();
                 let leases = auth
                     .with_catch_up(&caller, || auth.leases_for(&caller))
@@ -240,6 +240,6 @@ impl pb::lease_server::Lease for Lease {
                     leases,
                 })
             });
-        answered.await
+        result.await
     }
 }

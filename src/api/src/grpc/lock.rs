@@ -3,7 +3,7 @@
 //!
 //! - A lock is only granted while the caller's own key exists. If its session ends while it waits,
 //!   the caller learns that at once.
-//! - A call that is cancelled while it waits releases its place.
+//! - A call that is cancelled while it waits releases its position.
 //! - Unlocking deletes only the key of a claim. A key that is not named after its lease is not a
 //!   claim.
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them: it passes on
@@ -21,7 +21,7 @@ use recipes::Release;
 use tonic::{Request, Status};
 
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::methods::Method;
 
 /// The error of etcd's client when its own key is gone after waiting.
@@ -41,7 +41,7 @@ impl Lock {
         Self { context }
     }
 
-    async fn answer_lock(
+    async fn serve_lock(
         &self,
         request: Request<pb::LockRequest>,
     ) -> Result<pb::LockResponse, Status> {
@@ -53,12 +53,12 @@ impl Lock {
         self.context
             .handle()
             .locks()
-            .check_line(&caller, &prefix)
+            .check_wait_queue(&caller, &prefix)
             .map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = ClaimRequest {
             wait: AS_LONG_AS_IT_TAKES,
-            keep_place: false,
+            keep_position: false,
             ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
         };
         let tenant = caller.tenant().to_owned();
@@ -123,19 +123,15 @@ fn delete_of(key: Bytes, lease: LeaseId) -> TxnRequest {
 
 #[tonic::async_trait]
 impl pb::lock_server::Lock for Lock {
-    async fn lock(&self, request: Request<pb::LockRequest>) -> Answer<pb::LockResponse> {
+    async fn lock(&self, request: Request<pb::LockRequest>) -> GrpcResult<pb::LockResponse> {
         let call = self.context.unary(Method::Lock, &request);
-        call.answer(
-            self.context
-                .unless_stopping(self.answer_lock(request))
-                .await,
-        )
+        call.respond(self.context.unless_stopping(self.serve_lock(request)).await)
     }
 
-    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Answer<pb::UnlockResponse> {
-        let answered = self
+    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> GrpcResult<pb::UnlockResponse> {
+        let result = self
             .context
-            .answer(Method::Unlock, request, async |caller, request| {
+            .respond(Method::Unlock, request, async |caller, request| {
                 let Some(lease) = lease_in(&request.key) else {
                     return Ok(pb::UnlockResponse {
                         header: Some(self.context.header_now()),
@@ -159,7 +155,7 @@ impl pb::lock_server::Lock for Lock {
                     header: Some(self.context.header(revision)),
                 })
             });
-        answered.await
+        result.await
     }
 }
 

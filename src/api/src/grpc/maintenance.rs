@@ -10,7 +10,7 @@ use tonic::{Request, Status};
 
 use crate::error::{status, transfer_status};
 use crate::grpc::downgrade;
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::snapshot::BackupResponses;
 use crate::methods::Method;
 use crate::version;
@@ -32,7 +32,7 @@ impl Maintenance {
         Self { context }
     }
 
-    async fn answer_status(
+    async fn serve_status(
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<pb::StatusResponse, Status> {
@@ -55,7 +55,7 @@ impl Maintenance {
             .into_iter()
             .chain(alarms.iter().map(Alarm::to_string))
             .collect();
-        let quota = self.context.handle().config().upkeep.quota_bytes;
+        let quota = self.context.handle().config().maintenance.quota_bytes;
         Ok(pb::StatusResponse {
             header: Some(self.context.header_now()),
             version: version::SERVER.to_owned(),
@@ -109,10 +109,10 @@ fn signed(bytes: u64) -> i64 {
 
 #[tonic::async_trait]
 impl pb::maintenance_server::Maintenance for Maintenance {
-    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Answer<pb::AlarmResponse> {
-        let answered = self
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> GrpcResult<pb::AlarmResponse> {
+        let result = self
             .context
-            .answer(Method::Alarm, request, async |caller, request| {
+            .respond(Method::Alarm, request, async |caller, request| {
                 let pb::AlarmRequest {
                     action,
                     member_id,
@@ -171,29 +171,29 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                     alarms: alarms.collect(),
                 })
             });
-        answered.await
+        result.await
     }
 
-    async fn status(&self, request: Request<pb::StatusRequest>) -> Answer<pb::StatusResponse> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> GrpcResult<pb::StatusResponse> {
         let call = self.context.unary(Method::Status, &request);
-        call.answer(self.answer_status(request).await)
+        call.respond(self.serve_status(request).await)
     }
 
     async fn defragment(
         &self,
         request: Request<pb::DefragmentRequest>,
-    ) -> Answer<pb::DefragmentResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::DefragmentResponse> {
+        let result = self
             .context
-            .answer(Method::Defragment, request, async |_, _| {
+            .respond(Method::Defragment, request, async |_, _| {
                 self.context.handle().maintenance().defragment();
                 Ok(pb::DefragmentResponse { header: None })
             });
-        answered.await
+        result.await
     }
 
-    async fn hash(&self, request: Request<pb::HashRequest>) -> Answer<pb::HashResponse> {
-        let answered = self.context.answer(Method::Hash, request, async |_, _| {
+    async fn hash(&self, request: Request<pb::HashRequest>) -> GrpcResult<pb::HashResponse> {
+        let result = self.context.respond(Method::Hash, request, async |_, _| {
             let hash = self
                 .context
                 .handle()
@@ -206,13 +206,13 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                 hash,
             })
         });
-        answered.await
+        result.await
     }
 
-    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Answer<pb::HashKvResponse> {
-        let answered = self
+    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> GrpcResult<pb::HashKvResponse> {
+        let result = self
             .context
-            .answer(Method::HashKV, request, async |_, request| {
+            .respond(Method::HashKV, request, async |_, request| {
                 let revision = Revision::new(request.revision);
                 let hashed = self
                     .context
@@ -232,7 +232,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                     hash_revision: hashed.hash_revision.get(),
                 })
             });
-        answered.await
+        result.await
     }
 
     type SnapshotStream = BoxStream<pb::SnapshotResponse>;
@@ -240,7 +240,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
     async fn snapshot(
         &self,
         request: Request<pb::SnapshotRequest>,
-    ) -> Answer<Self::SnapshotStream> {
+    ) -> GrpcResult<Self::SnapshotStream> {
         let begun = self
             .context
             .stream(Method::Snapshot, request, async |caller, _, end| {
@@ -259,10 +259,10 @@ impl pb::maintenance_server::Maintenance for Maintenance {
     async fn move_leader(
         &self,
         request: Request<pb::MoveLeaderRequest>,
-    ) -> Answer<pb::MoveLeaderResponse> {
-        let answered = self
+    ) -> GrpcResult<pb::MoveLeaderResponse> {
+        let result = self
             .context
-            .answer(Method::MoveLeader, request, async |caller, request| {
+            .respond(Method::MoveLeader, request, async |caller, request| {
                 self.context
                     .handle()
                     .auth()
@@ -278,17 +278,17 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                     .map_err(transfer_status)?;
                 Ok(pb::MoveLeaderResponse { header: None })
             });
-        answered.await
+        result.await
     }
 
     async fn downgrade(
         &self,
         request: Request<pb::DowngradeRequest>,
-    ) -> Answer<pb::DowngradeResponse> {
-        let answer =
-            async |caller, request| downgrade::answer(&self.context, caller, request).await;
+    ) -> GrpcResult<pb::DowngradeResponse> {
+        let response =
+            async |caller, request| downgrade::respond(&self.context, caller, request).await;
         self.context
-            .answer(Method::Downgrade, request, answer)
+            .respond(Method::Downgrade, request, response)
             .await
     }
 }

@@ -1,5 +1,5 @@
 //! The etcd v3 services. Each method converts the request, calls the member, and converts the
-//! answer.
+//! response.
 //!
 //! Services: KV (with RangeStream, which etcd has since 3.7), Watch, Lease, Cluster, Maintenance,
 //! Auth, v3lock, v3election, health and reflection. Calls to other services get Unimplemented with
@@ -7,7 +7,6 @@
 
 mod auth;
 mod cluster;
-mod conversation;
 mod dispatch;
 mod downgrade;
 mod election;
@@ -23,6 +22,7 @@ mod range_stream;
 mod recipe;
 mod service_context;
 mod snapshot;
+mod stream_handler;
 mod unary;
 mod unserved;
 mod watch;

@@ -1,7 +1,8 @@
 //! Streams a range in several messages. Each client occupies about the memory of one largest
 //! request, however large the range is.
 //!
-//! All messages merged are the answer of Range. The last one has the fields about the whole range.
+//! All messages merged are the response of Range. The last one has the fields about the whole
+//! range.
 
 use model::{RangeRequest, Rejection, SortOrder, SortTarget};
 use node::{RangePart, RangeStream};
@@ -10,9 +11,9 @@ use tonic::Status;
 
 use crate::convert;
 use crate::error::status;
-use crate::grpc::conversation::{Conversation, StreamCall};
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::ServiceContext;
+use crate::grpc::stream_handler::{StreamCall, StreamHandler};
 
 /// The stream of a range.
 pub(crate) struct RangeResponses {
@@ -21,8 +22,8 @@ pub(crate) struct RangeResponses {
     pub(crate) end: StreamEnd,
 }
 
-impl Conversation for RangeResponses {
-    type Answer = pb::RangeStreamResponse;
+impl StreamHandler for RangeResponses {
+    type Response = pb::RangeStreamResponse;
 
     async fn next(
         &mut self,
@@ -49,7 +50,8 @@ impl Conversation for RangeResponses {
 ///
 /// # Errors
 ///
-/// Those of Range, and Unimplemented. After the latter, clients fall back to Range.
+/// The range is invalid, or cannot be streamed (`Unimplemented`). After the latter, clients fall
+/// back to Range.
 pub(crate) fn streamable(wire: pb::RangeRequest) -> Result<RangeRequest, Status> {
     let bounds = [
         wire.min_mod_revision,

@@ -28,7 +28,7 @@ pub(crate) fn prefix_of(name: &[u8]) -> Bytes {
 pub(crate) fn needs_recipe(caller: &Identity, key: &[u8]) -> bool {
     let rights = caller.grant.as_deref().map(Grant::rights);
     rights.is_some_and(|rights| {
-        rights.may_take_part(key).is_ok() && rights.may_with_key(Right::Write, key).is_err()
+        rights.may_participate(key).is_ok() && rights.may_with_key(Right::Write, key).is_err()
     })
 }
 

@@ -11,7 +11,7 @@ use tonic::codegen::BoxStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
-use crate::audit::{AuditedAnswer, AuditedRequest, Entry, Trail};
+use crate::audit::{AuditedRequest, AuditedResponse, Entry, SharedOrigin};
 use crate::auth::AccessTokens;
 use crate::auth::Credentials;
 use crate::auth::callers::Callers;
@@ -20,9 +20,9 @@ use crate::calls::Calls;
 use crate::connection::admission::NeverRefused;
 use crate::draining::Draining;
 use crate::error::{status, too_many_requests};
-use crate::grpc::conversation::{Conversation, StreamCall, answers};
 use crate::grpc::encoding;
 use crate::grpc::leader::{RequiredLeader, StreamEnd};
+use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
 use crate::grpc::unary::Unary;
 use crate::large_messages::LargeMessages;
 use crate::methods::Method;
@@ -38,8 +38,8 @@ const REQUIRE_LEADER: &str = "hasleader";
 /// Metadata with the client's version.
 const CLIENT_VERSION: &str = "client-api-version";
 
-/// The answer to a call, or its refusal.
-pub(crate) type Answer<T> = Result<Response<T>, Status>;
+/// The response to a call, or its refusal.
+pub(crate) type GrpcResult<T> = Result<Response<T>, Status>;
 
 /// Context that all services share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -98,12 +98,12 @@ impl ServiceContext {
         &self.shared.paces
     }
 
-    /// The way for the large answers of a stream. It has the pace of clients that are not
+    /// The path for the large responses of a stream. It has the pace of clients that are not
     /// identified.
     pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
         LargeMessages::new(
             request.extensions(),
-            encoding::of_answer(request.metadata()),
+            encoding::of_response(request.metadata()),
             self.paces(),
         )
     }
@@ -112,26 +112,26 @@ impl ServiceContext {
         self.shared.draining.clone()
     }
 
-    /// Begins a login of `user`. Waits until its address has a free place. `None`: the request has
+    /// Begins a login of `user`. Waits until its address has a free permit. `None`: the request has
     /// no address.
     pub(crate) async fn begin_login(&self, extensions: &Extensions, user: &str) -> Option<Login> {
         let from = extensions.get::<LoginFrom>()?;
         Some(self.shared.logins.begin(*from, user).await)
     }
 
-    /// Waits for `answer`, or until the server stops. Dropping the answer has to cancel its
+    /// Waits for `response`, or until the server stops. Dropping the response has to cancel its
     /// request.
     ///
     /// # Errors
     ///
-    /// The error of the answer, or etcd's `server stopped`.
+    /// The error of the response, or etcd's `server stopped`.
     pub(crate) async fn unless_stopping<T>(
         &self,
-        answer: impl Future<Output = Result<T, Status>>,
+        response: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         let mut draining = self.draining();
         tokio::select! {
-            answer = answer => answer,
+            response = response => response,
             () = draining.begun() => Err(status(Unavailable::Stopped)),
         }
     }
@@ -163,7 +163,7 @@ impl ServiceContext {
             .await
             .map_err(status)?
             .0;
-        Trail::identify(extensions, &caller.user);
+        SharedOrigin::identify(extensions, &caller.user);
         if extensions.get::<NeverRefused>().is_none()
             && !self.shared.user_rates.has_one_more(&caller.client())
         {
@@ -199,7 +199,8 @@ impl ServiceContext {
     ///
     /// # Errors
     ///
-    /// [`Rejection::InvalidAuthToken`].
+    /// [`Rejection::InvalidAuthToken`]: the token is invalid or has expired. The client must
+    /// authenticate again.
     pub(crate) async fn identify(
         &self,
         credentials: &Credentials,
@@ -220,7 +221,8 @@ impl ServiceContext {
     ///
     /// # Errors
     ///
-    /// Those of [`ServiceContext::admit`] and [`ServiceContext::caller`].
+    /// The member refuses the call (no leader, a learner, too many requests) or the client's
+    /// credentials. Nothing was executed: return the status to the client.
     pub(crate) async fn accept<T>(
         &self,
         method: Method,
@@ -231,7 +233,7 @@ impl ServiceContext {
         Ok((self.caller(method, &metadata, &extensions).await?, request))
     }
 
-    /// The header of an answer at `revision`.
+    /// The header of a response at `revision`.
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         let header = self.handle().header();
         ResponseHeader {
@@ -242,7 +244,7 @@ impl ServiceContext {
         }
     }
 
-    /// The header of an answer without a revision of its own. It has the current one.
+    /// The header of a response without a revision of its own. It has the current one.
     pub(crate) fn header_now(&self) -> ResponseHeader {
         self.header(self.handle().revision())
     }
@@ -252,7 +254,8 @@ impl ServiceContext {
     ///
     /// # Errors
     ///
-    /// As [`ServiceContext::admit_also_learner`]; `rpc not supported for learner`.
+    /// The client's version is not text, a required leader is missing, or this member is a learner.
+    /// Return the status to the client.
     pub(crate) fn admit(&self, metadata: &MetadataMap) -> Result<(), Status> {
         self.admit_also_learner(metadata)?;
         self.refuse_on_learner()
@@ -281,7 +284,7 @@ impl ServiceContext {
         Ok(())
     }
 
-    /// Begins a call with one request and one answer.
+    /// Begins a call with one request and one response.
     pub(crate) fn unary<T: AuditedRequest>(
         &self,
         method: Method,
@@ -293,41 +296,49 @@ impl ServiceContext {
         Unary::new(self.calls().unary(method), Self::entry(method, request))
     }
 
-    /// Answers a call of `method` with one request. `answer` gets the caller and the request.
+    /// Responds to a call of `method` with one request. `response` gets the caller and the request.
     ///
     /// # Errors
     ///
-    /// Those of [`ServiceContext::accept`] and `answer`.
-    pub(crate) async fn answer<T: AuditedRequest, A: AuditedAnswer>(
+    /// The member refuses the call (no leader, a learner, too many requests) or the client's
+    /// credentials, and nothing was executed. Or `response` did not succeed, and its write may
+    /// still commit. Return the status to the client.
+    pub(crate) async fn respond<T: AuditedRequest, A: AuditedResponse>(
         &self,
         method: Method,
         request: Request<T>,
-        answer: impl AsyncFnOnce(Identity, T) -> Result<A, Status>,
-    ) -> Answer<A> {
+        response: impl AsyncFnOnce(Identity, T) -> Result<A, Status>,
+    ) -> GrpcResult<A> {
         let call = self.unary(method, &request);
-        let answered = match self.accept(method, request).await {
-            Ok((caller, request)) => answer(caller, request).await,
+        let result = match self.accept(method, request).await {
+            Ok((caller, request)) => response(caller, request).await,
             Err(status) => Err(status),
         };
-        call.answer(answered)
+        call.respond(result)
     }
 
-    /// The line of a call for the audit log.
+    /// The entry of a call for the audit log.
     fn entry<T: AuditedRequest>(method: Method, request: &Request<T>) -> Entry {
-        Entry::of_call(Trail::of(request.extensions()), method, request.get_ref())
+        Entry::of_call(
+            SharedOrigin::of(request.extensions()),
+            method,
+            request.get_ref(),
+        )
     }
 
-    /// Answers a call of `method` with a stream. `begin` makes it of the caller and the request.
+    /// Responds to a call of `method` with a stream. `begin` makes it of the caller and the
+    /// request.
     ///
     /// # Errors
     ///
-    /// Those of [`ServiceContext::begin_stream`], [`ServiceContext::caller`] and `begin`.
-    pub(crate) async fn stream<T: AuditedRequest, C: Conversation>(
+    /// The member refuses the call (no leader, a learner, too many requests) or the client's
+    /// credentials, or `begin` fails. No stream is open: return the status to the client.
+    pub(crate) async fn stream<T: AuditedRequest, C: StreamHandler>(
         &self,
         method: Method,
         request: Request<T>,
         begin: impl AsyncFnOnce(Identity, T, StreamEnd) -> Result<C, Status>,
-    ) -> Answer<BoxStream<C::Answer>> {
+    ) -> GrpcResult<BoxStream<C::Response>> {
         let (call, end) = self.begin_stream(method, request.metadata()).await?;
         call.received();
         let entry = Self::entry(method, &request);
@@ -340,9 +351,9 @@ impl ServiceContext {
             }
             Err(status) => Err(status),
         };
-        entry.end_beginning(&begun);
+        entry.log_stream_start(&begun);
         match begun {
-            Ok(conversation) => Ok(answers(conversation, call, large)),
+            Ok(handler) => Ok(responses(handler, call, large)),
             Err(status) => {
                 call.end(status.code());
                 Err(status)
@@ -355,8 +366,8 @@ impl ServiceContext {
     ///
     /// # Errors
     ///
-    /// As [`ServiceContext::admit`]. But `no leader` only comes after the time that an open stream
-    /// may be without one. `server stopped`.
+    /// The member refuses the call or is stopping: return the status to the client. `no leader`
+    /// only comes after the time that an open stream may be without one.
     pub(crate) async fn begin_stream(
         &self,
         method: Method,
@@ -385,7 +396,7 @@ impl ServiceContext {
         metadata: &MetadataMap,
     ) -> Result<RequiredLeader, Status> {
         check_client_version(metadata)?;
-        if !method.suits_learner() {
+        if !method.is_allowed_on_learner() {
             self.refuse_on_learner()?;
         }
         if !requires_leader(metadata) {

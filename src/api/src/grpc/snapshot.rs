@@ -8,8 +8,8 @@ use proto::etcdserverpb as pb;
 use tonic::Status;
 
 use crate::error::status;
-use crate::grpc::conversation::{Conversation, StreamCall};
 use crate::grpc::leader::StreamEnd;
+use crate::grpc::stream_handler::{StreamCall, StreamHandler};
 use crate::version;
 
 /// The stream of a backup.
@@ -18,8 +18,8 @@ pub(crate) struct BackupResponses {
     pub(crate) end: StreamEnd,
 }
 
-impl Conversation for BackupResponses {
-    type Answer = pb::SnapshotResponse;
+impl StreamHandler for BackupResponses {
+    type Response = pb::SnapshotResponse;
 
     async fn next(&mut self, _call: &StreamCall) -> Result<Option<pb::SnapshotResponse>, Status> {
         let part = tokio::select! {

@@ -1,13 +1,13 @@
-//! A call with one request and one answer. It is counted, and added to the audit log if there is
+//! A call with one request and one response. It is counted, and added to the audit log if there is
 //! one.
 
 use tonic::{Response, Status};
 
-use crate::audit::{AuditedAnswer, Entry};
+use crate::audit::{AuditedResponse, Entry};
 use crate::calls::{Call, MethodCalls};
-use crate::large_messages::LargeAnswer;
+use crate::large_messages::LargeResponse;
 
-/// A call in progress. If it is dropped before its answer, the client has cancelled it.
+/// A call in progress. If it is dropped before its response, the client has cancelled it.
 #[derive(Debug)]
 pub(crate) struct Unary<'a> {
     call: Call<&'a MethodCalls>,
@@ -20,13 +20,13 @@ impl<'a> Unary<'a> {
     }
 
     /// Ends the call with `result`.
-    pub(crate) fn answer<T: AuditedAnswer>(
+    pub(crate) fn respond<T: AuditedResponse>(
         self,
         result: Result<T, Status>,
     ) -> Result<Response<T>, Status> {
         self.entry.end_call(&result);
-        let mut response = self.call.answer(result)?;
-        LargeAnswer::mark(&mut response);
+        let mut response = self.call.respond(result)?;
+        LargeResponse::mark(&mut response);
         Ok(response)
     }
 }

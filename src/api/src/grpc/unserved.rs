@@ -1,12 +1,12 @@
-//! Answers to calls of unknown methods. tonic refuses them without a text; etcd's clients know the
-//! texts of grpc-go.
+//! Responses to calls of unknown methods. tonic refuses them without a text; etcd's clients know
+//! the texts of grpc-go.
 
 use http::Response;
 use tonic::{Code, Status};
 
 use crate::grpc::dispatch::is_service;
 
-/// Adds the reason to the answer if `path` has no method.
+/// Adds the reason to the response if `path` has no method.
 pub(crate) fn with_reason<B: Default>(path: &str, response: Response<B>) -> Response<B> {
     let headers = response.headers();
     let is_refused = headers

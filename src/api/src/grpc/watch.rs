@@ -19,17 +19,17 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
-use crate::audit::{Entry, Trail};
+use crate::audit::{Entry, SharedOrigin};
 use crate::auth::Credentials;
 use crate::calls::name_of_code;
 use crate::connection::account::Account;
 use crate::convert;
 use crate::draining::end_of;
 use crate::error::status;
-use crate::grpc::conversation::{Conversation, StreamCall, answers};
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
 use crate::large_messages::LargeMessages;
 use crate::methods::Method;
 
@@ -109,7 +109,7 @@ impl pb::watch_server::Watch for Watch {
     async fn watch(
         &self,
         request: Request<Streaming<pb::WatchRequest>>,
-    ) -> Answer<Self::WatchStream> {
+    ) -> GrpcResult<Self::WatchStream> {
         let (call, end) = self
             .context
             .begin_stream(Method::Watch, request.metadata())
@@ -135,14 +135,14 @@ impl pb::watch_server::Watch for Watch {
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
-            trail: Trail::of(request.extensions()),
+            trail: SharedOrigin::of(request.extensions()),
             expires_at: None,
             context: self.context.clone(),
             requests: request.into_inner(),
-            is_heard_out: false,
+            is_input_closed: false,
             watchers,
             end,
-            asking: None,
+            pending_request: None,
             creating: VecDeque::new(),
             refused: None,
             fragmented: BTreeSet::new(),
@@ -150,13 +150,13 @@ impl pb::watch_server::Watch for Watch {
             burst_left: 0,
             large: large.clone(),
         };
-        Ok(answers(session, call, large))
+        Ok(responses(session, call, large))
     }
 }
 
 /// A request that is not passed to the hub yet.
 #[derive(Debug)]
-enum Asking {
+enum PendingRequest {
     Create(WatchRequest),
     Cancel(i64),
     Progress,
@@ -197,20 +197,20 @@ struct Session {
     denied: BTreeSet<i64>,
     /// Whether such a watcher has just ended. If it was the last watcher, the stream ends too.
     is_dismissed: bool,
-    trail: Option<Trail>,
+    trail: Option<SharedOrigin>,
     /// Expiry of the access token that created the watchers. The stream ends with it.
     expires_at: Option<Instant>,
     requests: Streaming<pb::WatchRequest>,
     /// Whether the client has closed its side of the stream. As in etcd, its watchers remain until
     /// it disconnects.
-    is_heard_out: bool,
+    is_input_closed: bool,
     watchers: WatchStream,
     end: StreamEnd,
-    asking: Option<Asking>,
-    /// Requested watchers without an answer, in order.
+    pending_request: Option<PendingRequest>,
+    /// Requested watchers without a response, in order.
     creating: VecDeque<(Large, KeyRange, Reservation)>,
-    /// The refusal of the last request. It waits for the answers to earlier ones, because clients
-    /// match answers by their order.
+    /// The refusal of the last request. It waits for the responses to earlier ones, because clients
+    /// match responses by their order.
     refused: Option<pb::WatchResponse>,
     /// Watchers that accept fragmented responses.
     fragmented: BTreeSet<i64>,
@@ -221,12 +221,12 @@ struct Session {
     large: LargeMessages,
 }
 
-impl Conversation for Session {
-    type Answer = pb::WatchResponse;
+impl StreamHandler for Session {
+    type Response = pb::WatchResponse;
 
     /// Events wait before their response is built, because until then all streams share one copy.
-    fn is_paced(answer: &pb::WatchResponse) -> bool {
-        answer.events.is_empty()
+    fn is_paced(response: &pb::WatchResponse) -> bool {
+        response.events.is_empty()
     }
 
     async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::WatchResponse>, Status> {
@@ -264,7 +264,7 @@ impl Conversation for Session {
             if self.context.handle().auth().has_expired(&self.identity) {
                 return Err(status(Rejection::InvalidAuthToken));
             }
-            self.look_at_rights();
+            self.check_rights();
             if let WatchMessage::Events(events) = &message {
                 if self.denied.contains(&events.id) || !self.ranges.contains_key(&events.id) {
                     continue;
@@ -292,11 +292,11 @@ fn bytes_of(range: &KeyRange) -> usize {
 
 /// Passes a request to the hub. If the future is dropped it has done nothing, and the call is
 /// repeated.
-async fn ask(watchers: &WatchStream, asking: Option<&Asking>) {
-    match asking {
-        Some(Asking::Create(request)) => watchers.create(request.clone()).await,
-        Some(Asking::Cancel(id)) => watchers.cancel(*id).await,
-        Some(Asking::Progress) => watchers.request_progress().await,
+async fn submit(watchers: &WatchStream, pending_request: Option<&PendingRequest>) {
+    match pending_request {
+        Some(PendingRequest::Create(request)) => watchers.create(request.clone()).await,
+        Some(PendingRequest::Cancel(id)) => watchers.cancel(*id).await,
+        Some(PendingRequest::Progress) => watchers.request_progress().await,
         None => {}
     }
 }
@@ -308,33 +308,35 @@ impl Session {
         // The queue of a stream with very many watchers may never be empty.
         consume_budget().await;
         // Requests have priority over messages. Otherwise a busy watcher could not be cancelled.
-        // They cannot starve the messages: the answer to a request needs space in the queue, and
+        // They cannot starve the messages: the response to a request needs space in the queue, and
         // only reading frees space.
         tokio::select! {
             biased;
             end = self.end.reached() => return Err(status(end)),
             () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
-            Ok(()) = self.auth_changes.changed() => self.look_at_rights(),
-            () = ask(&self.watchers, self.asking.as_ref()), if self.asking.is_some() => self.asking = None,
+            Ok(()) = self.auth_changes.changed() => self.check_rights(),
+            () = submit(&self.watchers, self.pending_request.as_ref()),
+                if self.pending_request.is_some() => self.pending_request = None,
             request = self.requests.message(), if self.takes_requests() => match request? {
                 Some(request) => {
                     call.received();
                     self.refused = self.take(request).await;
                 }
-                None => self.is_heard_out = true,
+                None => self.is_input_closed = true,
             },
-            message = self.watchers.recv() => return message.map(Some).ok_or_else(|| status(Unavailable::Stopped)),
+            message = self.watchers.recv() =>
+                return message.map(Some).ok_or_else(|| status(Unavailable::Stopped)),
         }
         Ok(None)
     }
 
     fn takes_requests(&self) -> bool {
-        self.asking.is_none() && self.refused.is_none() && !self.is_heard_out
+        self.pending_request.is_none() && self.refused.is_none() && !self.is_input_closed
     }
 
-    /// Processes a request. Returns an answer if it is refused. Ignores unknown requests.
+    /// Processes a request. Returns a response if it is refused. Ignores unknown requests.
     async fn take(&mut self, request: pb::WatchRequest) -> Option<pb::WatchResponse> {
-        self.asking = match request.request_union {
+        self.pending_request = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 if create.key.len().max(create.range_end.len()) > KEY_BYTES_MAX {
                     return Some(self.refusal(&status(Rejection::RequestTooLarge)));
@@ -342,7 +344,7 @@ impl Session {
                 let watched = convert::watch(&create);
                 let entry = Entry::of_call(self.trail.clone(), Method::Watch, &create);
                 let permitted = self.permit(&watched).await;
-                entry.end_beginning(&permitted);
+                entry.log_stream_start(&permitted);
                 if let Err(status) = permitted {
                     return Some(self.refusal(&status));
                 }
@@ -356,10 +358,12 @@ impl Session {
                 };
                 self.creating
                     .push_back((large, watched.range.clone(), part));
-                Some(Asking::Create(watched))
+                Some(PendingRequest::Create(watched))
             }
-            Some(RequestUnion::CancelRequest(cancel)) => Some(Asking::Cancel(cancel.watch_id)),
-            Some(RequestUnion::ProgressRequest(_)) => Some(Asking::Progress),
+            Some(RequestUnion::CancelRequest(cancel)) => {
+                Some(PendingRequest::Cancel(cancel.watch_id))
+            }
+            Some(RequestUnion::ProgressRequest(_)) => Some(PendingRequest::Progress),
             None => None,
         };
         None
@@ -408,7 +412,7 @@ impl Session {
     }
 
     /// Finds the watchers that the client may no longer read, if users or roles have changed.
-    fn look_at_rights(&mut self) {
+    fn check_rights(&mut self) {
         let handle = self.context.handle();
         let now = handle.auth().revision();
         if now != self.auth_seen {
@@ -518,7 +522,7 @@ impl Session {
         }
     }
 
-    /// Sends many or large events. They are converted only in their turn, because until then all
+    /// Sends many or large events. They are converted only with a permit, because until then all
     /// streams share one copy.
     async fn send_large(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
         let about = self.about(events.id, events.revision);

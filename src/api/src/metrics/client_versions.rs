@@ -8,46 +8,45 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
-use super::encode::{family, growing, read};
+use super::encode::{counter_sample, family, read};
 
 /// Number of distinct versions: 3.0 to 3.30, and one for all others. Clients can send any text, and
 /// each would be a series.
-const PLACES: usize = 32;
+const SLOTS: usize = 32;
 
 /// Counts calls by version. Cheap to clone; all clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientVersions(Arc<Counts>);
 
-/// Counts by minor version. Unknown versions have the first place.
+/// Counts by minor version. Unknown versions come first.
 #[derive(Debug, Default)]
 struct Counts {
-    unary: [AtomicU64; PLACES],
-    streams: [AtomicU64; PLACES],
+    unary: [AtomicU64; SLOTS],
+    streams: [AtomicU64; SLOTS],
 }
 
 impl ClientVersions {
-    /// Counts a call with one request and one answer.
+    /// Counts a call with one request and one response.
     pub(crate) fn unary(&self, version: Option<&str>) {
-        self.0.unary[place_of(version)].fetch_add(1, Ordering::Relaxed);
+        self.0.unary[slot_of(version)].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a stream.
     pub(crate) fn stream(&self, version: Option<&str>) {
-        self.0.streams[place_of(version)].fetch_add(1, Ordering::Relaxed);
+        self.0.streams[slot_of(version)].fetch_add(1, Ordering::Relaxed);
     }
 }
 
-fn place_of(version: Option<&str>) -> usize {
+fn slot_of(version: Option<&str>) -> usize {
     let minor = version.and_then(|version| version.strip_prefix("3.")?.parse::<u8>().ok());
     minor
         .map(|minor| usize::from(minor) + 1)
-        .filter(|place| *place < PLACES)
+        .filter(|slot| *slot < SLOTS)
         .unwrap_or(0)
 }
 
-fn version_at(place: usize) -> String {
-    place
-        .checked_sub(1)
+fn version_at(slot: usize) -> String {
+    slot.checked_sub(1)
         .map_or_else(|| "unknown".to_owned(), |minor| format!("3.{minor}"))
 }
 
@@ -55,11 +54,11 @@ impl Collector for ClientVersions {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let kinds = [("unary", &self.0.unary), ("stream", &self.0.streams)];
         let rows = kinds.into_iter().flat_map(|(kind, counts)| {
-            counts.iter().enumerate().filter_map(move |(place, count)| {
+            counts.iter().enumerate().filter_map(move |(slot, count)| {
                 let count = read(count);
                 let labels = [
                     ("type", kind.to_owned()),
-                    ("client_api_version", version_at(place)),
+                    ("client_api_version", version_at(slot)),
                 ];
                 (count > 0).then_some((labels, count))
             })
@@ -69,7 +68,7 @@ impl Collector for ClientVersions {
             &mut encoder,
             ("etcd_server_client_requests", help, MetricType::Counter),
             rows,
-            growing,
+            counter_sample,
         )
     }
 }
@@ -79,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_versions_that_there_can_be_are_told_apart() {
+    fn only_versions_that_there_can_be_are_distinguished() {
         for (version, expected) in [
             (Some("3.0"), "3.0"),
             (Some("3.6"), "3.6"),
@@ -90,7 +89,7 @@ mod tests {
             (Some("anything"), "unknown"),
             (None, "unknown"),
         ] {
-            assert_eq!(version_at(place_of(version)), expected, "{version:?}");
+            assert_eq!(version_at(slot_of(version)), expected, "{version:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use recipes::config::RolloutState;
 
-use super::encode::{family, gauge, growing, histogram, read, signed};
+use super::encode::{counter_sample, family, gauge, histogram, read, signed};
 
 /// Metrics of sessions, locks, elections and rollouts.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Collector for CoordinationCollector {
             &mut encoder,
             ("quorate_config_rollouts", help, MetricType::Counter),
             rows,
-            growing,
+            counter_sample,
         )
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn histogram(
     help: &str,
     durations: &DurationCounts,
 ) -> Result<(), fmt::Error> {
-    spread(
+    histogram_sample(
         durations,
         encoder.encode_descriptor(name, help, None, MetricType::Histogram)?,
     )
@@ -90,17 +90,17 @@ where
 }
 
 /// A counter in a family.
-pub(crate) fn growing(value: u64, metric: MetricEncoder<'_>) -> Result<(), fmt::Error> {
+pub(crate) fn counter_sample(value: u64, metric: MetricEncoder<'_>) -> Result<(), fmt::Error> {
     ConstCounter::new(value).encode(metric)
 }
 
 /// A gauge in a family.
-pub(super) fn level(value: u64, metric: MetricEncoder<'_>) -> Result<(), fmt::Error> {
+pub(super) fn gauge_sample(value: u64, metric: MetricEncoder<'_>) -> Result<(), fmt::Error> {
     ConstGauge::new(signed(value)).encode(metric)
 }
 
 /// A histogram in a family.
-pub(crate) fn spread(
+pub(crate) fn histogram_sample(
     durations: &DurationCounts,
     mut metric: MetricEncoder<'_>,
 ) -> Result<(), fmt::Error> {

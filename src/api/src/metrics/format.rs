@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_format_goes_by_accept() {
-        const PROMETHEUS: &str = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1";
+        const PROMETHEUS: &str = "application/openmetrics-text;version=1.0.0;q=0.5,\
+            text/plain;version=0.0.4;q=0.3,*/*;q=0.1";
         for (accept, expected) in [
             ("", Format::Text),
             ("*/*", Format::Text),
@@ -96,8 +97,10 @@ mod tests {
 
     #[test]
     fn counters_have_their_whole_name_in_the_text_format() {
-        let page = "# HELP a Help of a.\n# TYPE a counter\na_total 1\n# HELP b Help.\n# TYPE b gauge\n# UNIT b x\nb 2\n# EOF\n";
-        let expected = "# HELP a_total Help of a.\n# TYPE a_total counter\na_total 1\n# HELP b Help.\n# TYPE b gauge\nb 2\n";
+        let page = "# HELP a Help of a.\n# TYPE a counter\na_total 1\n# HELP b Help.\n# TYPE b \
+            gauge\n# UNIT b x\nb 2\n# EOF\n";
+        let expected = "# HELP a_total Help of a.\n# TYPE a_total counter\na_total 1\n# HELP b \
+            Help.\n# TYPE b gauge\nb 2\n";
         assert_eq!(Format::Text.write(page.to_owned()), expected);
         assert_eq!(Format::OpenMetrics.write(page.to_owned()), page);
     }

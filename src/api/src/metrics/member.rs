@@ -7,7 +7,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
-use super::encode::{counter, family, gauge, histogram, labelled, level, read, signed, spread};
+use super::encode::{
+    counter, family, gauge, gauge_sample, histogram, histogram_sample, labelled, read, signed,
+};
 
 /// etcd's number for a store without a quota.
 const NO_QUOTA: i64 = -1;
@@ -20,7 +22,7 @@ impl Collector for MemberCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let status = self.0.status();
         let member = self.0.header().member_id;
-        let quota = self.0.config().upkeep.quota_bytes;
+        let quota = self.0.config().maintenance.quota_bytes;
         let gauges = [
             (
                 "etcd_server_has_leader",
@@ -74,7 +76,7 @@ impl Collector for MemberCollector {
         self.encode_alarms(&mut encoder)?;
         self.encode_features(&mut encoder)?;
         encode_counters(&mut encoder, &self.0)?;
-        encode_levels(&mut encoder, &self.0)?;
+        encode_gauges(&mut encoder, &self.0)?;
         encode_durations(&mut encoder, self.0.metrics())?;
         let help = "Index of the last committed log entry.";
         counter(
@@ -128,16 +130,19 @@ impl MemberCollector {
                 MetricType::Gauge,
             ),
             rows,
-            level,
+            gauge_sample,
         )
     }
 
     /// Encodes those features of etcd that can be switched here.
     fn encode_features(&self, encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let upkeep = self.0.config().upkeep;
+        let maintenance = self.0.config().maintenance;
         let features = [
-            ("CompactHashCheck", upkeep.corrupt_check_interval.is_some()),
-            ("InitialCorruptCheck", upkeep.checks_at_start),
+            (
+                "CompactHashCheck",
+                maintenance.corrupt_check_interval.is_some(),
+            ),
+            ("InitialCorruptCheck", maintenance.checks_at_start),
         ];
         let rows = features.map(|(name, is_enabled)| {
             (
@@ -153,7 +158,7 @@ impl MemberCollector {
                 MetricType::Gauge,
             ),
             rows,
-            level,
+            gauge_sample,
         )
     }
 }
@@ -168,7 +173,7 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
         ),
         (
             "etcd_server_proposals_failed",
-            "Proposals without an answer.",
+            "Proposals without a response.",
             read(&measured.proposals_failed),
         ),
         (
@@ -222,7 +227,7 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
 }
 
 /// Encodes gauges. Some are counters that etcd names without the suffix that the format requires.
-fn encode_levels(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
+fn encode_gauges(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
     let measured = handle.metrics();
     for (name, help, value) in [
         (
@@ -238,7 +243,7 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result
         (
             "etcd_disk_defrag_inflight",
             "Defragmentations in progress.",
-            read(&measured.defragmentations_under_way),
+            read(&measured.defragmentations_in_progress),
         ),
         (
             "etcd_debugging_mvcc_total_put_size_in_bytes",
@@ -325,6 +330,6 @@ fn encode_durations(
         MetricType::Histogram,
     );
     family(encoder, described, rows, |durations, metric| {
-        spread(&durations, metric)
+        histogram_sample(&durations, metric)
     })
 }

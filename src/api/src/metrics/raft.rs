@@ -7,7 +7,9 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
-use super::encode::{counter, family, gauge, growing, histogram, level, signed, spread};
+use super::encode::{
+    counter, counter_sample, family, gauge, gauge_sample, histogram, histogram_sample, signed,
+};
 
 /// Metrics of the consensus, and of the calls between members.
 #[derive(Debug)]
@@ -28,7 +30,12 @@ impl Collector for RaftCollector {
             "Duration of applying log entries.",
             MetricType::Histogram,
         );
-        family(encoder, described, [(labels, &measured.applies)], spread)?;
+        family(
+            encoder,
+            described,
+            [(labels, &measured.applies)],
+            histogram_sample,
+        )?;
         counter(
             encoder,
             "etcd_server_slow_apply",
@@ -46,7 +53,7 @@ impl Collector for RaftCollector {
         let is_receiving = measured
             .peers
             .iter()
-            .any(|peer| peer.snapshots_received.under_way > 0);
+            .any(|peer| peer.snapshots_received.in_progress > 0);
         let name = "etcd_server_snapshot_apply_in_progress_total";
         let help = "Whether the member is receiving a snapshot.";
         gauge(encoder, name, help, i64::from(is_receiving))?;
@@ -73,7 +80,8 @@ impl Collector for RaftCollector {
     }
 }
 
-/// Encodes the members, and which of them answer the leader. Only the leader has that information.
+/// Encodes the members, and which of them respond to the leader. Only the leader has that
+/// information.
 fn encode_known(
     encoder: &mut DescriptorEncoder<'_>,
     handle: &Handle,
@@ -95,27 +103,27 @@ fn encode_known(
             MetricType::Gauge,
         ),
         rows,
-        level,
+        gauge_sample,
     )?;
-    let Some(answering) = handle.cluster().answering() else {
+    let Some(reachable) = handle.cluster().reachable() else {
         return Ok(());
     };
-    let answering: Vec<String> = answering
+    let reachable: Vec<String> = reachable
         .iter()
         .map(|member| format!("{:x}", member.get()))
         .collect();
     let rows = others
         .iter()
-        .map(|remote| (labels(remote), u64::from(answering.contains(remote))));
+        .map(|remote| (labels(remote), u64::from(reachable.contains(remote))));
     family(
         encoder,
         (
             "etcd_network_active_peers",
-            "Members that answer this leader.",
+            "Members that respond to this leader.",
             MetricType::Gauge,
         ),
         rows,
-        level,
+        gauge_sample,
     )
 }
 
@@ -152,7 +160,12 @@ fn encode_traffic(
     ];
     for (name, help, label, pick) in counters {
         let rows = peers.iter().map(|peer| (of(label, peer), pick(peer)));
-        family(encoder, (name, help, MetricType::Counter), rows, growing)?;
+        family(
+            encoder,
+            (name, help, MetricType::Counter),
+            rows,
+            counter_sample,
+        )?;
     }
     let rows = peers.iter().map(|peer| (of("To", peer), &peer.round_trips));
     let described = (
@@ -160,12 +173,12 @@ fn encode_traffic(
         "Round-trip time of heartbeats.",
         MetricType::Histogram,
     );
-    family(encoder, described, rows, spread)
+    family(encoder, described, rows, histogram_sample)
 }
 
 fn encode_snapshots(
     encoder: &mut DescriptorEncoder<'_>,
-    way: &str,
+    direction: &str,
     label: &'static str,
     peers: &[PeerMetrics],
     pick: fn(&PeerMetrics) -> &TransferMetrics,
@@ -183,7 +196,7 @@ fn encode_snapshots(
         (
             "inflights_total",
             "Transfers of snapshots in progress.",
-            |transfers| transfers.under_way,
+            |transfers| transfers.in_progress,
         ),
     ];
     for (suffix, help, number) in numbers {
@@ -194,16 +207,16 @@ fn encode_snapshots(
         family(
             encoder,
             (
-                &format!("etcd_network_snapshot_{way}_{suffix}"),
+                &format!("etcd_network_snapshot_{direction}_{suffix}"),
                 help,
                 MetricType::Gauge,
             ),
             rows,
-            level,
+            gauge_sample,
         )?;
     }
     let rows = peers.iter().map(|peer| (of(label, peer), &pick(peer).took));
-    let name = format!("etcd_network_snapshot_{way}_total_duration_seconds");
+    let name = format!("etcd_network_snapshot_{direction}_total_duration_seconds");
     family(
         encoder,
         (
@@ -212,7 +225,7 @@ fn encode_snapshots(
             MetricType::Histogram,
         ),
         rows,
-        spread,
+        histogram_sample,
     )
 }
 

@@ -31,7 +31,7 @@ const METHODS: [&str; 7] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OP
 /// The label for unknown routes and methods.
 pub const OTHER: &str = "other";
 
-/// The label for a request whose client disconnected before the answer.
+/// The label for a request whose client disconnected before the response.
 const CANCELED: &str = "canceled";
 
 /// Metrics of all operations. Cheap to clone; all clones share the counts.
@@ -108,12 +108,12 @@ pub struct RequestRecord<'a> {
 }
 
 impl RequestRecord<'_> {
-    /// Records the answer. `problem` is the kind of a refusal.
-    pub fn answer(&mut self, status: StatusCode, problem: &'static str) {
+    /// Records the response. `problem` is the kind of a refusal.
+    pub fn record_response(&mut self, status: StatusCode, problem: &'static str) {
         (self.status, self.problem) = (status.as_str().to_owned().into(), problem);
     }
 
-    /// Records that the answer is a stream, which counts as open until the returned value is
+    /// Records that the response is a stream, which counts as open until the returned value is
     /// dropped.
     #[must_use]
     pub fn open_stream(&self) -> OpenStream {

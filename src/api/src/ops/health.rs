@@ -12,26 +12,26 @@ use crate::ops::{Consistency, Member, Ops};
 
 /// The parameters of a request.
 #[derive(Debug)]
-struct Question {
+struct CheckRequest {
     consistency: Consistency,
     /// Names of alarms to ignore.
     excluded: Vec<String>,
 }
 
-impl Question {
+impl CheckRequest {
     fn parse(query: Option<String>) -> Self {
-        let mut question = Self {
+        let mut request = Self {
             consistency: Consistency::Linearizable,
             excluded: Vec::new(),
         };
         for pair in query.unwrap_or_default().split('&') {
             match pair.split_once('=').unwrap_or((pair, "")) {
-                ("serializable", "true") => question.consistency = Consistency::Serializable,
-                ("exclude", alarm) => question.excluded.push(alarm.to_owned()),
+                ("serializable", "true") => request.consistency = Consistency::Serializable,
+                ("exclude", alarm) => request.excluded.push(alarm.to_owned()),
                 _ => {}
             }
         }
-        question
+        request
     }
 }
 
@@ -42,14 +42,14 @@ struct Health {
     reason: String,
 }
 
-/// Answers whether the member is healthy, with the reason if it is not.
+/// Reports whether the member is healthy, with the reason if it is not.
 pub(crate) async fn health<M: Member>(
     _: GetOnly,
     State(ops): State<Ops<M>>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let trouble = trouble(&ops.member, &Question::parse(query)).await;
-    match trouble {
+    let failure = failure(&ops.member, &CheckRequest::parse(query)).await;
+    match failure {
         None => {
             ops.metrics.health_checked(HealthOutcome::Healthy);
             body(&Health {
@@ -74,26 +74,26 @@ fn body(health: &Health) -> String {
     serde_json::to_string(health).expect("two strings are always JSON")
 }
 
-async fn trouble(member: &impl Member, question: &Question) -> Option<String> {
+async fn failure(member: &impl Member, request: &CheckRequest) -> Option<String> {
     let alarms = match member.alarms() {
         Ok(alarms) => alarms,
         Err(error) => return Some(format!("ALARM ERROR:{error}")),
     };
-    let is_told = |alarm: &&Alarm| {
+    let is_reported = |alarm: &&Alarm| {
         alarm.kind.is_refusal()
-            && question
+            && request
                 .excluded
                 .iter()
                 .all(|name| *name != alarm.kind.to_string())
     };
-    if let Some(alarm) = alarms.iter().find(is_told) {
+    if let Some(alarm) = alarms.iter().find(is_reported) {
         return Some(format!("ALARM {}", alarm.kind));
     }
-    if question.consistency == Consistency::Linearizable && !member.has_leader() {
+    if request.consistency == Consistency::Linearizable && !member.has_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }
     member
-        .try_read(question.consistency)
+        .try_read(request.consistency)
         .await
         .err()
         .map(|error| format!("RANGE ERROR:{error}"))

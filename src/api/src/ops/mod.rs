@@ -28,7 +28,7 @@ pub(crate) trait Member: Clone + Send + Sync + 'static {
     fn has_leader(&self) -> bool;
 
     /// Whether the member has a vote, or is a spare that the cluster does not need as a voter.
-    fn has_place(&self) -> bool;
+    fn has_settled_role(&self) -> bool;
 
     /// All alarms.
     fn alarms(&self) -> Result<Vec<Alarm>, Error>;
@@ -53,7 +53,7 @@ impl Member for Handle {
 
     /// With an even number of voters, a spare is about to become a voter. An operator who restarts
     /// members one by one has to wait for that.
-    fn has_place(&self) -> bool {
+    fn has_settled_role(&self) -> bool {
         let voters = self
             .cluster()
             .members()
@@ -97,9 +97,9 @@ pub(crate) fn router<M: Member>(member: M, metrics: Arc<Metrics>) -> Router {
         .with_state(Ops { member, metrics })
 }
 
-/// Whether a request asks for the health of the member. Such a request has an answer even when its
+/// Whether a request asks for the health of the member. Such a request has a response even when its
 /// address has reached its limits. An orchestrator can share the address with a client that reads
-/// no answers, and would otherwise end a healthy member.
+/// no responses, and would otherwise end a healthy member.
 pub(crate) fn is_probe(path: &str) -> bool {
     ["/health", "/livez", "/readyz"]
         .iter()

@@ -47,7 +47,7 @@ impl Check {
     async fn run(self, member: &impl Member) -> Result<(), String> {
         let consistency = match self {
             Self::DataCorruption => return no_corruption(member),
-            Self::NonLearner if !member.has_place() => {
+            Self::NonLearner if !member.has_settled_role() => {
                 return Err("the member has no vote".to_owned());
             }
             Self::NonLearner => return Ok(()),
@@ -74,24 +74,27 @@ fn no_corruption(member: &impl Member) -> Result<(), String> {
 }
 
 /// The name of a single check, if the path has one, and the query.
-type Question = (GetOnly, Option<Path<String>>, RawQuery);
+type CheckRequest = (GetOnly, Option<Path<String>>, RawQuery);
 
-pub(crate) async fn livez<M: Member>(question: Question, State(ops): State<Ops<M>>) -> Response {
-    answer(&ops.member, &LIVE, question).await
+pub(crate) async fn livez<M: Member>(request: CheckRequest, State(ops): State<Ops<M>>) -> Response {
+    respond(&ops.member, &LIVE, request).await
 }
 
-pub(crate) async fn readyz<M: Member>(question: Question, State(ops): State<Ops<M>>) -> Response {
-    answer(&ops.member, &READY, question).await
+pub(crate) async fn readyz<M: Member>(
+    request: CheckRequest,
+    State(ops): State<Ops<M>>,
+) -> Response {
+    respond(&ops.member, &READY, request).await
 }
 
 const PLAIN: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "text/plain; charset=utf-8")];
 
-/// Runs `checks` in order, or only the requested one. The answer always has the failed checks, and
-/// the successful ones on request.
-async fn answer(
+/// Runs `checks` in order, or only the requested one. The response always has the failed checks,
+/// and the successful ones on request.
+async fn respond(
     member: &impl Member,
     checks: &[Check],
-    (_, only, RawQuery(query)): Question,
+    (_, only, RawQuery(query)): CheckRequest,
 ) -> Response {
     let parameters = Parameters::parse(query);
     let mut checks: Vec<Check> = checks.to_vec();

@@ -18,7 +18,7 @@ struct Fake {
     has_leader: bool,
     can_read: bool,
     can_agree: bool,
-    has_place: bool,
+    has_settled_role: bool,
     alarm: Option<AlarmKind>,
 }
 
@@ -26,7 +26,7 @@ const WELL: Fake = Fake {
     has_leader: true,
     can_read: true,
     can_agree: true,
-    has_place: true,
+    has_settled_role: true,
     alarm: None,
 };
 const CUT_OFF: Fake = Fake {
@@ -54,7 +54,7 @@ const CORRUPT: Fake = Fake {
 };
 
 const LEARNER: Fake = Fake {
-    has_place: false,
+    has_settled_role: false,
     ..WELL
 };
 
@@ -63,8 +63,8 @@ impl Member for Fake {
         self.has_leader
     }
 
-    fn has_place(&self) -> bool {
-        self.has_place
+    fn has_settled_role(&self) -> bool {
+        self.has_settled_role
     }
 
     fn alarms(&self) -> Result<Vec<Alarm>, Error> {
@@ -89,8 +89,12 @@ impl Member for Fake {
     }
 }
 
-/// Status, `Allow`, content type and body of the answer.
-async fn ask(member: Fake, method: &str, uri: &str) -> (StatusCode, String, String, String) {
+/// Status, `Allow`, content type and body of the response.
+async fn send_request(
+    member: Fake,
+    method: &str,
+    uri: &str,
+) -> (StatusCode, String, String, String) {
     let request = Request::builder()
         .method(method)
         .uri(uri)
@@ -123,7 +127,7 @@ async fn ask(member: Fake, method: &str, uri: &str) -> (StatusCode, String, Stri
 }
 
 async fn get(member: Fake, uri: &str) -> (u16, String) {
-    let (status, _, _, body) = ask(member, "GET", uri).await;
+    let (status, _, _, body) = send_request(member, "GET", uri).await;
     (status.as_u16(), body)
 }
 
@@ -167,8 +171,8 @@ async fn health_is_one_word_and_a_reason() {
 
 #[tokio::test]
 async fn probes_say_ok_or_what_failed() {
-    let failed = "[+]data_corruption ok\n[+]serializable_read ok\n[-]linearizable_read failed: RANGE ERROR: etcdserver: \
-                  request timed out\n[+]non_learner ok\n";
+    let failed = "[+]data_corruption ok\n[+]serializable_read ok\n[-]linearizable_read failed: \
+        RANGE ERROR: etcdserver: request timed out\n[+]non_learner ok\n";
     for (member, uri, status, body) in [
         (WELL, "/livez", 200, "ok\n"),
         (CUT_OFF, "/livez", 200, "ok\n"),
@@ -224,7 +228,7 @@ async fn probes_say_ok_or_what_failed() {
 
 #[tokio::test]
 async fn version_names_the_etcd_that_is_offered() {
-    let (status, _, content_type, body) = ask(WELL, "GET", "/version").await;
+    let (status, _, content_type, body) = send_request(WELL, "GET", "/version").await;
     assert_eq!(
         (status, content_type.as_str()),
         (StatusCode::OK, "application/json")
@@ -243,7 +247,7 @@ async fn metrics_count_what_was_asked() {
         let request = Request::get("/health")
             .body(Body::empty())
             .expect("a request");
-        router.clone().oneshot(request).await.expect("an answer");
+        router.clone().oneshot(request).await.expect("a response");
     }
     let request = Request::get("/metrics")
         .body(Body::empty())
@@ -251,7 +255,7 @@ async fn metrics_count_what_was_asked() {
     let page = router
         .oneshot(request)
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_body()
         .collect()
         .await
@@ -283,7 +287,7 @@ async fn only_get_is_allowed() {
         "/metrics",
     ] {
         for method in ["HEAD", "POST", "PUT", "DELETE"] {
-            let (status, allow, _, _) = ask(WELL, method, uri).await;
+            let (status, allow, _, _) = send_request(WELL, method, uri).await;
             assert_eq!(
                 (status, allow.as_str()),
                 (StatusCode::METHOD_NOT_ALLOWED, "GET"),

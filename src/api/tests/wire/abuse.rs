@@ -136,7 +136,7 @@ async fn who_asks_without_listening_is_not_listened_to() {
         let mut stream = open(&member, &[]).await;
         let flood = request.repeat(8192);
         let mut sent = 0;
-        // Unread answers fill the connection, and then the server stops reading.
+        // Unread responses fill the connection, and then the server stops reading.
         while let Ok(written) = timeout(Duration::from_secs(1), stream.write_all(&flood)).await {
             if written.is_err() {
                 break;
@@ -178,7 +178,7 @@ async fn who_takes_no_response_holds_nobody_up() {
         })
         .await
         .expect("a put");
-    // The window of every stream is 0, so answers cannot be sent.
+    // The window of every stream is 0, so responses cannot be sent.
     let mut stream = open(&member, &[0, 4, 0, 0, 0, 0]).await;
     let head = [
         &[0x83, 0x86][..],

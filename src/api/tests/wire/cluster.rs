@@ -1,4 +1,4 @@
-//! The Cluster service: refused changes of the membership, and answers without a leader.
+//! The Cluster service: refused changes of the membership, and responses without a leader.
 
 use proto::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,

@@ -265,7 +265,8 @@ const DOWNGRADE: &str = "a_downgrade_is_checked_noted_and_cancelled";
 const NEVER_RETURNED: &[(&str, &str)] = &[
     (
         "member ID already exist",
-        "etcd derives an id from the URLs and the second, so the same URLs get the same id twice in one second. Here the URLs are refused",
+        "etcd derives an id from the URLs and the second, so the same URLs get the same id twice \
+         in one second. Here the URLs are refused",
     ),
     (
         "cluster ID mismatch",

@@ -22,7 +22,7 @@ pub(crate) async fn send(member: &Member, path: &str, headers: &str, body: &str)
     stream
 }
 
-/// The whole answer.
+/// The whole response.
 async fn post(member: &Member, path: &str, body: &str) -> String {
     read_to_end(send(member, path, "", body).await).await
 }
@@ -295,7 +295,8 @@ async fn pages_of_other_sites_get_what_the_list_allows() {
         response.contains("access-control-expose-headers: etag, location, revision, request-id"),
         "{response}"
     );
-    let preflight = "OPTIONS /v1/locks/a/claims HTTP/1.1\r\norigin: https://site\r\naccess-control-request-method: PATCH";
+    let preflight = "OPTIONS /v1/locks/a/claims HTTP/1.1\r\norigin: https://site\r\n\
+        access-control-request-method: PATCH";
     let response = member.http(preflight).await;
     assert!(
         response.starts_with("HTTP/1.1 200 ") && response.contains("access-control-max-age: 600"),

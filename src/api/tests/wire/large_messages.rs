@@ -1,4 +1,4 @@
-//! Large messages of streams take their own way to the client. They keep their place among the
+//! Large messages of streams take their own path to the client. They keep their position among the
 //! small ones.
 
 use proto::etcdserverpb::watch_request::RequestUnion;

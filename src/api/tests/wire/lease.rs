@@ -1,4 +1,4 @@
-//! The Lease service: leases from grant to expiry, and answers about missing ones.
+//! The Lease service: leases from grant to expiry, and responses about missing ones.
 
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,

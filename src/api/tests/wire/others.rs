@@ -299,8 +299,8 @@ async fn metrics_show_the_member_and_its_calls() {
         "etcd_server_is_leader 1".to_owned(),
         "etcd_debugging_mvcc_current_revision 2".to_owned(),
         format!("etcd_server_id{{server_id=\"{:x}\"}} 1", MemberId::new(MEMBER_ID).get()),
-        "grpc_server_handled_total{grpc_type=\"unary\",grpc_service=\"etcdserverpb.KV\",grpc_method=\"Put\",\
-         grpc_code=\"OK\"} 1"
+        "grpc_server_handled_total{grpc_type=\"unary\",grpc_service=\"etcdserverpb.KV\",grpc_method=\"Put\",grpc_code=\"OK\"} \
+         1"
             .to_owned(),
     ] {
         assert!(page.contains(&line), "{line}\n{page}");

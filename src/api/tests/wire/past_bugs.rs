@@ -191,7 +191,7 @@ async fn k11_progress_never_overtakes_events() {
     member.stop().await;
 }
 
-/// 20615: a keepalive of a revoked lease was answered as if the lease still existed.
+/// 20615: a keepalive of a revoked lease was served as if the lease still existed.
 #[tokio::test]
 async fn a_revoked_lease_is_not_kept_alive() {
     let member = Member::start().await;

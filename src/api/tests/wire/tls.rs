@@ -361,7 +361,8 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
     let identity = (cert, key);
     let range = async || {
         let mut stream = connect_as(address, identity.clone(), &["http/1.1"]).await;
-        let head = "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 14\r\n\r\n";
+        let head = "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: \
+            14\r\n\r\n";
         stream
             .write_all(format!("{head}{{\"key\":\"YQ==\"}}").as_bytes())
             .await

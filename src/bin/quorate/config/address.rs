@@ -74,14 +74,14 @@ pub(crate) const fn flag_of(apis: ServedApis) -> &'static str {
 
 /// Address of a listening socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ListenAddress {
     /// TCP address.
     Address(SocketAddr),
     /// Path of a Unix socket.
     Path(PathBuf),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => address.fmt(f),
@@ -93,7 +93,7 @@ impl fmt::Display for Place {
 /// A socket to listen on, and the APIs that it serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listen {
-    pub(crate) place: Place,
+    pub(crate) address: ListenAddress,
     pub(crate) is_tls: bool,
     pub(crate) apis: ServedApis,
 }
@@ -109,7 +109,7 @@ impl Listen {
         if let Some((path, is_tls)) = unix_path(url) {
             ensure!(!path.is_empty(), "the path is missing");
             return Ok(Self {
-                place: Place::Path(path.into()),
+                address: ListenAddress::Path(path.into()),
                 is_tls,
                 apis,
             });
@@ -122,20 +122,20 @@ impl Listen {
                 .context("the host must be an IP address or localhost")?,
         };
         Ok(Self {
-            place: Place::Address(SocketAddr::new(ip, parsed.port)),
+            address: ListenAddress::Address(SocketAddr::new(ip, parsed.port)),
             is_tls: parsed.is_tls,
             apis,
         })
     }
 
-    /// Returns the URL of this socket after it was bound to `place`.
-    pub(crate) fn url(&self, place: &Place) -> String {
-        let scheme = match (place, self.is_tls) {
-            (Place::Address(_), false) => "http",
-            (Place::Address(_), true) => "https",
-            (Place::Path(_), false) => "unix",
-            (Place::Path(_), true) => "unixs",
+    /// Returns the URL of this socket after it was bound to `address`.
+    pub(crate) fn url(&self, address: &ListenAddress) -> String {
+        let scheme = match (address, self.is_tls) {
+            (ListenAddress::Address(_), false) => "http",
+            (ListenAddress::Address(_), true) => "https",
+            (ListenAddress::Path(_), false) => "unix",
+            (ListenAddress::Path(_), true) => "unixs",
         };
-        format!("{scheme}://{place}")
+        format!("{scheme}://{address}")
     }
 }

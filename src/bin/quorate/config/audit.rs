@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{AuditPlace, AuditScope};
+use api::{AuditScope, AuditTarget};
 use clap::{Args, ValueEnum};
 
 /// Flags of the audit log.
@@ -32,15 +32,15 @@ enum Scope {
 
 impl AuditFlags {
     /// Returns the settings of the audit log. None if it is off.
-    pub(super) fn audit(&self) -> Option<(AuditPlace, AuditScope)> {
-        let place = match self.audit_log.as_ref()? {
-            path if path.as_os_str() == "stderr" => AuditPlace::Stderr,
-            path => AuditPlace::File(path.clone()),
+    pub(super) fn audit(&self) -> Option<(AuditTarget, AuditScope)> {
+        let target = match self.audit_log.as_ref()? {
+            path if path.as_os_str() == "stderr" => AuditTarget::Stderr,
+            path => AuditTarget::File(path.clone()),
         };
         let scope = match self.audit_log_scope {
             Scope::Changes => AuditScope::Changes,
             Scope::All => AuditScope::All,
         };
-        Some((place, scope))
+        Some((target, scope))
     }
 }

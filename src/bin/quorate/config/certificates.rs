@@ -236,7 +236,7 @@ impl TlsFlags {
     ///
     /// # Errors
     ///
-    /// As [`Self::client`].
+    /// Flags that contradict each other, or a certificate that cannot be made.
     pub(super) fn peer<'a>(
         &self,
         data_dir: &Path,
@@ -252,7 +252,7 @@ impl TlsFlags {
                 let trust = self
                     .peer_trusted_ca_file
                     .clone()
-                    .map_or(Trust::Machine, Trust::Authorities);
+                    .map_or(Trust::Machine, Trust::CaCertificates);
                 (cert.clone(), key.clone(), trust)
             }
             (None, None, true) => {
@@ -297,7 +297,8 @@ impl TlsFlags {
                 crl.is_none(),
                 "--peer-crl-file needs --peer-trusted-ca-file"
             );
-            let needed = "--peer-cert-allowed-hostname and --peer-cert-allowed-cn need --peer-trusted-ca-file";
+            let needed = "--peer-cert-allowed-hostname and --peer-cert-allowed-cn need \
+                --peer-trusted-ca-file";
             ensure!(allowed.is_empty(), "{needed}");
         }
         Ok(PeerTls {

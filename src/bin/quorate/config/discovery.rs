@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use clap::Args;
+use net::srv::{Resolver, Scheme, Service, ServiceKind};
 use node::Discovery;
-use srv::{Resolver, Scheme, Service, ServiceKind};
 
 use super::Url;
 
@@ -55,13 +55,13 @@ impl DiscoveryFlags {
             name: service,
             domain,
         };
-        let founders = Founders {
+        let initial_members = InitialMembers {
             service,
             name: name.to_owned(),
             advertised: advertised.to_vec(),
         };
         self.is_wanted()
-            .then(|| Arc::new(founders) as Arc<dyn Discovery>)
+            .then(|| Arc::new(initial_members) as Arc<dyn Discovery>)
     }
 }
 
@@ -69,13 +69,13 @@ impl DiscoveryFlags {
 type Members = BTreeMap<String, Vec<String>>;
 
 #[derive(Debug)]
-struct Founders {
+struct InitialMembers {
     service: Service,
     name: String,
     advertised: Vec<String>,
 }
 
-impl Discovery for Founders {
+impl Discovery for InitialMembers {
     fn members(
         &self,
     ) -> std::pin::Pin<Box<dyn Future<Output = Result<Members, String>> + Send + '_>> {
@@ -86,11 +86,11 @@ impl Discovery for Founders {
     }
 }
 
-impl Founders {
+impl InitialMembers {
     async fn found_by(&self, resolver: &Resolver) -> Result<Members, String> {
         let mut own = BTreeSet::new();
         for url in &self.advertised {
-            own.extend(places(url).await);
+            own.extend(addresses(url).await);
         }
         let mut numbers = (0..)
             .map(|number: u32| number.to_string())
@@ -106,7 +106,7 @@ impl Founders {
                 .map_err(|error| error.to_string())?
             {
                 let is_own =
-                    self.advertised.contains(&url) || !own.is_disjoint(&places(&url).await);
+                    self.advertised.contains(&url) || !own.is_disjoint(&addresses(&url).await);
                 let name = if is_own {
                     Some(self.name.clone())
                 } else {
@@ -131,7 +131,7 @@ impl Founders {
 }
 
 /// Resolves the addresses of a URL. Empty if its host has no address yet.
-async fn places(url: &str) -> BTreeSet<SocketAddr> {
+async fn addresses(url: &str) -> BTreeSet<SocketAddr> {
     let Ok(url) = Url::parse(url) else {
         return BTreeSet::new();
     };
@@ -143,7 +143,7 @@ async fn places(url: &str) -> BTreeSet<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
-    use srv::testing::name_server;
+    use net::srv::testing::name_server;
 
     use super::*;
 
@@ -167,12 +167,12 @@ mod tests {
                 name: service.to_owned(),
                 domain: "example.test".to_owned(),
             };
-            let founders = Founders {
+            let initial_members = InitialMembers {
                 service,
                 name: "1".to_owned(),
                 advertised: vec![advertised.to_owned()],
             };
-            founders.found_by(&resolver).await
+            initial_members.found_by(&resolver).await
         };
         let members = |members: &[(&str, &str)]| {
             Ok(members

@@ -44,7 +44,7 @@ pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -
         command_line.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
     };
     let flags = command.get_arguments().filter(|flag| !is_given(flag));
-    let said = flags.filter_map(|flag| {
+    let given = flags.filter_map(|flag| {
         let texts = names(flag)
             .into_iter()
             .filter_map(|name| variables.get(&name));
@@ -53,7 +53,7 @@ pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -
             .find(|value| !value.is_empty())?;
         Some(format!("--{}={value}", flag.get_long()?).into())
     });
-    said.collect()
+    given.collect()
 }
 
 /// Whether a flag reads this variable.

@@ -84,8 +84,8 @@ pub(crate) fn with_file(
     }
     for (name, value) in named {
         let flag = go_flags::find(&flags, &name);
-        let said_elsewhere = flag.and_then(|flag| matches.value_source(flag.get_id().as_str()));
-        if said_elsewhere == Some(ValueSource::CommandLine) {
+        let given_elsewhere = flag.and_then(|flag| matches.value_source(flag.get_id().as_str()));
+        if given_elsewhere == Some(ValueSource::CommandLine) {
             warn(&name, "a flag or an environment variable overrides it");
         } else if flag.is_some() || ignored_flags::is_known(&name) {
             arguments.push(format!("--{name}={value}").into());
@@ -240,21 +240,16 @@ mod tests {
     /// Random files are read as settings or refused, without a panic.
     #[test]
     fn files_of_settings_fuzzed() {
-        let good = "name: 'a'\ndata-dir:\nlisten-client-urls: http://localhost:2379\nlog-outputs: [stderr, \"x\"]\n\
-            grpc-keepalive-interval: 5000000000\nclient-transport-security:\n  cert-file: c.pem\n  client-cert-auth: true\n";
+        let good = "name: 'a'\ndata-dir:\nlisten-client-urls: http://localhost:2379\nlog-outputs: \
+            [stderr, \"x\"]\ngrpc-keepalive-interval: 5000000000\nclient-transport-security:\n  \
+            cert-file: c.pem\n  client-cert-auth: true\n";
         let anchors = "a: &a {b: [1, ~, 2.5]}\nc: *a\n? |\n  d\n: >-\n  e\n--- !!map\nf: 0x1F\n";
-        fuzz::run(
-            "files of settings",
-            vec![good.into(), anchors.into()],
-            |input| {
-                let Ok(text) = std::str::from_utf8(input) else {
-                    return "not text".to_owned();
-                };
-                settings(text).map_or_else(
-                    |error| format!("{error:#}"),
-                    |settings| format!("{:?}", settings.named.keys()),
-                )
-            },
-        );
+        bolero::check!()
+            .with_generator(testkit::Edits::of([good, anchors]))
+            .for_each(|input| {
+                if let Ok(text) = std::str::from_utf8(input) {
+                    let _ = settings(text);
+                }
+            });
     }
 }

@@ -276,9 +276,9 @@ pub(crate) fn sort_arguments(arguments: impl IntoIterator<Item = OsString>) -> R
             let value = value
                 .map(str::to_owned)
                 .or_else(|| arguments.next()?.into_string().ok());
-            sorted.note(name, effect, value.as_deref().unwrap_or_default())?;
+            sorted.record(name, effect, value.as_deref().unwrap_or_default())?;
         } else if let Some(effect) = effect_of(SWITCHES, name) {
-            sorted.note(name, effect, value.unwrap_or("true"))?;
+            sorted.record(name, effect, value.unwrap_or("true"))?;
         } else if let Some(flag) = go_flags::find(&ours, name) {
             // As in Go, the next argument is the value, except for a switch.
             let is_switch = flag.is_require_equals_set() || !flag.get_action().takes_values();
@@ -338,7 +338,7 @@ pub(crate) fn check_environment(
         };
         let name = name.to_ascii_lowercase().replace('_', "-");
         if let Some(effect) = effect_of(WITH_VALUE, &name).or_else(|| effect_of(SWITCHES, &name)) {
-            sorted.note(&name, effect, value)?;
+            sorted.record(&name, effect, value)?;
         } else if !known(variable) {
             sorted
                 .warnings
@@ -349,7 +349,7 @@ pub(crate) fn check_environment(
 }
 
 impl Sorted {
-    fn note(&mut self, name: &str, effect: Effect, value: &str) -> Result<()> {
+    fn record(&mut self, name: &str, effect: Effect, value: &str) -> Result<()> {
         match effect {
             Effect::None(why) => self.warnings.push(format!("--{name} has no effect: {why}")),
             Effect::Refused(_) if OFF.contains(&value) => {}

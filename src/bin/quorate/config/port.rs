@@ -38,7 +38,7 @@ pub(crate) struct PortFlags {
     /// Idle time after which a client's connection is pinged
     #[arg(long, env = "ETCD_GRPC_KEEPALIVE_INTERVAL", default_value = "2h")]
     grpc_keepalive_interval: String,
-    /// Time after which a connection that does not answer a ping is closed
+    /// Time after which a connection that does not respond to a ping is closed
     #[arg(long, env = "ETCD_GRPC_KEEPALIVE_TIMEOUT", default_value = "20s")]
     grpc_keepalive_timeout: String,
     /// Serves etcd's API as JSON below /v3/
@@ -46,12 +46,24 @@ pub(crate) struct PortFlags {
     enable_grpc_gateway: bool,
     /// Sites whose web pages may send HTTP requests; other sites are refused, also with the default
     /// `*`
-    #[arg(long, env = "ETCD_CORS", value_delimiter = ',', action = ArgAction::Set, default_value = "*")]
+    #[arg(
+        long,
+        env = "ETCD_CORS",
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = "*"
+    )]
     cors: Vec<String>,
     /// Host names that HTTP clients without TLS may use for this member. While authentication is
     /// off, browsers may use only listed names, names in the advertised client URLs, localhost and
     /// IP addresses, also with the default `*`
-    #[arg(long, env = "ETCD_HOST_WHITELIST", value_delimiter = ',', action = ArgAction::Set, default_value = "*")]
+    #[arg(
+        long,
+        env = "ETCD_HOST_WHITELIST",
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = "*"
+    )]
     host_whitelist: Vec<String>,
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use api::{AuditPlace, AuditScope, ServedApis, TraceOptions};
+use api::{AuditScope, AuditTarget, ServedApis, TraceOptions};
 use model::{Limits, go_duration};
 use node::{AutoCompaction, unix_path};
 
@@ -21,7 +21,7 @@ pub(crate) struct Settings {
     pub(crate) cluster_certificate: Option<tls::ClusterCertificate>,
     pub(crate) api: api::Options,
     /// Destination and scope of the audit log. None: there is no audit log.
-    pub(crate) audit: Option<(AuditPlace, AuditScope)>,
+    pub(crate) audit: Option<(AuditTarget, AuditScope)>,
     /// Settings of traces. None: requests are not traced.
     pub(crate) traces: Option<TraceOptions>,
     pub(crate) log_level: String,
@@ -108,7 +108,7 @@ impl ServerFlags {
                 learners_max: self.max_learners,
                 may_vote: self.membership.vote,
                 auto_membership: self.membership.auto_membership,
-                upkeep: self.upkeep.upkeep()?,
+                maintenance: self.maintenance.maintenance()?,
                 auth: self.auth.auth()?,
             },
             listen,
@@ -133,7 +133,8 @@ impl ServerFlags {
     fn check_timing(&self) -> Result<()> {
         ensure!(
             self.election_timeout >= 5 * self.heartbeat_interval && self.election_timeout <= 50_000,
-            "--election-timeout ({} ms) must be at least five times --heartbeat-interval ({} ms) and at most 50000",
+            "--election-timeout ({} ms) must be at least five times --heartbeat-interval ({} ms) \
+             and at most 50000",
             self.election_timeout,
             self.heartbeat_interval
         );

@@ -11,38 +11,42 @@ use super::*;
 use crate::command_line::Cli;
 
 /// All flags of etcd 3.6, and the names that some of them have in 3.5.
-const ETCDS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention auto-tls \
-    backend-batch-interval backend-batch-limit backend-bbolt-freelist-type bcrypt-cost \
-    bootstrap-defrag-threshold-megabytes cert-file cipher-suites client-cert-allowed-hostname \
-    client-cert-auth client-cert-file client-crl-file client-key-file compact-hash-check-time \
-    compaction-batch-limit compaction-sleep-interval config-file corrupt-check-time cors data-dir discovery \
-    discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints discovery-fallback \
+const ETCDS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compaction-mode \
+    auto-compaction-retention auto-tls backend-batch-interval backend-batch-limit \
+    backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes cert-file \
+    cipher-suites client-cert-allowed-hostname client-cert-auth client-cert-file client-crl-file \
+    client-key-file compact-hash-check-time compaction-batch-limit compaction-sleep-interval \
+    config-file corrupt-check-time cors data-dir discovery discovery-cacert discovery-cert \
+    discovery-dial-timeout discovery-endpoints discovery-fallback \
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time \
-    discovery-keepalive-timeout discovery-key discovery-password discovery-proxy discovery-request-timeout \
-    discovery-srv discovery-srv-name discovery-token discovery-user distributed-tracing-address \
-    distributed-tracing-instance-id distributed-tracing-sampling-rate distributed-tracing-service-name \
-    downgrade-check-time election-timeout enable-distributed-tracing enable-grpc-gateway enable-log-rotation \
-    enable-pprof enable-v2 feature-gates force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time \
-    grpc-keepalive-timeout heartbeat-interval host-whitelist initial-advertise-peer-urls initial-cluster \
-    initial-cluster-state initial-cluster-token initial-election-tick-advance key-file \
-    listen-client-http-urls listen-client-urls listen-metrics-urls listen-peer-urls log-format log-level \
-    log-outputs log-rotation-config-json logger max-concurrent-streams max-learners max-request-bytes \
-    max-snapshots max-txn-ops max-wals memory-mlock metrics name peer-auto-tls peer-cert-allowed-cn \
-    peer-cert-allowed-hostname peer-cert-file peer-client-cert-auth peer-client-cert-file \
-    peer-client-key-file peer-crl-file peer-key-file peer-skip-client-san-verification peer-trusted-ca-file \
-    pre-vote proxy quota-backend-bytes raft-read-timeout raft-write-timeout self-signed-cert-validity \
-    snapshot-catchup-entries snapshot-count socket-reuse-address socket-reuse-port strict-reconfig-check \
-    tls-max-version tls-min-version trusted-ca-file unsafe-no-fsync v2-deprecation wal-dir \
-    warning-apply-duration warning-unary-request-duration watch-progress-notify-interval \
+    discovery-keepalive-timeout discovery-key discovery-password discovery-proxy \
+    discovery-request-timeout discovery-srv discovery-srv-name discovery-token discovery-user \
+    distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
+    distributed-tracing-service-name downgrade-check-time election-timeout \
+    enable-distributed-tracing enable-grpc-gateway enable-log-rotation enable-pprof enable-v2 \
+    feature-gates force-new-cluster grpc-keepalive-interval grpc-keepalive-min-time \
+    grpc-keepalive-timeout heartbeat-interval host-whitelist initial-advertise-peer-urls \
+    initial-cluster initial-cluster-state initial-cluster-token initial-election-tick-advance \
+    key-file listen-client-http-urls listen-client-urls listen-metrics-urls listen-peer-urls \
+    log-format log-level log-outputs log-rotation-config-json logger max-concurrent-streams \
+    max-learners max-request-bytes max-snapshots max-txn-ops max-wals memory-mlock metrics name \
+    peer-auto-tls peer-cert-allowed-cn peer-cert-allowed-hostname peer-cert-file \
+    peer-client-cert-auth peer-client-cert-file peer-client-key-file peer-crl-file peer-key-file \
+    peer-skip-client-san-verification peer-trusted-ca-file pre-vote proxy quota-backend-bytes \
+    raft-read-timeout raft-write-timeout self-signed-cert-validity snapshot-catchup-entries \
+    snapshot-count socket-reuse-address socket-reuse-port strict-reconfig-check tls-max-version \
+    tls-min-version trusted-ca-file unsafe-no-fsync v2-deprecation wal-dir warning-apply-duration \
+    warning-unary-request-duration watch-progress-notify-interval \
     experimental-bootstrap-defrag-threshold-megabytes experimental-compact-hash-check-enabled \
     experimental-compact-hash-check-time experimental-compaction-batch-limit \
-    experimental-compaction-sleep-interval experimental-corrupt-check-time experimental-initial-corrupt-check \
-    experimental-distributed-tracing-address experimental-enable-distributed-tracing \
-    experimental-downgrade-check-time experimental-enable-lease-checkpoint \
-    experimental-enable-lease-checkpoint-persist experimental-memory-mlock \
-    experimental-peer-skip-client-san-verification experimental-snapshot-catchup-entries \
-    experimental-stop-grpc-service-on-defrag experimental-txn-mode-write-with-shared-buffer \
-    experimental-warning-apply-duration experimental-watch-progress-notify-interval experimental-max-learners";
+    experimental-compaction-sleep-interval experimental-corrupt-check-time \
+    experimental-initial-corrupt-check experimental-distributed-tracing-address \
+    experimental-enable-distributed-tracing experimental-downgrade-check-time \
+    experimental-enable-lease-checkpoint experimental-enable-lease-checkpoint-persist \
+    experimental-memory-mlock experimental-peer-skip-client-san-verification \
+    experimental-snapshot-catchup-entries experimental-stop-grpc-service-on-defrag \
+    experimental-txn-mode-write-with-shared-buffer experimental-warning-apply-duration \
+    experimental-watch-progress-notify-interval experimental-max-learners";
 
 fn settings(flags: &[&str]) -> Result<Settings> {
     settings_with(flags, &Variables::new())
@@ -206,7 +210,7 @@ fn addresses(settings: &Settings) -> Vec<String> {
     settings
         .listen
         .iter()
-        .map(|listen| listen.place.to_string())
+        .map(|listen| listen.address.to_string())
         .collect()
 }
 
@@ -293,8 +297,8 @@ fn gates_given_twice_add_up_as_etcds_do() {
         "--feature-gates=InitialCorruptCheck=true",
         "--feature-gates=CompactHashCheck=true",
     ];
-    let upkeep = settings(&flags).unwrap().node.upkeep;
-    assert!(upkeep.checks_at_start && upkeep.corrupt_check_interval.is_some());
+    let maintenance = settings(&flags).unwrap().node.maintenance;
+    assert!(maintenance.checks_at_start && maintenance.corrupt_check_interval.is_some());
 }
 
 #[test]
@@ -444,7 +448,7 @@ fn sockets_of_their_own_serve_parts() {
             .unwrap()
             .listen
             .iter()
-            .map(|listen| (listen.place.to_string(), listen.apis))
+            .map(|listen| (listen.address.to_string(), listen.apis))
             .collect()
     };
     assert_eq!(
@@ -465,20 +469,24 @@ fn sockets_of_their_own_serve_parts() {
 
 #[test]
 fn members_are_compared_by_flag_or_gate() {
-    let upkeep = |flags: &[&str]| {
-        let upkeep = settings(flags).unwrap().node.upkeep;
+    let maintenance = |flags: &[&str]| {
+        let maintenance = settings(flags).unwrap().node.maintenance;
         (
-            upkeep.corrupt_check_interval.map(|every| every.as_secs()),
-            upkeep.checks_at_start,
+            maintenance
+                .corrupt_check_interval
+                .map(|every| every.as_secs()),
+            maintenance.checks_at_start,
         )
     };
-    assert_eq!(upkeep(&[]), (None, false));
+    assert_eq!(maintenance(&[]), (None, false));
     assert_eq!(
-        upkeep(&["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,Other=false"]),
+        maintenance(&[
+            "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true,Other=false"
+        ]),
         (Some(3600), true)
     );
     assert_eq!(
-        upkeep(&[
+        maintenance(&[
             "--experimental-compact-hash-check-enabled",
             "--corrupt-check-time=9s"
         ]),
@@ -566,7 +574,7 @@ fn a_cluster_secret_stands_for_certificates() {
     assert_eq!(of_peers.cert, PathBuf::from("data/fixtures/peer/cert.pem"));
     assert_eq!(
         of_peers.trust,
-        ::tls::Trust::Authorities("data/fixtures/peer/ca.pem".into())
+        ::tls::Trust::CaCertificates("data/fixtures/peer/ca.pem".into())
     );
     assert!(of_peers.checks_callers());
 }
@@ -629,7 +637,7 @@ fn a_file_says_what_flags_and_variables_do_not() {
 }
 
 #[test]
-fn bounds_of_addresses_are_off_unless_they_are_said() {
+fn bounds_of_addresses_are_off_unless_they_are_reported() {
     let api = |flags: &[&str]| settings(flags).unwrap().api;
     let open = api(&[]);
     assert_eq!(
@@ -747,7 +755,8 @@ fn refusals_name_the_flag_and_the_reason() {
         (&["--listen-peer-urls=unix://"], "the path is missing"),
         (
             &["--cluster-secret-file=a"],
-            "--listen-peer-urls: \"http://localhost:2380\" must begin with https:// when --cluster-secret-file is set",
+            "--listen-peer-urls: \"http://localhost:2380\" must begin with https:// when \
+             --cluster-secret-file is set",
         ),
         (
             &["--cluster-secret-file=a", "--peer-cert-file=b"],
@@ -786,9 +795,9 @@ fn refusals_name_the_flag_and_the_reason() {
 }
 
 #[test]
-fn a_quota_is_two_gibibytes_what_is_said_or_none() {
-    let quota = |flags: &[&str]| settings(flags).unwrap().node.upkeep;
-    assert_eq!(quota(&[]), node::Upkeep::default());
+fn a_quota_is_two_gibibytes_what_is_reported_or_none() {
+    let quota = |flags: &[&str]| settings(flags).unwrap().node.maintenance;
+    assert_eq!(quota(&[]), node::MaintenanceConfig::default());
     assert_eq!(
         quota(&["--quota-backend-bytes=0"]).quota_bytes,
         Some(2 << 30)
@@ -803,12 +812,12 @@ fn a_quota_is_two_gibibytes_what_is_said_or_none() {
 
 #[test]
 fn members_are_compared_when_it_is_wanted() {
-    let upkeep = |flags: &[&str]| settings(flags).unwrap().node.upkeep;
+    let maintenance = |flags: &[&str]| settings(flags).unwrap().node.maintenance;
     assert_eq!(
-        upkeep(&["--corrupt-check-time=0s"]).corrupt_check_interval,
+        maintenance(&["--corrupt-check-time=0s"]).corrupt_check_interval,
         None
     );
-    let set = upkeep(&[
+    let set = maintenance(&[
         "--experimental-corrupt-check-time=10m",
         "--initial-corrupt-check",
     ]);
@@ -853,7 +862,7 @@ fn traces_are_asked_for_by_either_name_of_etcd() {
 }
 
 #[test]
-fn peers_are_told_by_their_hosts_or_by_their_common_names() {
+fn peers_are_identified_by_their_hosts_or_by_their_common_names() {
     let files = [
         "--peer-cert-file=a",
         "--peer-key-file=b",

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use sha2::{Digest, Sha256};
+use testkit::Edits;
 
 use crate::{BoltError, EtcdLease, EtcdSnapshot, Tree};
 use file::{FileBuilder, PAGE};
@@ -157,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn a_damaged_file_is_an_answer_or_an_error(
+    fn a_damaged_file_is_a_response_or_an_error(
         bits in prop::collection::vec((any::<prop::sample::Index>(), 0_u8..8), 1..8),
     ) {
         let mut file = whole();
@@ -169,7 +170,9 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_head_is_an_answer_or_an_error(offset in 0_usize..56, value in any::<u8>(), tail in 0..PAGE * 8) {
+    fn a_damaged_head_is_a_response_or_an_error(
+        offset in 0_usize..56, value in any::<u8>(), tail in 0..PAGE * 8
+    ) {
         let mut file = whole();
         file[PAGE + 16 + offset] = value;
         // The checksum is valid, so that the reader accepts the head.
@@ -180,37 +183,27 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_an_answer_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..4096)) {
+    fn any_bytes_are_a_response_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..4096)) {
         read(bytes);
     }
 }
 
 #[test]
 fn snapshots_of_etcd_fuzzed() {
-    fuzz::run(
-        "snapshots of etcd",
-        vec![whole(), FileBuilder::new().finish()],
-        |input| {
+    bolero::check!()
+        .with_generator(Edits::of([whole(), FileBuilder::new().finish()]))
+        .for_each(|input| {
             let mut file = input.to_vec();
             // The reader ignores a head with a wrong checksum, and then reads nothing else.
             if let Some(head) = file.get_mut(..PAGE) {
                 file::seal(head);
             }
-            let snapshot = match EtcdSnapshot::open(file.into()) {
-                Ok(snapshot) => snapshot,
-                Err(error) => return error.to_string(),
-            };
-            let text_of = |error: Option<BoltError>| {
-                error.map_or_else(String::new, |error| error.to_string())
-            };
-            [
-                text_of(snapshot.events().err()),
-                text_of(snapshot.leases().err()),
-                text_of(snapshot.applied().err()),
-                text_of(snapshot.compact_revision().err()),
-                text_of(snapshot.auth().err()),
-            ]
-            .join("; ")
-        },
-    );
+            if let Ok(snapshot) = EtcdSnapshot::open(file.into()) {
+                let _ = snapshot.events();
+                let _ = snapshot.leases();
+                let _ = snapshot.applied();
+                let _ = snapshot.compact_revision();
+                let _ = snapshot.auth();
+            }
+        });
 }

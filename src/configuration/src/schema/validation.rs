@@ -157,13 +157,19 @@ mod tests {
 
     #[test]
     fn a_recursive_reference_of_an_older_dialect_is_not_followed() {
-        let schema = json!({"properties": {"a": {}, "x": {"$recursiveRef": "#", "unevaluatedProperties": false}}});
+        let schema = json!({"properties": {
+            "a": {},
+            "x": {"$recursiveRef": "#", "unevaluatedProperties": false}
+        }});
         assert_eq!(violations(schema, json!({"x": {"a": 1}})), ["/x"]);
     }
 
     #[test]
     fn a_violation_does_not_repeat_the_schema() {
-        let schema = json!({"properties": {"a": {"not": {"type": "string"}}, "b": {"enum": ["c".repeat(1000), 1]}}});
+        let schema = json!({"properties": {
+            "a": {"not": {"type": "string"}},
+            "b": {"enum": ["c".repeat(1000), 1]}
+        }});
         let refusal = validate(&schema, &json!({"a": "x", "b": 2})).unwrap_err();
         assert_eq!(
             refusal.violations[0].detail,

@@ -12,7 +12,7 @@ use crate::snapshot::{Durable, Flushed};
 use crate::types::Phase;
 
 /// Interval between checks of a full disk.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A flush, and the state that is durable after it.
 pub(crate) struct Flush {
@@ -46,30 +46,31 @@ impl Flushes {
             if self
                 .waiting
                 .as_ref()
-                .is_some_and(|flush| flush.job.has_room())
+                .is_some_and(|flush| flush.job.has_capacity())
             {
-                self.note(false);
+                self.record(false);
                 return self.waiting.take();
             }
             if is_new {
                 tracing::warn!("the disk has no space for the state; its flush waits");
-                self.note(true);
+                self.record(true);
             }
             let ended = self.flushed.borrow().count;
             tokio::select! {
                 _ = phase.wait_for(|phase| *phase == Phase::Stopping) => {}
                 _ = self.needless.wait_for(|needless| *needless > ended) => {}
-                () = tokio::time::sleep(LOOK_INTERVAL) => continue,
+                () = tokio::time::sleep(CHECK_INTERVAL) => continue,
             }
             self.waiting = None;
-            self.flushed
-                .send_modify(|flushed| (flushed.count, flushed.lacks_room) = (ended + 1, false));
+            self.flushed.send_modify(|flushed| {
+                (flushed.count, flushed.lacks_capacity) = (ended + 1, false)
+            });
         }
     }
 
-    fn note(&self, lacks_room: bool) {
+    fn record(&self, lacks_capacity: bool) {
         self.flushed.send_if_modified(|flushed| {
-            std::mem::replace(&mut flushed.lacks_room, lacks_room) != lacks_room
+            std::mem::replace(&mut flushed.lacks_capacity, lacks_capacity) != lacks_capacity
         });
     }
 }

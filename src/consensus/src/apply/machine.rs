@@ -9,14 +9,13 @@ use std::io;
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
-use model::{AppliedBatch, Level};
+use model::{AppliedBatch, ClusterVersion};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use parking_lot::Mutex;
 use state::Machine;
 use tokio::runtime::RuntimeFlavor;
 use tokio::sync::{oneshot, watch};
-use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 use crate::apply::maintenance::Maintenance;
@@ -102,7 +101,7 @@ enum Waiter {
 #[derive(Default)]
 struct Group {
     entries: Vec<state::Entry>,
-    answers: Vec<Waiter>,
+    responses: Vec<Waiter>,
     bytes: usize,
     last: Option<RaftLogId>,
     blank_term: Option<u64>,
@@ -110,21 +109,21 @@ struct Group {
 }
 
 impl Group {
-    fn with_room(entries: usize) -> Self {
+    fn with_capacity(entries: usize) -> Self {
         Self {
             entries: Vec::with_capacity(entries),
-            answers: Vec::with_capacity(entries),
+            responses: Vec::with_capacity(entries),
             ..Self::default()
         }
     }
 
     fn push(
         &mut self,
-        (entry, answer): (Entry, Option<ApplyResponder<TypeConfig>>),
+        (entry, reply): (Entry, Option<ApplyResponder<TypeConfig>>),
         pending: &Pending,
     ) {
         let id = entry.log_id;
-        let mut waiter = answer.map_or(Waiter::Nobody, Waiter::Here);
+        let mut waiter = reply.map_or(Waiter::Nobody, Waiter::Here);
         match &entry.payload {
             Payload::Blank => self.blank_term = Some(id.leader_id.term),
             Payload::Normal(command) => {
@@ -138,7 +137,7 @@ impl Group {
             }
         }
         self.entries.push(state_entry(entry));
-        self.answers.push(waiter);
+        self.responses.push(waiter);
         self.last = Some(id);
     }
 
@@ -165,10 +164,10 @@ pub(crate) fn state_entry(entry: Entry) -> state::Entry {
 
 /// Runs work that takes milliseconds or longer. The other tasks of this thread go to another one
 /// meanwhile, if there are threads.
-pub fn beside_other_tasks<T>(work: impl FnOnce() -> T) -> T {
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     let flavor = tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor());
     if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
-        block_in_place(work)
+        tokio::task::block_in_place(work)
     } else {
         work()
     }
@@ -196,10 +195,10 @@ impl StateMachine {
         sink: Box<dyn ApplySink>,
         parts: Parts,
     ) -> Result<Self, Error> {
-        machine.run_long_work_by(|work| beside_other_tasks(work));
+        machine.run_long_work_by(|work| block_in_place(work));
         let membership = decode_stored_membership(machine.applied().1)?;
         let roster = Roster::new(membership.clone());
-        roster.set_level(machine.level());
+        roster.set_cluster_version(machine.cluster_version());
         Ok(Self {
             owned: Mutex::new(Owned { machine, sink }),
             parts,
@@ -233,10 +232,10 @@ impl StateMachine {
             self.membership = membership;
         }
         self.parts.watermark.advance(last.index + 1);
-        for (waiter, reply) in group.answers.into_iter().zip(applied.replies) {
+        for (waiter, reply) in group.responses.into_iter().zip(applied.replies) {
             match waiter {
                 Waiter::Nobody => {}
-                Waiter::Here(answer) => answer.send(reply),
+                Waiter::Here(response) => response.send(reply),
                 // The proposer may have given up.
                 Waiter::Forwarded(log_id, waiting) => {
                     drop(waiting.send(Ok(Committed { log_id, reply })))
@@ -252,20 +251,21 @@ impl StateMachine {
 
         self.unflushed_entries += count as u64;
         self.unflushed_bytes += group.bytes as u64;
-        self.note_level();
+        self.record_cluster_version();
         self.maintain(last).await
     }
 }
 
 impl StateMachine {
-    /// Updates the cluster's level for calls to other members. A new level is flushed at once,
+    /// Updates the cluster version for calls to other members. A new version is flushed at once,
     /// because builds that do not support it look for it in the store.
-    fn note_level(&mut self) {
-        let level = self.owned.get_mut().machine.level();
-        let before = self.roster.set_level(level);
-        if before != level && before != Level::default() {
+    fn record_cluster_version(&mut self) {
+        let cluster_version = self.owned.get_mut().machine.cluster_version();
+        let before = self.roster.set_cluster_version(cluster_version);
+        if before != cluster_version && before != ClusterVersion::default() {
             tracing::info!(
-                "the cluster is at level {level} now: no release before 0.{level} can start on these data"
+                "the cluster version is {cluster_version} now: no release before \
+                 0.{cluster_version} can start on these data"
             );
             self.flush();
         }
@@ -340,11 +340,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut group = Group::with_room(self.group_entries);
+        let mut group = Group::with_capacity(self.group_entries);
         while let Some(entry) = entries.try_next().await? {
             group.push(entry, &self.pending);
             if group.is_full() {
-                let next = Group::with_room(self.group_entries);
+                let next = Group::with_capacity(self.group_entries);
                 self.apply_group(std::mem::replace(&mut group, next))
                     .await?;
             }
@@ -401,7 +401,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             *blank = last.leader_id.term.max(*blank);
             is_newer
         });
-        self.note_level();
+        self.record_cluster_version();
         tracing::info!(%last, "installed a snapshot");
         Ok(())
     }

@@ -24,9 +24,9 @@ use crate::types::{Phase, raft_log_id};
 /// Maximum number of waiting jobs of each kind.
 const JOBS_MAX: usize = 1;
 
-/// Pause between two chunks of a cleanup, so that it uses a fraction of a core and of the disk
+/// Delay between two chunks of a cleanup, so that it uses a fraction of a core and of the disk
 /// (etcd's figure).
-const CLEANUP_PAUSE: Duration = Duration::from_millis(10);
+const CLEANUP_DELAY: Duration = Duration::from_millis(10);
 
 /// Submits the jobs of the apply worker, and tracks which are running.
 pub(crate) struct Maintenance {
@@ -104,10 +104,10 @@ impl Maintenance {
     /// Submits a cleanup, if there is one and the channel can take it; otherwise the machine keeps
     /// it.
     pub(crate) fn cleanup(&self, take: impl FnOnce() -> Option<CleanupJob>) {
-        if let Ok(room) = self.cleanups.try_reserve()
+        if let Ok(capacity) = self.cleanups.try_reserve()
             && let Some(job) = take()
         {
-            room.send(job);
+            capacity.send(job);
         }
     }
 
@@ -121,7 +121,8 @@ impl Maintenance {
         tokio::select! {
             biased;
             _ = flushed.wait_for(|flushed| flushed.count >= started) => Ok(()),
-            () = self.flushes.closed() => Err(io::Error::other("the state cannot be written any more")),
+            () = self.flushes.closed() =>
+                Err(io::Error::other("the state cannot be written any more")),
         }
     }
 
@@ -130,7 +131,8 @@ impl Maintenance {
     ///
     /// # Errors
     ///
-    /// As [`Self::settle`].
+    /// A flush has failed, so none will ever complete. The reason was reported; stop applying
+    /// entries.
     pub(crate) async fn settle_or_give_up(&self) -> io::Result<()> {
         self.needless.send_replace(self.started);
         self.settle().await
@@ -179,7 +181,8 @@ impl MaintenanceTask {
                     cleanup = Some(job);
                     Ok(())
                 }
-                () = tokio::time::sleep(CLEANUP_PAUSE), if cleanup.is_some() => self.clean(&mut cleanup).await,
+                () = tokio::time::sleep(CLEANUP_DELAY),
+                    if cleanup.is_some() => self.clean(&mut cleanup).await,
             };
             if let Err(error) = done {
                 self.fault.report(error);
@@ -211,7 +214,7 @@ impl MaintenanceTask {
 
     /// Cleans up one chunk, if the disk has space for it. Removes the cleanup after its last chunk.
     async fn clean(&self, cleanup: &mut Option<CleanupJob>) -> Result<(), Error> {
-        let Some(job) = cleanup.take_if(|job| job.has_room()) else {
+        let Some(job) = cleanup.take_if(|job| job.has_capacity()) else {
             return Ok(());
         };
         let run = move || job.run().map(|has_more| (job, has_more));

@@ -7,8 +7,8 @@
 //! than its followers wait. Then it tries again for as long, and so on.
 //!
 //! openraft has such a rule, but applies it as soon as its lease ends, in less than a third of that
-//! time. Then every late answer of a needed follower, for example on a congested link, would cause
-//! an election.
+//! time. Then every late response of a needed follower, for example on a congested link, would
+//! cause an election.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,8 +41,8 @@ impl CheckQuorum {
     }
 
     /// Updates the decision. `leads` is the term in which this member leads others, if it does.
-    /// `unacknowledged` is the time since the last message that a quorum has answered, if there was
-    /// one.
+    /// `unacknowledged` is the time since the last message that a quorum has acknowledged, if there
+    /// was one.
     pub(crate) fn check(&mut self, leads: Option<u64>, unacknowledged: Option<Duration>) {
         let known = self.leads;
         self.leads = leads.map(|term| {
@@ -58,7 +58,7 @@ impl CheckQuorum {
 
     fn pauses(&self, unacknowledged: Duration) -> bool {
         #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("leader without patience") {
+        if model::seeded_bug("leader that gives up too soon") {
             return unacknowledged > self.timeout / 3;
         }
         let over = unacknowledged.checked_sub(self.timeout);

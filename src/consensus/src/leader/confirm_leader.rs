@@ -3,8 +3,8 @@
 //!
 //! A later leader needs votes from a quorum, so every quorum has a member that voted for it. If no
 //! member of some quorum had done so when a read arrived, then this leader has committed all writes
-//! answered before that read. In a cluster of three, two members are a quorum, so the vote of a
-//! single other member suffices: a follower sends it with its own question, and the leader asks one
+//! acknowledged before that read. In a cluster of three, two members are a quorum, so the vote of a
+//! single other member suffices: a follower sends it with its own request, and the leader asks one
 //! member for its own reads. In larger clusters it asks all.
 //!
 //! The confirmation does not rely on a lease, since clocks may differ. Nor on metrics, which lag:
@@ -120,11 +120,11 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    /// The index for which the present reads must wait; none if the question has to be repeated.
+    /// The index for which the present reads must wait; none if the request has to be repeated.
     ///
     /// # Errors
     ///
-    /// [`ReadIndexError::Stopped`].
+    /// [`ReadIndexError::Stopped`]: this member is shutting down. Fail the waiting reads.
     pub(crate) async fn index(&mut self) -> Result<Option<u64>, ReadIndexError> {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("read index without a quorum") {

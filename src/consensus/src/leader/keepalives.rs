@@ -10,7 +10,7 @@ use proto::quoratepb::renew_leases_response::Outcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::leader::lease_authority::{KeepaliveResult, NotLeading};
+use crate::leader::lease_source::{KeepaliveResult, NotLeading};
 use crate::peers::{Peers, time_left};
 use crate::propose::batch::drain;
 
@@ -25,8 +25,8 @@ const BATCH_MAX: usize = 4_096;
 /// commit.
 const CALLS_MAX: usize = 4;
 
-/// The TTL in the leader's answer for a lease that the follower must ask about again.
-pub(crate) const ASK_AGAIN: i64 = -1;
+/// The TTL in the leader's response for a lease that the follower must ask about again.
+pub(crate) const RETRY_BACKOFF: i64 = -1;
 
 /// A keepalive to send.
 pub(crate) struct Keepalive {
@@ -36,7 +36,7 @@ pub(crate) struct Keepalive {
     /// check.
     pub(super) checked_at: Option<LogIndex>,
     pub(super) deadline: Instant,
-    pub(super) answer: oneshot::Sender<KeepaliveResult>,
+    pub(super) reply: oneshot::Sender<KeepaliveResult>,
 }
 
 /// Sends keepalives.
@@ -61,7 +61,8 @@ impl KeepaliveTask {
             tokio::select! {
                 biased;
                 Some(()) = calls.next() => {}
-                more = drain(&mut self.inbox, &mut queue, BATCH_MAX), if calls.len() < CALLS_MAX => if !more { break },
+                more = drain(&mut self.inbox, &mut queue, BATCH_MAX),
+                    if calls.len() < CALLS_MAX => if !more { break },
             }
         }
         // All handles are gone, so there is nothing to do, but the task must not end before the
@@ -70,7 +71,7 @@ impl KeepaliveTask {
     }
 }
 
-/// Sends one batch and distributes the answers.
+/// Sends one batch and distributes the responses.
 async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     let ids = batch.iter().map(|renewal| renewal.id.get()).collect();
     let checked_at = batch
@@ -86,11 +87,11 @@ async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     for renewal in batch {
         let renewed = ttls
             .next()
-            .filter(|ttl| *ttl != ASK_AGAIN)
+            .filter(|ttl| *ttl != RETRY_BACKOFF)
             .map(|ttl| (ttl > 0).then_some(ttl))
             .ok_or(NotLeading);
         // The caller may have given up.
-        let _ = renewal.answer.send(renewed);
+        let _ = renewal.reply.send(renewed);
     }
 }
 
@@ -109,8 +110,8 @@ async fn renew(
         is_checked: !checked_at.is_empty(),
         checked_at,
     };
-    let answer = peer.renew_leases(request, time_left(deadline)).await;
-    match answer.ok().and_then(|response| response.outcome) {
+    let reply = peer.renew_leases(request, time_left(deadline)).await;
+    match reply.ok().and_then(|response| response.outcome) {
         Some(Outcome::Renewed(renewed)) => Ok(renewed.ttls),
         Some(Outcome::NotLeader(_)) | None => Err(NotLeading),
     }

@@ -21,7 +21,7 @@ pub(crate) struct KnownCommit {
 
 impl KnownCommit {
     /// Updates the entry from a leader's message.
-    pub(crate) fn told(&self, request: &AppendEntriesRequest<TypeConfig>) {
+    pub(crate) fn observe(&self, request: &AppendEntriesRequest<TypeConfig>) {
         let mut last = self.last.lock();
         *last = request.leader_commit.max(*last);
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
     use crate::types::{Vote, log_id};
 
-    fn told(leader_commit: Option<RaftLogId>) -> AppendEntriesRequest<TypeConfig> {
+    fn observe(leader_commit: Option<RaftLogId>) -> AppendEntriesRequest<TypeConfig> {
         AppendEntriesRequest {
             vote: Vote::new_committed(3, 1),
             prev_log_id: None,
@@ -55,7 +55,7 @@ mod tests {
             "the first members of a cluster begin without a log"
         );
         for leader_commit in [Some(log_id(3, 100)), Some(log_id(2, 90)), None] {
-            known.told(&told(leader_commit));
+            known.observe(&observe(leader_commit));
         }
         let own = Some(log_id(3, 50));
         assert!(!known.may_elect(Some(log_id(3, 99)), own));

@@ -22,7 +22,7 @@ impl LastHeartbeat {
     }
 
     /// Records a message from a leader.
-    pub(crate) fn note(&self) {
+    pub(crate) fn record(&self) {
         *self.last.lock() = Instant::now();
     }
 

@@ -41,7 +41,7 @@ pub enum Leadership {
 pub(crate) struct LeaderLease {
     pub(crate) member: MemberId,
     pub(crate) roster: Roster,
-    /// openraft's record of the last time a quorum answered this member as the leader.
+    /// openraft's record of the last time a quorum responded to this member as the leader.
     pub(crate) data: DataMetrics,
     pub(crate) last_heartbeat: LastHeartbeat,
     /// Time after which another leader may have been elected if this one was cut off: openraft's
@@ -59,13 +59,13 @@ impl LeaderLease {
         if model::seeded_bug("renewal on a stale leader") {
             return true;
         }
-        self.unanswered()
-            .is_some_and(|unanswered| unanswered < self.lease)
+        self.unacknowledged()
+            .is_some_and(|unacknowledged| unacknowledged < self.lease)
             || self.is_alone()
     }
 
-    /// Time since the last message of this leader that a quorum has answered.
-    fn unanswered(&self) -> Option<Duration> {
+    /// Time since the last message of this leader that a quorum has acknowledged.
+    fn unacknowledged(&self) -> Option<Duration> {
         self.data
             .borrow_watched()
             .last_quorum_acked
@@ -86,7 +86,7 @@ pub(crate) struct LeadershipTask {
     pub(crate) blank_term: watch::Receiver<u64>,
     pub(crate) leader_lease: LeaderLease,
     pub(crate) leadership: watch::Sender<Leadership>,
-    /// Rule for the heartbeats of a leader without a quorum. This task gives it the facts.
+    /// Rule for the heartbeats of a leader without a quorum. This task gives it the inputs.
     pub(crate) quorum: CheckQuorum,
     /// Interval of the checks.
     pub(crate) tick: Duration,
@@ -143,7 +143,7 @@ impl LeadershipTask {
         };
         let leads = state == ServerState::Leader && !self.leader_lease.is_alone();
         self.quorum
-            .look(leads.then_some(term), self.leader_lease.unanswered());
+            .check(leads.then_some(term), self.leader_lease.unacknowledged());
         let leadership = match leader.map(MemberId::new) {
             Some(leader) if leader != self.leader_lease.member => {
                 let is_heard = self

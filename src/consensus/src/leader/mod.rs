@@ -1,14 +1,14 @@
-//! Leadership: the present leader, its confirmation by a quorum, and questions that only the leader
-//! can answer.
+//! Leadership: the present leader, its confirmation by a quorum, and requests that only the leader
+//! can serve.
 
-pub(crate) mod ask_leader;
 pub(crate) mod check_quorum;
 pub(crate) mod confirm_leader;
 pub(crate) mod keepalives;
 pub(crate) mod known_commit;
 pub(crate) mod last_heartbeat;
+pub(crate) mod leader_requests;
 pub(crate) mod leadership;
-pub(crate) mod lease_authority;
+pub(crate) mod lease_source;
 pub(crate) mod reachability;
 pub(crate) mod read_index;
 pub(crate) mod transfer;

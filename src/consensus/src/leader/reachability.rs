@@ -88,7 +88,8 @@ impl ReachabilityTask {
             .join(",");
         tracing::warn!(
             urls,
-            "a majority of the members cannot reach this leader, which hands over: check its peer port and its peer URL"
+            "a majority of the members cannot reach this leader, which hands over: check its peer \
+             port and its peer URL"
         );
         if let Err(error) = handle
             .announce(target, Instant::now() + handle.config.election_timeout)

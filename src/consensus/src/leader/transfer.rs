@@ -2,7 +2,7 @@
 //!
 //! openraft's transfer is a one-way announcement. If the target cannot take over, the cluster has
 //! no leader until the next election. So before the announcement the target must have the whole
-//! log, have answered recently, and answer now. If the former leader hears of no successor, it
+//! log, have responded recently, and respond now. If the former leader hears of no successor, it
 //! asks for pre-votes, and learns the new term from the responses.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::Leadership;
 use crate::handle::Handle;
 
-/// Maximum age of the target's last answer.
+/// Maximum age of the target's last response.
 const IN_TOUCH: Duration = Duration::from_millis(1_000);
 
 /// Reason why the leadership was not transferred.
@@ -93,7 +93,7 @@ impl Handle {
         announced.map_err(|_stopped| TransferError::NotLeader)
     }
 
-    /// Whether a member answers soon, and before the deadline.
+    /// Whether a member responds soon, and before the deadline.
     pub(crate) async fn responses(&self, member: MemberId, deadline: Instant) -> bool {
         let timeout = deadline
             .saturating_duration_since(Instant::now())
@@ -138,7 +138,7 @@ impl Handle {
         others.map(|member| member.id).collect()
     }
 
-    /// The index up to which a member's log is known to equal the leader's, if the member answered
+    /// The index up to which a member's log is known to equal the leader's, if the member responded
     /// recently.
     pub(crate) fn progress(&self, member: u64) -> Option<u64> {
         let data = self.raft.data_metrics();

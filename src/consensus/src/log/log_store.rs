@@ -52,7 +52,8 @@ impl LogWriter {
     ///
     /// # Errors
     ///
-    /// As [`Self::settled`].
+    /// The log failed or its writer has stopped, so the mark may not be durable. Do not install the
+    /// state.
     pub(crate) async fn installing(&self, durable: &Durable) -> Result<(), io::Error> {
         let mark = |done| wal::Request::SaveSnapshot {
             snapshot: durable.mark(),
@@ -133,8 +134,9 @@ impl LogStore {
     ///
     /// # Errors
     ///
-    /// [`Error::StateAheadOfLog`], [`Error::LogBehindState`] or [`Error::StateConflictsWithLog`]: a directory was
-    /// replaced, restored alone or lost. Continuing would apply entries twice, or never.
+    /// [`Error::StateAheadOfLog`], [`Error::LogBehindState`] or [`Error::StateConflictsWithLog`]: a
+    /// directory was replaced, restored alone or lost. Continuing would apply entries twice, or
+    /// never.
     pub(crate) fn reconcile(&self, applied: Option<RaftLogId>) -> Result<(), Error> {
         let mut cache = self.view.cache.lock();
         check_reach(cache.first(), applied)?;
@@ -344,7 +346,8 @@ impl LogThread {
     ///
     /// # Errors
     ///
-    /// [`Error::Log`].
+    /// [`Error::Log`]: queued records may not be durable. Report the failure; the next start
+    /// recovers the log.
     pub(crate) async fn stop(self) -> Result<(), Error> {
         self.writer.submit(wal::Request::SaveState {
             state: *self.view.state.lock(),

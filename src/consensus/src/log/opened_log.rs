@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use model::{Level, LogId, LogIndex, MemberId};
+use model::{ClusterVersion, LogId, LogIndex, MemberId};
 
 use crate::Error;
 use crate::execution::Execution;
@@ -20,7 +20,7 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Location and options of the log.
 #[derive(Clone, Debug)]
-pub struct LogPlace {
+pub struct LogLocation {
     /// The file system; tests use a failing one.
     pub fs: Arc<dyn wal::Fs>,
     /// The log's directory; created if absent.
@@ -31,7 +31,7 @@ pub struct LogPlace {
     pub execution: Execution,
 }
 
-impl LogPlace {
+impl LogLocation {
     /// A directory of this machine, with the default options.
     #[must_use]
     pub fn on_disk(dir: impl Into<PathBuf>) -> Self {
@@ -54,21 +54,24 @@ impl LogPlace {
     ///
     /// # Errors
     ///
-    /// [`Error::Log`], [`Error::UnsupportedLevel`].
+    /// [`Error::Log`], [`Error::UnsupportedClusterVersion`].
     pub fn open(self) -> Result<OpenedLog, Error> {
         let is_there = wal::Log::exists(&*self.fs, &self.dir).map_err(failed)?;
         let open =
             || wal::Log::open(self.fs.clone(), &self.dir, self.options.clone()).map_err(failed);
         let found = is_there.then(open).transpose()?;
-        Ok(OpenedLog { place: self, found })
+        Ok(OpenedLog {
+            location: self,
+            found,
+        })
     }
 }
 
-/// The reason why a log cannot be opened. A segment's format number is the level that introduced
-/// the format.
+/// The reason why a log cannot be opened. A segment's format number is the cluster version that
+/// introduced the format.
 fn failed(error: wal::Error) -> Error {
     if let wal::Error::UnknownFormat { found, .. } = error
-        && let Err(unsupported) = Level::new(found).check_data()
+        && let Err(unsupported) = ClusterVersion::new(found).check_data()
     {
         return unsupported.into();
     }
@@ -78,7 +81,7 @@ fn failed(error: wal::Error) -> Error {
 /// The result of opening: a log, or the fact that there is none.
 #[derive(Debug)]
 pub struct OpenedLog {
-    place: LogPlace,
+    location: LogLocation,
     found: Option<(wal::Log, wal::Recovered)>,
 }
 
@@ -87,7 +90,7 @@ impl OpenedLog {
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`].
+    /// [`Error::Corrupt`]: the log names its owner in an unknown format. Do not start on this log.
     pub fn owner(&self) -> Result<Option<Owner>, Error> {
         self.found
             .as_ref()
@@ -170,7 +173,8 @@ impl OpenedLog {
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`], [`Error::Log`].
+    /// [`Error::Corrupt`]: a record cannot be decoded. [`Error::Log`]: the log cannot be read. Do
+    /// not use this log.
     pub(crate) fn newest_membership(&self) -> Result<Option<StoredMembership>, Error> {
         let mark = self
             .found
@@ -194,8 +198,8 @@ impl OpenedLog {
     ///
     /// # Errors
     ///
-    /// [`Error::Log`].
-    pub(crate) fn note_installing(&mut self, durable: &Durable) -> Result<(), Error> {
+    /// [`Error::Log`]: the record may not be durable. Do not install the state; end the process.
+    pub(crate) fn record_installing(&mut self, durable: &Durable) -> Result<(), Error> {
         let Some((log, recovered)) = &mut self.found else {
             return Ok(());
         };
@@ -207,15 +211,15 @@ impl OpenedLog {
                 (Some(member.get()), false);
         }
         recovered.snapshot = Some(mark.clone());
-        let noted = log
+        let recorded = log
             .save_snapshot(mark)
             .and_then(|()| log.save_state(recovered.state))
             .and_then(|()| log.flush());
-        noted.map_err(|error| Error::Log(Arc::new(error)))
+        recorded.map_err(|error| Error::Log(Arc::new(error)))
     }
 
     pub(crate) fn execution(&self) -> Execution {
-        self.place.execution.clone()
+        self.location.execution.clone()
     }
 
     /// The id of a member with a blank log. It is generated at the first call.
@@ -223,11 +227,11 @@ impl OpenedLog {
         if let Some(owner) = self.owner()? {
             return Ok(owner.member);
         }
-        let place = self.place.clone();
+        let location = self.location.clone();
         let drawn = MemberId::new(secret()[0].max(1));
         let known = self
             .execution()
-            .blocking(move || member_id_file::read(&*place.fs, &place.dir))
+            .blocking(move || member_id_file::read(&*location.fs, &location.dir))
             .await??;
         match known {
             Some(id) => Ok(id),
@@ -237,9 +241,9 @@ impl OpenedLog {
 
     /// Stores durably the id that a member without a log will have.
     pub(crate) async fn keep_waiting_id(&self, id: MemberId) -> Result<(), Error> {
-        let place = self.place.clone();
+        let location = self.location.clone();
         self.execution()
-            .blocking(move || member_id_file::write(&*place.fs, &place.dir, id))
+            .blocking(move || member_id_file::write(&*location.fs, &location.dir, id))
             .await?
     }
 
@@ -253,8 +257,8 @@ impl OpenedLog {
         let owner = self.owner()?;
         let is_blank = self.is_blank();
         let Self {
-            place:
-                LogPlace {
+            location:
+                LogLocation {
                     fs,
                     dir,
                     options,
@@ -291,7 +295,8 @@ impl OpenedLog {
 ///
 /// # Errors
 ///
-/// [`Error::LogBehindState`].
+/// [`Error::LogBehindState`]: entries between the state and the log are missing. Do not start on
+/// this state.
 pub(crate) fn check_reach(first: u64, applied: Option<RaftLogId>) -> Result<(), Error> {
     if next(applied) < first {
         return Err(Error::LogBehindState {

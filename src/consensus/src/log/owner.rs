@@ -52,7 +52,7 @@ impl Owner {
     ///
     /// # Errors
     ///
-    /// [`Error::ForeignData`].
+    /// [`Error::ForeignData`]: the log belongs to another member or cluster. Do not start on it.
     pub(crate) fn check(self, found: Self) -> Result<(), Error> {
         if found == self {
             return Ok(());

@@ -37,11 +37,11 @@ pub(crate) async fn purge(
     let mut kept = 0;
     let mut slow_followers = SlowFollowers::default();
     while flushed.changed().await.is_ok() {
-        let (goal, lacks_room) = {
+        let (goal, lacks_capacity) = {
             let flushed = flushed.borrow_and_update();
-            (purgeable(&flushed), flushed.lacks_room)
+            (purgeable(&flushed), flushed.lacks_capacity)
         };
-        if !lacks_room && kept < FLUSHES_KEPT_MAX && log_retention.need_the_log() {
+        if !lacks_capacity && kept < FLUSHES_KEPT_MAX && log_retention.need_the_log() {
             kept += 1;
             // A member that receives a snapshot lacks entries meanwhile, which does not mean that
             // it is slow.
@@ -50,7 +50,7 @@ pub(crate) async fn purge(
         }
         kept = 0;
         let (matched, last) = progress(&raft);
-        for member in slow_followers.look(matched, last, goal) {
+        for member in slow_followers.check(matched, last, goal) {
             log_retention.give_up(member, goal);
         }
         if raft.trigger().snapshot().await.is_err() {

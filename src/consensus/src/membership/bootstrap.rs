@@ -12,24 +12,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, future};
-use model::{ClusterId, Level, MemberId};
+use model::{ClusterId, ClusterVersion, MemberId};
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
 use proto::quoratepb::change_members_response::Outcome;
 use tokio::time::{Instant, sleep, sleep_until};
-use transport::{Absent, Answer, Dialer, Header, Peer, PeerCall, PeerReply, ProbeResponse};
+use transport::{Absent, Dialer, Header, Peer, PeerCall, PeerReply, ProbeResponse, ResponseFuture};
 
 use crate::log::owner::Owner;
 use crate::membership::probe::{
-    PROBE_TIMEOUT, header_of_stranger, is_waiting, leader_of, probe_all,
+    PROBE_TIMEOUT, is_waiting, leader_of, non_member_header, probe_all,
 };
 use crate::membership::roster::Member;
 use crate::peers::frames;
 use crate::types::{MemberInfo, VotingRole};
 use crate::{Error, OpenedLog};
 
-/// Pause between two rounds.
-const PAUSE: Duration = Duration::from_millis(250);
+/// Backoff between two rounds.
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Timeout of the admission by the leader.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,34 +64,34 @@ pub struct NewMember {
     pub cluster_id: fn(&[MemberId]) -> ClusterId,
 }
 
-/// Identity of a member, and the founders of its cluster; none when it joins one.
+/// Identity of a member, and the initial members of its cluster; none when it joins one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
     /// The cluster's id and the member's own.
     pub identity: Owner,
-    /// The founders, including this member.
+    /// The initial members, including this member.
     pub members: BTreeMap<MemberId, MemberInfo>,
 }
 
 /// Result of a round.
 enum Found {
     /// The cluster of this member.
-    Place(Bootstrap),
+    AssignedId(Bootstrap),
     /// Another id, with which this member has to ask again.
     Id(MemberId),
-    /// All founders of the new cluster.
-    Founders(BTreeMap<MemberId, MemberInfo>),
+    /// All initial members of the new cluster.
+    InitialMembers(BTreeMap<MemberId, MemberInfo>),
     /// No result yet, for this reason.
     Nothing(String),
 }
 
 /// Waits until this member belongs to a cluster or can found one. `log` must be blank. Meanwhile it
-/// answers the probes of other members.
+/// responds to the probes of other members.
 ///
 /// # Errors
 ///
-/// [`Error::Log`], [`Error::Corrupt`]: its id cannot be stored. [`Error::UnsupportedLevel`]: the cluster needs another
-/// release.
+/// [`Error::Log`], [`Error::Corrupt`]: its id cannot be stored.
+/// [`Error::UnsupportedClusterVersion`]: the cluster needs another release.
 pub async fn find_cluster(
     log: &OpenedLog,
     new_member: &NewMember,
@@ -117,30 +117,32 @@ pub async fn find_cluster(
         peers,
         calls: Calls::default(),
     };
-    let mut founders = None;
+    let mut initial_members = None;
     let mut report = Report::default();
     serve(search.waiting());
-    let founds_from = Instant::now() + new_member.listens_for;
+    let bootstraps_from = Instant::now() + new_member.listens_for;
     loop {
         let found = search.round().await?;
         #[cfg(feature = "seeded-bugs")]
-        if let Found::Founders(found) = &found
+        if let Found::InitialMembers(found) = &found
             && model::seeded_bug("founding after one round")
         {
-            founders = Some(found.clone());
+            initial_members = Some(found.clone());
         }
         match found {
-            Found::Place(initial_cluster) => return Ok(initial_cluster),
+            Found::AssignedId(initial_cluster) => return Ok(initial_cluster),
             Found::Id(id) => {
                 log.keep_waiting_id(id).await?;
                 search.id = id;
                 serve(search.waiting());
             }
-            Found::Founders(_) if Instant::now() < founds_from => sleep_until(founds_from).await,
-            Found::Founders(found)
-                if founders.as_ref() == Some(&found) || new_member.others.is_empty() =>
+            Found::InitialMembers(_) if Instant::now() < bootstraps_from => {
+                sleep_until(bootstraps_from).await
+            }
+            Found::InitialMembers(found)
+                if initial_members.as_ref() == Some(&found) || new_member.others.is_empty() =>
             {
-                // From here on this member has a cluster, but cannot answer for it yet.
+                // From here on this member has a cluster, but cannot respond for it yet.
                 serve(Arc::new(Absent));
                 let initial_cluster = search.initial_cluster(found);
                 let names: Vec<_> = initial_cluster
@@ -156,11 +158,11 @@ pub async fn find_cluster(
                 );
                 return Ok(initial_cluster);
             }
-            Found::Founders(found) => founders = Some(found),
+            Found::InitialMembers(found) => initial_members = Some(found),
             Found::Nothing(reason) => {
-                founders = None;
-                report.note(reason);
-                sleep(PAUSE).await;
+                initial_members = None;
+                report.record(reason);
+                sleep(RETRY_BACKOFF).await;
             }
         }
     }
@@ -187,7 +189,7 @@ struct Report {
 
 impl Report {
     /// Logs a reason that has lasted for a while, and then once a minute.
-    fn note(&mut self, reason: String) {
+    fn record(&mut self, reason: String) {
         let now = Instant::now();
         if self.reason != reason {
             *self = Self {
@@ -206,7 +208,7 @@ impl Report {
 struct Calls(Arc<Mutex<Option<(u64, Instant)>>>);
 
 impl Calls {
-    fn note(&self, header: Option<Header>) {
+    fn record(&self, header: Option<Header>) {
         if let Some(header) = header {
             *self.0.lock() = Some((header.cluster_id, Instant::now()));
         }
@@ -230,7 +232,7 @@ struct Waiting {
 
 impl Peer for Waiting {
     /// A member that a cluster calls founds no other one, so the others must not found one with it.
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let votes = self.member.votes && self.calls.cluster().is_none();
         let member = Member {
             votes,
@@ -249,9 +251,9 @@ impl Peer for Waiting {
     }
 
     /// Notes the calls of a leader, and of a member without one.
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         if let PeerCall::Heartbeat(_) | PeerCall::PreVote(_) = call {
-            self.calls.note(call.header().copied());
+            self.calls.record(call.header().copied());
         }
         Absent.call(call, timeout)
     }
@@ -297,67 +299,68 @@ impl Search<'_> {
 
     /// Asks all members once.
     async fn round(&self) -> Result<Found, Error> {
-        let answers = probe_all(&self.peers, PROBE_TIMEOUT).await;
+        let responses = probe_all(&self.peers, PROBE_TIMEOUT).await;
         // Prefers a cluster with a leader. If there is none, prefers one that lists this member,
         // then the successor of another cluster, then the member with the newest membership.
-        let rank = |answer: &&ProbeResponse| {
-            let has_place = answer
+        let rank = |reply: &&ProbeResponse| {
+            let has_settled_role = reply
                 .members
                 .iter()
                 .any(|member| member.id == self.id.get());
-            let newest = answer.membership_log_id.map(|id| (id.term, id.index));
+            let newest = reply.membership_log_id.map(|id| (id.term, id.index));
             (
-                answer.leader_id != 0,
-                has_place,
-                answer.succeeded.len(),
+                reply.leader_id != 0,
+                has_settled_role,
+                reply.succeeded.len(),
                 newest,
             )
         };
-        match answers
+        match responses
             .iter()
             .flatten()
-            .filter(|answer| !is_waiting(answer))
+            .filter(|reply| !is_waiting(reply))
             .max_by_key(rank)
         {
             Some(cluster) => {
-                Level::new(cluster.version).check_cluster()?;
+                ClusterVersion::new(cluster.version).check_cluster()?;
                 Ok(self.join(cluster).await)
             }
-            None => Ok(self.gather(&answers)),
+            None => Ok(self.gather(&responses)),
         }
     }
 
-    /// The founders, if all listed members answer and wait, and no cluster calls.
-    fn gather(&self, answers: &[Option<ProbeResponse>]) -> Found {
+    /// The initial members, if all listed members respond and wait, and no cluster calls.
+    fn gather(&self, responses: &[Option<ProbeResponse>]) -> Found {
         if let Some(cluster) = self.calls.cluster() {
             return Found::Nothing(format!(
-                "waiting for members of cluster {cluster:x}, which have just called this member: it joins them as soon as one answers at an \
-                 address in --initial-cluster. It has no data, and begins no new cluster beside them"
+                "waiting for members of cluster {cluster:x}, which have just called this member: \
+                 it joins them as soon as one responds at an address in --initial-cluster. It has \
+                 no data, and begins no new cluster beside them"
             ));
         }
         let own = self.member();
-        let mut founders: BTreeMap<_, _> = own
+        let mut initial_members: BTreeMap<_, _> = own
             .votes
             .then_some((own.id, own.info))
             .into_iter()
             .collect();
         let mut met = vec![own.id];
         let mut missing = Vec::new();
-        for ((name, urls), answer) in self.new_member.others.iter().zip(answers) {
-            let member = answer
+        for ((name, urls), reply) in self.new_member.others.iter().zip(responses) {
+            let member = reply
                 .as_ref()
-                .and_then(|answer| answer.members.first())
+                .and_then(|reply| reply.members.first())
                 .cloned()
                 .map(frames::read_member);
-            let has_other_token = answer
+            let has_other_token = reply
                 .as_ref()
-                .is_some_and(|answer| answer.token != self.new_member.token);
+                .is_some_and(|reply| reply.token != self.new_member.token);
             let reason = match member {
                 Some(_) if has_other_token => ", whose --initial-cluster-token is another one",
                 Some(Member { id, info, votes }) if !met.contains(&id) => {
                     met.push(id);
                     let is_needed = info.voting_role != VotingRole::Learner;
-                    founders.extend(votes.then_some((id, info)));
+                    initial_members.extend(votes.then_some((id, info)));
                     if votes || !is_needed {
                         continue;
                     }
@@ -369,22 +372,24 @@ impl Search<'_> {
             missing.push(format!("{name} ({}){reason}", urls.join(",")));
         }
         if missing.is_empty() && own.votes {
-            return Found::Founders(founders);
+            return Found::InitialMembers(initial_members);
         }
         Found::Nothing(match self.new_member.joins_only {
             None => format!(
-                "waiting for {}: a new cluster begins when all members of --initial-cluster are there. If a member still has data, \
-                 add it to the list, and this one joins its cluster. Only if none has: take those that will never come out of the \
-                 list on all members, which then begin an empty cluster",
+                "waiting for {}: a new cluster begins when all members of --initial-cluster are \
+                 there. If a member still has data, add it to the list, and this one joins its \
+                 cluster. Only if none has: take those that will never come out of the list on all \
+                 members, which then begin an empty cluster",
                 missing.join(", ")
             ),
             Some(why) => format!(
-                "waiting for a cluster to join, since {why}: no member of one answers at the addresses in --initial-cluster"
+                "waiting for a cluster to join, since {why}: no member of one responds at the \
+                 addresses in --initial-cluster"
             ),
         })
     }
 
-    /// Takes this member's place in a cluster, or asks the leader for one.
+    /// Takes this member's assigned id in a cluster, or asks the leader for one.
     async fn join(&self, cluster: &ProbeResponse) -> Found {
         let identity = Owner {
             cluster: ClusterId::new(cluster.cluster_id),
@@ -402,10 +407,10 @@ impl Search<'_> {
             .get(&self.id)
             .is_some_and(|info| !info.name.is_empty())
         {
-            let is_founding = cluster.membership_log_id.is_some_and(|id| id.index == 0);
-            return Found::Place(Bootstrap {
+            let is_bootstrapping = cluster.membership_log_id.is_some_and(|id| id.index == 0);
+            return Found::AssignedId(Bootstrap {
                 identity,
-                members: if is_founding {
+                members: if is_bootstrapping {
                     members
                 } else {
                     BTreeMap::new()
@@ -418,7 +423,7 @@ impl Search<'_> {
                 "waiting for {name} to elect a leader, which can admit this member"
             ));
         };
-        match self.ask(cluster, leader).await {
+        match self.send_request(cluster, leader).await {
             Some(Outcome::Members(_)) => {
                 match self.former(&members) {
                     Some(id) => tracing::info!(
@@ -427,15 +432,15 @@ impl Search<'_> {
                     ),
                     None => tracing::info!("joined {name}"),
                 }
-                Found::Place(Bootstrap {
+                Found::AssignedId(Bootstrap {
                     identity,
                     members: BTreeMap::new(),
                 })
             }
-            Some(Outcome::Place(id)) => Found::Id(MemberId::new(id)),
+            Some(Outcome::AssignedId(id)) => Found::Id(MemberId::new(id)),
             Some(Outcome::NotAdmitted(reason)) => Found::Nothing(format!("not admitted: {reason}")),
             Some(_) | None => Found::Nothing(format!(
-                "waiting for the leader of {name}, which does not answer"
+                "waiting for the leader of {name}, which does not respond"
             )),
         }
     }
@@ -451,14 +456,14 @@ impl Search<'_> {
         former.map(|(id, _)| *id)
     }
 
-    async fn ask(&self, cluster: &ProbeResponse, leader: &pb::Member) -> Option<Outcome> {
+    async fn send_request(&self, cluster: &ProbeResponse, leader: &pb::Member) -> Option<Outcome> {
         let join = pb::JoinRequest {
             member: Some(frames::member(&self.member())),
             token: self.new_member.token.clone(),
         };
         let change = Some(pb::change_members_request::Change::Join(join));
         let request = pb::ChangeMembersRequest {
-            header: Some(header_of_stranger(cluster, self.id)),
+            header: Some(non_member_header(cluster, self.id)),
             change,
         };
         let leader = self.dialer.dial(&leader.peer_urls);

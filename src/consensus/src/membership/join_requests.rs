@@ -22,13 +22,13 @@ use crate::{JoinPolicy, WaitingMember};
 /// Timeout of the call back.
 const CALL_BACK: Duration = Duration::from_secs(2);
 
-/// Number of consecutive checks (`voter_selection`) without an answer after which a member does not
-/// count as running.
-const SILENT_LOOKS: u32 = 5;
+/// Number of consecutive checks (`voter_selection`) without a response after which a member does
+/// not count as running.
+const SILENT_CHECKS: u32 = 5;
 
 /// A member that asks for admission.
 #[derive(Clone, Debug)]
-pub(crate) struct Applicant {
+pub(crate) struct JoiningMember {
     pub(crate) member: Member,
     pub(crate) token: String,
 }
@@ -39,7 +39,7 @@ pub(crate) enum NotAdmitted {
     /// An operator has added a member with its URLs, which has never started: the applicant has to
     /// use that member's id.
     #[error("a member was added for it")]
-    Place(MemberId),
+    AssignedId(MemberId),
     /// Instructions for the operator.
     #[error("{0}")]
     Refused(String),
@@ -48,8 +48,8 @@ pub(crate) enum NotAdmitted {
     Members(#[from] MembersError),
 }
 
-/// Facts that the leader has besides the membership.
-struct Facts<'a> {
+/// Information that the leader has besides the membership.
+struct JoinContext<'a> {
     join_policy: &'a JoinPolicy,
     /// Whether an operator has removed a member with the applicant's name.
     is_removed: bool,
@@ -68,26 +68,26 @@ impl Handle {
     /// Admits an applicant, if this member leads.
     pub(crate) async fn admit_member(
         &self,
-        applicant: Applicant,
+        joining: JoiningMember,
         deadline: Instant,
     ) -> Result<Vec<Member>, NotAdmitted> {
         if !self.is_followed() {
             return Err(MembersError::NoLeader.into());
         }
         let known = self.effective_membership();
-        let Applicant {
+        let JoiningMember {
             member: Member { id, info, .. },
             ..
-        } = &applicant;
+        } = &joining;
         let is_in = |members: &StoredMembership| {
             members
                 .get_node(&id.get())
                 .is_some_and(|info| !info.name.is_empty())
         };
         if !is_in(&known) {
-            self.call_back(&applicant.member)
+            self.call_back(&joining.member)
                 .await
-                .inspect_err(|error| self.note_refusal(&applicant, error))?;
+                .inspect_err(|error| self.record_refusal(&joining, error))?;
         }
         let is_removed = self.applied.reader.removed_member(&info.name).is_some();
         let plan = |observed: &StoredMembership, health: &Health| {
@@ -96,12 +96,12 @@ impl Handle {
             if !is_in(observed) && observed.log_id() != known.log_id() {
                 return Err(MembersError::NoLeader.into());
             }
-            let silent = self.silent_members.silent(SILENT_LOOKS);
-            judge(
+            let silent = self.silent_members.silent(SILENT_CHECKS);
+            decide(
                 observed,
-                &applicant,
+                &joining,
                 health,
-                &Facts {
+                &JoinContext {
                     join_policy: &self.config.join_policy,
                     is_removed,
                     silent: &silent,
@@ -115,18 +115,18 @@ impl Handle {
                 urls = info.peer_urls.join(","),
                 "admitted a member"
             ),
-            Err(error) => self.note_refusal(&applicant, error),
+            Err(error) => self.record_refusal(&joining, error),
         }
         admitted
     }
 
-    fn note_refusal(&self, applicant: &Applicant, error: &NotAdmitted) {
+    fn record_refusal(&self, joining: &JoiningMember, error: &NotAdmitted) {
         if let NotAdmitted::Refused(reason) = error {
-            self.refused_joins.note(&applicant.member.info, reason);
+            self.refused_joins.record(&joining.member.info, reason);
         }
     }
 
-    /// Verifies that the applicant answers at its URLs. Then the others can reach it, and a former
+    /// Verifies that the applicant responds at its URLs. Then the others can reach it, and a former
     /// member with these URLs is no longer there.
     async fn call_back(&self, member: &Member) -> Result<(), NotAdmitted> {
         #[cfg(feature = "seeded-bugs")]
@@ -135,36 +135,37 @@ impl Handle {
         }
         let name = &member.info.name;
         let urls = member.info.peer_urls.join(",");
-        let answer = self
+        let reply = self
             .peers
             .dialer()
             .dial(&member.info.peer_urls)
             .probe(CALL_BACK)
             .await;
-        let found = match answer {
-            Ok(answer) if answer.member_id == member.id.get() => return Ok(()),
-            Ok(answer) => format!(
+        let found = match reply {
+            Ok(reply) if reply.member_id == member.id.get() => return Ok(()),
+            Ok(reply) => format!(
                 "finds member {:x} instead of {name} at {urls}",
-                answer.member_id
+                reply.member_id
             ),
             Err(_) => format!("cannot reach {name} at {urls}"),
         };
         Err(NotAdmitted::Refused(format!(
-            "the leader {found}. Set --initial-advertise-peer-urls to an address that the other members can reach"
+            "the leader {found}. Set --initial-advertise-peer-urls to an address that the other \
+             members can reach"
         )))
     }
 }
 
 /// The step that admits the applicant. The call back has succeeded, unless the applicant is a
 /// member already.
-fn judge(
+fn decide(
     observed: &StoredMembership,
-    applicant: &Applicant,
+    joining: &JoiningMember,
     health: &Health,
-    facts: &Facts<'_>,
+    context: &JoinContext<'_>,
 ) -> Result<Step, NotAdmitted> {
     let mut members = Draft::of(observed);
-    let Member { id, info, .. } = &applicant.member;
+    let Member { id, info, .. } = &joining.member;
     let name = &info.name;
     let urls = info.peer_urls.join(",");
     if let Some(known) = members.infos.get(&id.get()) {
@@ -184,8 +185,8 @@ fn judge(
             .any(|url| info.peer_urls.contains(url))
     };
     let here = members.infos.iter().find(|(_, known)| is_here(known));
-    if let Some((place, _)) = here.filter(|(_, known)| known.name.is_empty()) {
-        return Err(NotAdmitted::Place(MemberId::new(*place)));
+    if let Some((id, _)) = here.filter(|(_, known)| known.name.is_empty()) {
+        return Err(NotAdmitted::AssignedId(MemberId::new(*id)));
     }
     let add_it = format!("etcdctl member add {name} --peer-urls={urls}");
     let refused = |reason: String| Err(NotAdmitted::Refused(reason));
@@ -194,14 +195,14 @@ fn judge(
             "the cluster runs with --auto-membership=false. To let {name} in: {add_it}"
         ));
     }
-    if applicant.token != facts.join_policy.token {
+    if joining.token != context.join_policy.token {
         return refused(format!(
             "{name} has another --initial-cluster-token than the cluster"
         ));
     }
     let namesake = members.infos.iter().find(|(_, known)| known.name == *name);
     if let (None, Some((running, known))) = (here, namesake)
-        && !facts.silent.contains(running)
+        && !context.silent.contains(running)
     {
         let known = known.peer_urls.join(",");
         return refused(format!(
@@ -212,14 +213,15 @@ fn judge(
     let voting_role = former
         .and_then(|former| members.infos.remove(&former))
         .map(|former| former.voting_role);
-    if former.is_none() && facts.is_removed {
+    if former.is_none() && context.is_removed {
         return refused(format!(
             "{name} was removed by an operator. To let it in again: {add_it}"
         ));
     }
-    if former.is_none() && !facts.join_policy.is_authenticated {
+    if former.is_none() && !context.join_policy.is_authenticated {
         return refused(format!(
-            "the cluster has no member {name}, and cannot authenticate callers (set --cluster-secret-file). To add it: {add_it}"
+            "the cluster has no member {name}, and cannot authenticate callers (set \
+             --cluster-secret-file). To add it: {add_it}"
         ));
     }
     let voting_role = voting_role
@@ -236,7 +238,7 @@ fn judge(
         members.voters.remove(&former);
     }
     if !members.can_agree(health) {
-        return refused("too few other members answer to agree on a new one".to_owned());
+        return refused("too few other members respond to agree on a new one".to_owned());
     }
     Ok(members.members())
 }
@@ -259,7 +261,7 @@ mod tests {
 
     /// Three voters, and a member that an operator has added.
     fn observed() -> StoredMembership {
-        let place = MemberInfo {
+        let id = MemberInfo {
             voting_role: VotingRole::Learner,
             ..info("", "u4")
         };
@@ -267,7 +269,7 @@ mod tests {
             (1, info("n1", "u1")),
             (2, info("n2", "u2")),
             (3, info("n3", "u3")),
-            (4, place),
+            (4, id),
         ];
         let membership = Membership::new(vec![BTreeSet::from([1, 2, 3])], BTreeMap::from(members));
         StoredMembership::new(Some(log_id(1, 1)), membership.unwrap())
@@ -295,7 +297,7 @@ mod tests {
     }
 
     impl Case {
-        fn judge(&self, id: u64, info: MemberInfo, token: &str) -> Result<Step, NotAdmitted> {
+        fn decide(&self, id: u64, info: MemberInfo, token: &str) -> Result<Step, NotAdmitted> {
             let member = Member {
                 id: MemberId::new(id),
                 info,
@@ -312,25 +314,25 @@ mod tests {
                 ready: BTreeSet::new(),
                 rules,
             };
-            let facts = Facts {
+            let context = JoinContext {
                 join_policy: &self.join_policy,
                 is_removed: self.is_removed,
                 silent: &self.silent,
             };
-            judge(
+            decide(
                 &observed(),
-                &Applicant {
+                &JoiningMember {
                     member,
                     token: token.to_owned(),
                 },
                 &health,
-                &facts,
+                &context,
             )
         }
 
         /// Voters and all members after the admission of member 9.
         fn admits(&self, info: MemberInfo) -> (Vec<u64>, Vec<u64>) {
-            let Ok(Step::Members(after)) = self.judge(9, info, "t") else {
+            let Ok(Step::Members(after)) = self.decide(9, info, "t") else {
                 panic!("not admitted")
             };
             assert!(after.get_node(&9).is_some());
@@ -345,7 +347,7 @@ mod tests {
         }
 
         fn refuses(&self, info: MemberInfo, token: &str) -> String {
-            match self.judge(9, info, token) {
+            match self.decide(9, info, token) {
                 Err(NotAdmitted::Refused(reason)) => reason,
                 other => panic!("{other:?}"),
             }
@@ -440,10 +442,10 @@ mod tests {
             ..case()
         };
         assert_eq!(
-            by_hand.judge(9, info("n4", "u4"), "other"),
-            Err(NotAdmitted::Place(MemberId::new(4)))
+            by_hand.decide(9, info("n4", "u4"), "other"),
+            Err(NotAdmitted::AssignedId(MemberId::new(4)))
         );
-        let Ok(Step::Infos(infos)) = by_hand.judge(4, info("n4", "u4"), "other") else {
+        let Ok(Step::Infos(infos)) = by_hand.decide(4, info("n4", "u4"), "other") else {
             panic!("no step")
         };
         assert_eq!(
@@ -451,7 +453,7 @@ mod tests {
             ("n4", VotingRole::Learner)
         );
         assert_eq!(
-            by_hand.judge(3, info("n3", "u3"), "other"),
+            by_hand.decide(3, info("n3", "u3"), "other"),
             Ok(Step::Nothing),
             "it asks again"
         );

@@ -261,8 +261,8 @@ impl Handle {
         }
     }
 
-    /// The members that have answered this one recently, itself included; none unless it leads,
-    /// because only a leader gets answers from all.
+    /// The members that have responded to this one recently, itself included; none unless it leads,
+    /// because only a leader gets responses from all.
     #[must_use]
     pub fn reachable(&self) -> Option<BTreeSet<MemberId>> {
         let leads = self.status().leader == Some(self.config.member);
@@ -402,7 +402,7 @@ pub(crate) fn decode(
     }))
 }
 
-/// The refusals in answers to other members: all errors but [`MembersError::NoLeader`].
+/// The refusals in responses to other members: all errors but [`MembersError::NoLeader`].
 const REFUSALS: [(MembersError, Reason); 9] = [
     (MembersError::NotFound, Reason::NotFound),
     (MembersError::IdExists, Reason::IdExists),

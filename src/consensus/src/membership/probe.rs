@@ -14,19 +14,19 @@ use crate::Error;
 use crate::log_throttle::LogThrottle;
 use crate::peers::frames;
 
-/// Timeout of an answer. A connection that takes longer to open serves the next question.
+/// Timeout of a response. A connection that takes longer to open serves the next request.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Timeout of an answer to a member that starts, and first looks for a successor of its cluster.
+/// Timeout of a response to a member that starts, and first looks for a successor of its cluster.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Pause between checks of a member that waits for its successor to disappear.
-const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
+/// Backoff between checks of a member that waits for its successor to disappear.
+const SUCCESSOR_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Timeout for a leader's confirmation.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Probes all peers at once; none for each that does not answer in time.
+/// Probes all peers at once; none for each that does not respond in time.
 pub(crate) async fn probe_all(
     peers: &[Arc<dyn Peer>],
     timeout: Duration,
@@ -39,26 +39,27 @@ pub(crate) async fn probe_all(
     .await
 }
 
-/// Whether the answering member has no cluster yet.
-pub(crate) const fn is_waiting(answer: &ProbeResponse) -> bool {
-    answer.cluster_id == 0
+/// Whether the responding member has no cluster yet.
+pub(crate) const fn is_waiting(reply: &ProbeResponse) -> bool {
+    reply.cluster_id == 0
 }
 
-/// The leader named in an answer.
-pub(crate) fn leader_of(answer: &ProbeResponse) -> Option<&pb::Member> {
-    answer
+/// The leader named in a response.
+pub(crate) fn leader_of(reply: &ProbeResponse) -> Option<&pb::Member> {
+    reply
         .members
         .iter()
-        .find(|member| member.id == answer.leader_id)
+        .find(|member| member.id == reply.leader_id)
 }
 
-/// The header of a call to the leader named in an answer, by a member that may not belong to its
-/// cluster. It names no level, so the leader answers a member with an old level too.
-pub(crate) fn header_of_stranger(answer: &ProbeResponse, from: MemberId) -> Header {
+/// The header of a call to the leader named in a response, by a member that may not belong to its
+/// cluster. It names no cluster version, so the leader responds to a member with an old version
+/// too.
+pub(crate) fn non_member_header(reply: &ProbeResponse, from: MemberId) -> Header {
     Header {
-        cluster_id: answer.cluster_id,
+        cluster_id: reply.cluster_id,
         from: from.get(),
-        to: answer.leader_id,
+        to: reply.leader_id,
         version: 0,
     }
 }
@@ -69,8 +70,9 @@ pub(crate) fn header_of_stranger(answer: &ProbeResponse, from: MemberId) -> Head
 ///
 /// # Errors
 ///
-/// [`Error::Succeeded`].
-pub async fn give_way(
+/// [`Error::Succeeded`]: the successor has all data of this member. Do not start on these data;
+/// join the successor instead.
+pub async fn yield_to_successor(
     cluster: ClusterId,
     last: LogId,
     others: &[Vec<String>],
@@ -78,7 +80,7 @@ pub async fn give_way(
 ) -> Result<(), Error> {
     let throttle = LogThrottle::default();
     while is_succeeded(cluster, last, others, dialer, &throttle).await? {
-        sleep(SUCCESSOR_PAUSE).await;
+        sleep(SUCCESSOR_BACKOFF).await;
     }
     Ok(())
 }
@@ -114,8 +116,8 @@ pub(crate) async fn is_succeeded(
             .saturating_sub(taken_over.index.get())
             .max(1);
         tracing::warn!(
-            "{name} went on alone from this cluster. This member has {more} log entries that {name} lacks. To give them up, delete \
-             the data directory; to keep them, stop {name}"
+            "{name} went on alone from this cluster. This member has {more} log entries that \
+             {name} lacks. To give them up, delete the data directory; to keep them, stop {name}"
         );
     }
     Ok(true)
@@ -129,33 +131,33 @@ async fn successor_of(
     dialer: &dyn Dialer,
 ) -> Option<Succession> {
     let peers: Vec<_> = others.iter().map(|urls| dialer.dial(urls)).collect();
-    let answers: Vec<_> = probe_all(&peers, FIRST_PROBE_TIMEOUT)
+    let responses: Vec<_> = probe_all(&peers, FIRST_PROBE_TIMEOUT)
         .await
         .into_iter()
         .flatten()
         .collect();
-    let successions = answers.iter().flat_map(|answer| answer.succeeded.clone());
+    let successions = responses.iter().flat_map(|reply| reply.succeeded.clone());
     let found = successions
         .filter_map(frames::read_succession)
         .find(|succession| succession.cluster == cluster)?;
-    confirmed_leader(cluster, &answers, dialer)
+    confirmed_leader(cluster, &responses, dialer)
         .await
         .is_none()
         .then_some(found)
 }
 
-/// The name of the leader of `cluster`, if an answer names it and a majority confirms it.
+/// The name of the leader of `cluster`, if a response names it and a majority confirms it.
 pub(crate) async fn confirmed_leader(
     cluster: ClusterId,
-    answers: &[ProbeResponse],
+    responses: &[ProbeResponse],
     dialer: &dyn Dialer,
 ) -> Option<String> {
     use pb::read_index_response::Outcome;
-    for answer in answers
+    for reply in responses
         .iter()
-        .filter(|answer| answer.cluster_id == cluster.get())
+        .filter(|reply| reply.cluster_id == cluster.get())
     {
-        let Some(leader) = leader_of(answer) else {
+        let Some(leader) = leader_of(reply) else {
             continue;
         };
         // Older than any leader's vote, so that the sender does not count as a follower.
@@ -165,15 +167,15 @@ pub(crate) async fn confirmed_leader(
             committed: false,
         });
         let request = pb::ReadIndexRequest {
-            header: Some(header_of_stranger(answer, MemberId::new(0))),
+            header: Some(non_member_header(reply, MemberId::new(0))),
             vote,
         };
-        let asked = dialer
+        let request = dialer
             .dial(&leader.peer_urls)
             .read_index(request, CONFIRM_TIMEOUT)
             .await;
         if matches!(
-            asked.ok().and_then(|response| response.outcome),
+            request.ok().and_then(|response| response.outcome),
             Some(Outcome::ReadLogId(_))
         ) {
             return Some(leader.name.clone());

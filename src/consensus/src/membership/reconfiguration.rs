@@ -2,7 +2,7 @@
 //! refusal.
 //!
 //! They are etcd's (`server/etcdserver/api/membership/cluster.go`, `server.go`): a change must
-//! leave a quorum of voters that have started and answer, so that further changes remain possible.
+//! leave a quorum of voters that have started and respond, so that further changes remain possible.
 //!
 //! An added voter is a member at once, but gets its vote only when it has started and caught up
 //! (`voter_selection`). So a cluster of one keeps working while its second member is starting, even
@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::{Level, MemberId};
+use model::{ClusterVersion, MemberId};
 use openraft::Instant;
 use openraft::metrics::RaftDataMetrics;
 
@@ -19,8 +19,8 @@ use crate::error::MembersError;
 use crate::membership::roster::Member;
 use crate::types::{MemberInfo, Membership, StoredMembership, TypeConfig, VotingRole};
 
-/// Number of unanswered heartbeats after which a member counts as down. If a voter is added while
-/// another is down, and never starts, the quorum would be lost.
+/// Number of unacknowledged heartbeats after which a member counts as down. If a voter is added
+/// while another is down, and never starts, the quorum would be lost.
 const DOWN_AFTER_HEARTBEATS: u32 = 5;
 
 /// Percentage of the leader's log that a member must have before it may vote (etcd's figure).
@@ -57,9 +57,11 @@ pub enum MemberChange {
     },
     /// Makes a learner a voter.
     Promote(MemberId),
-    /// Changes nothing. Only a leader confirmed by a majority answers that a member does not exist.
+    /// Changes nothing. Only a leader confirmed by a majority responds that a member does not
+    /// exist.
     Confirm(MemberId),
-    /// Replaces name, client URLs and newest level, which a member announces when it starts.
+    /// Replaces name, client URLs and newest cluster version, which a member announces when it
+    /// starts.
     Describe {
         /// The member.
         id: MemberId,
@@ -67,8 +69,8 @@ pub enum MemberChange {
         name: String,
         /// Its client URLs.
         client_urls: Vec<String>,
-        /// Newest level that its build supports.
-        newest_level: Level,
+        /// Newest cluster version that its build supports.
+        max_cluster_version: ClusterVersion,
     },
 }
 
@@ -77,7 +79,7 @@ pub enum MemberChange {
 pub(crate) struct Health {
     /// The leader, which makes the change.
     pub(crate) leader: u64,
-    /// Members that answer, the leader among them.
+    /// Members that respond, the leader among them.
     pub(crate) active: BTreeSet<u64>,
     /// Members with enough of the log to vote.
     pub(crate) ready: BTreeSet<u64>,
@@ -129,7 +131,8 @@ impl Health {
 ///
 /// # Errors
 ///
-/// [`MembersError`]: the reason for the refusal.
+/// [`MembersError`]: the change is invalid or not safe now. Propose nothing, and return the
+/// refusal.
 pub(crate) fn plan(
     observed: &StoredMembership,
     change: &MemberChange,
@@ -153,11 +156,11 @@ pub(crate) fn plan(
             id,
             name,
             client_urls,
-            newest_level,
+            max_cluster_version,
         } => members.describe(*id, |info| {
             info.name.clone_from(name);
             info.client_urls.clone_from(client_urls);
-            info.newest_level = *newest_level;
+            info.max_cluster_version = *max_cluster_version;
         }),
         MemberChange::Confirm(id) => members.describe(*id, |_| {}),
     }
@@ -331,7 +334,7 @@ impl Draft {
             .count()
     }
 
-    /// Whether the voters that answer are a majority, so that they can commit this membership.
+    /// Whether the voters that respond are a majority, so that they can commit this membership.
     pub(crate) fn can_agree(&self, health: &Health) -> bool {
         self.active(health) >= quorum(self.voters.len())
     }
@@ -471,14 +474,14 @@ mod tests {
         let MemberInfo {
             name,
             client_urls,
-            newest_level,
+            max_cluster_version,
             ..
         } = info(2);
         let here = MemberChange::Describe {
             id: MemberId::new(2),
             name,
             client_urls,
-            newest_level,
+            max_cluster_version,
         };
         assert_eq!(
             plan(&grown, &here, &health(&[1, 2], &[2])),

@@ -29,7 +29,7 @@ pub struct WaitingMember {
 pub(crate) struct RefusedJoins(Arc<Mutex<Vec<(Instant, WaitingMember)>>>);
 
 impl RefusedJoins {
-    pub(crate) fn note(&self, info: &MemberInfo, reason: &str) {
+    pub(crate) fn record(&self, info: &MemberInfo, reason: &str) {
         let MemberInfo {
             name, peer_urls, ..
         } = info.clone();

@@ -18,7 +18,7 @@ use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::log_throttle::LogThrottle;
 use crate::membership::probe::{
-    PROBE_TIMEOUT, confirmed_leader, header_of_stranger, is_succeeded, is_waiting, leader_of,
+    PROBE_TIMEOUT, confirmed_leader, is_succeeded, is_waiting, leader_of, non_member_header,
     probe_all,
 };
 use crate::membership::reconfiguration::quorum;
@@ -29,14 +29,14 @@ use crate::types::model_log_id;
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Time without a leader after which a member looks for one, and interval of that search.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Number of consecutive searches without success after which the cluster may have been given up: a
 /// minute or more. A majority that was only unreachable finds a leader much earlier.
-const LOOKS_FOR_SUCCESSOR: u32 = 20;
+const CHECKS_FOR_SUCCESSOR: u32 = 20;
 
-/// Timeout of the leader's answer.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of the leader's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks whether the cluster continues without this member.
 pub(crate) struct RemovalTask {
@@ -55,11 +55,11 @@ impl RemovalTask {
         let member = self.handle.config.member.get();
         let lost = LogThrottle::default();
         let left_behind = LogThrottle::default();
-        let mut looks_alone = 0;
+        let mut checks_alone = 0;
         // The newest committed membership.
         let mut newest = self.handle.applied.roster.subscribe();
-        let mut looks = interval(LOOK_EVERY);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut checks = interval(CHECK_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let is_in = newest.borrow_and_update().get_node(&member).is_some();
             // A joining member is not in the first memberships that it learns of.
@@ -72,16 +72,16 @@ impl RemovalTask {
             tokio::select! {
                 biased;
                 changed = newest.changed() => if changed.is_err() { break },
-                _ = looks.tick() => {
-                    looks_alone = if self.is_left_alone() { looks_alone + 1 } else { 0 };
-                    if looks_alone > 0 {
-                        self.look_for_leader(&lost).await;
+                _ = checks.tick() => {
+                    checks_alone = if self.is_left_alone() { checks_alone + 1 } else { 0 };
+                    if checks_alone > 0 {
+                        self.check_for_leader(&lost).await;
                     }
-                    if looks_alone >= LOOKS_FOR_SUCCESSOR {
-                        self.look_for_successor(&left_behind).await;
+                    if checks_alone >= CHECKS_FOR_SUCCESSOR {
+                        self.check_for_successor(&left_behind).await;
                     }
                 }
-                Some(cluster) = self.former.recv() => self.look_for_former(cluster).await,
+                Some(cluster) = self.former.recv() => self.check_for_former(cluster).await,
             }
         }
         std::future::pending().await
@@ -93,12 +93,12 @@ impl RemovalTask {
             .handle
             .leader_lease
             .last_heartbeat
-            .is_within(LOOK_EVERY)
+            .is_within(CHECK_INTERVAL)
             && !self.handle.is_followed()
     }
 
     /// Looks for a leader, and asks it whether this member belongs to the cluster.
-    async fn look_for_leader(&self, lost: &LogThrottle) {
+    async fn check_for_leader(&self, lost: &LogThrottle) {
         let own = self.handle.config.member.get();
         let known = self.handle.effective_membership();
         let others: Vec<_> = known.nodes().filter(|(id, _)| **id != own).collect();
@@ -112,50 +112,52 @@ impl RemovalTask {
         let peers: Vec<_> = urls
             .map(|urls| self.handle.peers.dialer().dial(urls))
             .collect();
-        let answers = probe_all(&peers, PROBE_TIMEOUT).await;
-        for answer in answers.iter().flatten() {
-            if let Some(error) = self.ask(answer).await {
+        let responses = probe_all(&peers, PROBE_TIMEOUT).await;
+        for reply in responses.iter().flatten() {
+            if let Some(error) = self.send_request(reply).await {
                 return self.fault.report(error);
             }
         }
-        // Members without data that answer at addresses of voters.
+        // Members without data that respond at addresses of voters.
         let empty = others
             .iter()
-            .zip(&answers)
-            .filter(|(_, answer)| answer.as_ref().is_some_and(is_waiting));
+            .zip(&responses)
+            .filter(|(_, reply)| reply.as_ref().is_some_and(is_waiting));
         let empty = empty.filter(|((id, _), _)| known.voter_ids().any(|voter| voter == **id));
         let names: Vec<_> = empty.map(|((_, info), _)| info.name.as_str()).collect();
         let voters = known.voter_ids().count();
         if voters - names.len() < quorum(voters) && lost.is_due() {
             tracing::error!(
-                "{} of {voters} voters have lost their data ({}), so there can be no majority. Start this member once \
-                 with --force-new-cluster (or run: quorate recover), or restore a backup",
+                "{} of {voters} voters have lost their data ({}), so there can be no majority. \
+                 Start this member once with --force-new-cluster (or run: quorate recover), or \
+                 restore a backup",
                 names.len(),
                 names.join(", ")
             );
         }
     }
 
-    /// Asks the leader named in an answer. Returns the reason why this member has to stop, if there
-    /// is one.
-    async fn ask(&self, answer: &ProbeResponse) -> Option<Error> {
+    /// Asks the leader named in a response. Returns the reason why this member has to stop, if
+    /// there is one.
+    async fn send_request(&self, reply: &ProbeResponse) -> Option<Error> {
         use pb::change_members_request::Change;
         use pb::change_members_response::Outcome;
         let peers = &self.handle.peers;
         let own = self.handle.config.member;
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("removal that any member may tell")
-            && answer.members.iter().all(|member| member.id != own.get())
+            && reply.members.iter().all(|member| member.id != own.get())
         {
             return Some(Error::Removed);
         }
-        let leader = leader_of(answer)?;
-        if answer.cluster_id != peers.header(leader.id).cluster_id {
-            let has_only_founders = self.handle.last_log().is_some_and(|last| last.index == 0);
-            return has_only_founders
-                .then(|| Error::OtherFounders(ClusterId::new(answer.cluster_id)));
+        let leader = leader_of(reply)?;
+        if reply.cluster_id != peers.header(leader.id).cluster_id {
+            let has_only_initial_members =
+                self.handle.last_log().is_some_and(|last| last.index == 0);
+            return has_only_initial_members
+                .then(|| Error::OtherInitialMembers(ClusterId::new(reply.cluster_id)));
         }
-        let header = header_of_stranger(answer, own);
+        let header = non_member_header(reply, own);
         let change = Change::Confirm(own.get());
         let request = pb::ChangeMembersRequest {
             header: Some(header),
@@ -164,7 +166,7 @@ impl RemovalTask {
         let response = peers
             .dialer()
             .dial(&leader.peer_urls)
-            .change_members(request, ASK_TIMEOUT)
+            .change_members(request, REQUEST_TIMEOUT)
             .await
             .ok()?;
         let Some(Outcome::Refused(refusal)) = response.outcome else {
@@ -174,7 +176,7 @@ impl RemovalTask {
     }
 
     /// Checks whether another member has continued as a new cluster, as each start does.
-    async fn look_for_successor(&self, left_behind: &LogThrottle) {
+    async fn check_for_successor(&self, left_behind: &LogThrottle) {
         let Some(last) = self.handle.last_log() else {
             return;
         };
@@ -196,7 +198,7 @@ impl RemovalTask {
 
     /// Checks whether a cluster that this one has succeeded still runs. Then this one must not
     /// continue.
-    async fn look_for_former(&self, cluster: ClusterId) {
+    async fn check_for_former(&self, cluster: ClusterId) {
         let dialer = self.handle.peers.dialer();
         let peers: Vec<_> = self
             .handle
@@ -205,12 +207,12 @@ impl RemovalTask {
             .iter()
             .map(|urls| dialer.dial(urls))
             .collect();
-        let answers: Vec<_> = probe_all(&peers, PROBE_TIMEOUT)
+        let responses: Vec<_> = probe_all(&peers, PROBE_TIMEOUT)
             .await
             .into_iter()
             .flatten()
             .collect();
-        if let Some(leader) = confirmed_leader(cluster, &answers, dialer).await {
+        if let Some(leader) = confirmed_leader(cluster, &responses, dialer).await {
             self.fault.report(Error::FormerClusterAlive(leader));
         }
         // Its members call repeatedly, so one failed check is harmless.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use model::{Level, MemberId};
+use model::{ClusterVersion, MemberId};
 use tokio::sync::watch;
 
 use crate::types::{MemberInfo, Membership, RaftLogId, StoredMembership, VotingRole};
@@ -34,26 +34,29 @@ impl Member {
 #[derive(Clone, Debug)]
 pub(crate) struct Roster {
     newest: watch::Sender<StoredMembership>,
-    /// The level of the cluster.
-    level: Arc<AtomicU32>,
+    /// The cluster version.
+    cluster_version: Arc<AtomicU32>,
 }
 
 impl Roster {
     pub(crate) fn new(membership: StoredMembership) -> Self {
         Self {
             newest: watch::Sender::new(membership),
-            level: Arc::default(),
+            cluster_version: Arc::default(),
         }
     }
 
-    /// The level of the cluster, as of the applied entries.
-    pub(crate) fn level(&self) -> Level {
-        Level::new(self.level.load(Ordering::Relaxed))
+    /// The cluster version, as of the applied entries.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::new(self.cluster_version.load(Ordering::Relaxed))
     }
 
-    /// Replaces the level, and returns the previous one.
-    pub(crate) fn set_level(&self, level: Level) -> Level {
-        Level::new(self.level.swap(level.get(), Ordering::Relaxed))
+    /// Replaces the cluster version, and returns the previous one.
+    pub(crate) fn set_cluster_version(&self, cluster_version: ClusterVersion) -> ClusterVersion {
+        ClusterVersion::new(
+            self.cluster_version
+                .swap(cluster_version.get(), Ordering::Relaxed),
+        )
     }
 
     pub(crate) fn set(&self, membership: StoredMembership) {

@@ -2,7 +2,7 @@
 //! cluster tolerates as many failures as possible.
 //!
 //! It keeps the number of voters odd, because an even number tolerates no more failures than the
-//! odd one below. A member gets its vote when it has caught up. A voter that does not answer for
+//! odd one below. A member gets its vote when it has caught up. A voter that does not respond for
 //! long loses its vote to a member that can use it, or to none if fewer voters need a smaller
 //! majority. It stays a member, and gets a vote again when it returns. Votes requested by an
 //! operator are given regardless of their number.
@@ -20,17 +20,17 @@ use crate::membership::reconfiguration::{Draft, quorum};
 use crate::types::VotingRole;
 
 /// Maximum time between two checks.
-pub(crate) const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of voters (etcd's advice).
 const VOTERS_MAX: usize = 7;
 
-/// Number of consecutive checks without an answer after which a voter may lose its vote.
-const SILENT_LOOKS: u32 = 60;
+/// Number of consecutive checks without a response after which a voter may lose its vote.
+const SILENT_CHECKS: u32 = 60;
 
-/// Number of consecutive checks without an answer after which a member without a vote is removed: a
-/// day, with one check a second.
-const DROPPED_LOOKS: u32 = 24 * 60 * 60;
+/// Number of consecutive checks without a response after which a member without a vote is removed:
+/// a day, with one check a second.
+const DROPPED_CHECKS: u32 = 24 * 60 * 60;
 
 /// Change of the votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +42,8 @@ enum Move {
 }
 
 /// The next change, if there is one that makes the cluster stronger. `waiting` are the eligible
-/// members without a vote that answer and have caught up; `silent` those that have not answered for
-/// long. Without `is_automatic`, only votes requested by an operator change.
+/// members without a vote that respond and have caught up; `silent` those that have not responded
+/// for long. Without `is_automatic`, only votes requested by an operator change.
 fn next(
     voters: &BTreeSet<u64>,
     waiting: &BTreeMap<u64, VotingRole>,
@@ -51,15 +51,15 @@ fn next(
     is_automatic: bool,
 ) -> Option<Move> {
     let lost: Vec<u64> = voters.intersection(silent).copied().collect();
-    let is_in_the_way =
+    let is_conflicting =
         !waiting.is_empty() || quorum(voters.len() - lost.len()) < quorum(voters.len());
-    if let Some(first) = lost.first().filter(|_| is_automatic && is_in_the_way) {
+    if let Some(first) = lost.first().filter(|_| is_automatic && is_conflicting) {
         return Some(Move::Take(*first));
     }
     if voters.len() >= VOTERS_MAX {
         return None;
     }
-    let asked = waiting
+    let request = waiting
         .iter()
         .find(|(_, voting_role)| **voting_role == VotingRole::Voter);
     let needed = if voters.len().is_multiple_of(2) { 1 } else { 2 };
@@ -67,7 +67,7 @@ fn next(
         .iter()
         .next()
         .filter(|_| is_automatic && waiting.len() >= needed);
-    asked.or(spare).map(|(id, _)| Move::Give(*id))
+    request.or(spare).map(|(id, _)| Move::Give(*id))
 }
 
 /// Checks the members while this one leads.
@@ -87,7 +87,7 @@ impl VotesTask {
         loop {
             ticks.tick().await;
             if self.handle.is_followed() {
-                self.look().await;
+                self.check().await;
             } else {
                 self.handle.silent_members.clear();
             }
@@ -95,7 +95,7 @@ impl VotesTask {
     }
 
     /// One check.
-    async fn look(&self) {
+    async fn check(&self) {
         let observed = self.handle.effective_membership();
         let health = self.handle.health();
         let mut draft = Draft::of(&observed);
@@ -112,7 +112,7 @@ impl VotesTask {
             .iter()
             .filter(|(id, info)| info.voting_role != VotingRole::Learner && may_vote(id));
         let waiting = waiting.map(|(id, info)| (*id, info.voting_role)).collect();
-        let silent = self.handle.silent_members.silent(SILENT_LOOKS);
+        let silent = self.handle.silent_members.silent(SILENT_CHECKS);
         let done = match next(&draft.voters, &waiting, &silent, health.rules.is_automatic) {
             Some(Move::Take(id)) => {
                 draft.voters.remove(&id);
@@ -132,14 +132,18 @@ impl VotesTask {
                         .get(id)
                         .is_some_and(|info| info.voting_role == VotingRole::Spare)
                 };
-                let gone = self.handle.silent_members.silent(DROPPED_LOOKS);
+                let gone = self.handle.silent_members.silent(DROPPED_CHECKS);
                 let gone = gone
                     .difference(&draft.voters)
                     .copied()
                     .find(|id| self.drops && is_spare(id));
                 gone.map(|id| {
                     draft.infos.remove(&id);
-                    (id, "a member without a vote has been silent for a day, and is dropped. It can join again")
+                    (
+                        id,
+                        "a member without a vote has been silent for a day, and is dropped. It can \
+                         join again",
+                    )
                 })
             }
         };

@@ -9,7 +9,9 @@ use futures::{FutureExt, StreamExt};
 use prost::Message;
 use proto::quoratepb as pb;
 use tokio::time::Instant;
-use transport::{Answer, CallError, Header, Peer, PeerCall, PeerReply, Requests, Responses};
+use transport::{
+    CallError, Header, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+};
 
 use crate::membership::roster::Roster;
 use crate::peers::metrics::{Metrics, PeerCounters, TransferCounters, add};
@@ -37,7 +39,7 @@ struct Account {
 }
 
 impl Account {
-    fn asked(&self, bytes: usize) {
+    fn record_request(&self, bytes: usize) {
         add(
             if self.is_caller {
                 &self.peer.sent_bytes
@@ -48,7 +50,7 @@ impl Account {
         );
     }
 
-    fn answered(&self, bytes: usize) {
+    fn record_response(&self, bytes: usize) {
         add(
             if self.is_caller {
                 &self.peer.received_bytes
@@ -70,10 +72,10 @@ impl Account {
         );
     }
 
-    /// Counts an answer by its bytes, or a failure.
+    /// Counts a response by its bytes, or a failure.
     fn outcome<E>(&self, outcome: Result<usize, E>) {
         match outcome {
-            Ok(bytes) => self.answered(bytes),
+            Ok(bytes) => self.record_response(bytes),
             Err(_) => self.failed(),
         }
     }
@@ -153,7 +155,7 @@ fn counted<T: Message + 'static>(
 ) -> Requests<T> {
     let count = move |frame: &T| {
         if let Some(account) = account.with_frame(&side, header(frame)) {
-            account.asked(frame.encoded_len());
+            account.record_request(frame.encoded_len());
         }
     };
     frames.inspect(count).boxed()
@@ -202,7 +204,7 @@ impl Peer for CountedPeer {
         &self,
         requests: Requests<pb::AppendRequest>,
         idle: Duration,
-    ) -> Answer<Responses<pb::AppendResponse>> {
+    ) -> ResponseFuture<Responses<pb::AppendResponse>> {
         let account = Arc::new(StreamAccount::default());
         let requests = counted(
             requests,
@@ -223,7 +225,7 @@ impl Peer for CountedPeer {
         .boxed()
     }
 
-    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+    fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         let account = self.side.account(call.header());
         let begun = Instant::now();
         let of_heartbeats = match &self.side {
@@ -231,7 +233,7 @@ impl Peer for CountedPeer {
             Side::Calling(_) | Side::Serving { .. } => None,
         };
         if let Some(account) = &account {
-            account.asked(call.encoded_len());
+            account.record_request(call.encoded_len());
         }
         let count = move |outcome: &Result<PeerReply, CallError>| {
             if let Some(account) = account {
@@ -247,7 +249,7 @@ impl Peer for CountedPeer {
     }
 
     /// Passes the call without counting it, because the caller may not be a member yet.
-    fn probe(&self, timeout: Duration) -> Answer<pb::ProbeResponse> {
+    fn probe(&self, timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
         self.inner.probe(timeout)
     }
 
@@ -255,7 +257,7 @@ impl Peer for CountedPeer {
         &self,
         chunks: Requests<pb::SnapshotChunk>,
         idle: Duration,
-    ) -> Answer<pb::SnapshotResponse> {
+    ) -> ResponseFuture<pb::SnapshotResponse> {
         let account = Arc::new(StreamAccount::default());
         let transfer = Arc::new(OnceLock::<SnapshotTransfer>::new());
         let chunks = counted(
@@ -271,9 +273,9 @@ impl Peer for CountedPeer {
                 begun.get_or_init(|| SnapshotTransfer::new(account.clone()));
             }
         });
-        let answer = self.inner.snapshot(chunks.boxed(), idle);
+        let reply = self.inner.snapshot(chunks.boxed(), idle);
         async move {
-            let outcome = answer.await;
+            let outcome = reply.await;
             if let Some(account) = account.found.get() {
                 account.outcome(outcome.as_ref().map(Message::encoded_len));
             }
@@ -290,7 +292,7 @@ impl Peer for CountedPeer {
         &self,
         request: pb::FetchRequest,
         idle: Duration,
-    ) -> Answer<Responses<pb::SnapshotChunk>> {
+    ) -> ResponseFuture<Responses<pb::SnapshotChunk>> {
         self.inner.fetch(request, idle)
     }
 }

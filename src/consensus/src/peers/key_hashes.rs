@@ -40,7 +40,7 @@ impl Handle {
         );
     }
 
-    /// Asks `member` for its checksum as of `revision`; none if it has none or did not answer in
+    /// Asks `member` for its checksum as of `revision`; none if it has none or did not respond in
     /// time.
     pub async fn hash_of(
         &self,
@@ -51,7 +51,7 @@ impl Handle {
         use pb::hash_keys_response::Outcome;
         let peer = self.peers.to(member.get())?;
         let header = Some(self.peers.header(member.get()));
-        let answer = peer
+        let reply = peer
             .hash_keys(
                 pb::HashKeysRequest {
                     header,
@@ -60,7 +60,7 @@ impl Handle {
                 time_left(deadline),
             )
             .await;
-        match answer.ok()?.outcome? {
+        match reply.ok()?.outcome? {
             Outcome::Hash(pb::KeysHash {
                 crc32c,
                 compact_revision,

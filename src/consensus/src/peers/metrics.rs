@@ -44,7 +44,7 @@ pub(crate) struct PeerCounters {
 /// Counters of snapshots in transit.
 #[derive(Debug)]
 pub(crate) struct TransferCounters {
-    under_way: AtomicU64,
+    in_progress: AtomicU64,
     succeeded: AtomicU64,
     failed: AtomicU64,
     took: Durations<10>,
@@ -92,7 +92,7 @@ pub struct PeerMetrics {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TransferMetrics {
     /// Number of snapshots in transit.
-    pub under_way: u64,
+    pub in_progress: u64,
     /// Number of snapshots that arrived and were installed.
     pub succeeded: u64,
     /// Number of snapshots that failed.
@@ -189,7 +189,7 @@ impl PeerCounters {
 impl TransferCounters {
     fn new() -> Self {
         Self {
-            under_way: AtomicU64::default(),
+            in_progress: AtomicU64::default(),
             succeeded: AtomicU64::default(),
             failed: AtomicU64::default(),
             took: Durations::doubling(Duration::from_millis(100)),
@@ -197,12 +197,12 @@ impl TransferCounters {
     }
 
     pub(crate) fn begun(&self) {
-        add(&self.under_way, 1);
+        add(&self.in_progress, 1);
     }
 
     /// A transfer ended: it arrived after this time, or failed.
     pub(crate) fn ended(&self, arrived_after: Option<Duration>) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_progress.fetch_sub(1, Ordering::Relaxed);
         match arrived_after {
             Some(took) => {
                 add(&self.succeeded, 1);
@@ -214,7 +214,7 @@ impl TransferCounters {
 
     fn read(&self) -> TransferMetrics {
         TransferMetrics {
-            under_way: read(&self.under_way),
+            in_progress: read(&self.in_progress),
             succeeded: read(&self.succeeded),
             failed: read(&self.failed),
             took: self.took.counts(),

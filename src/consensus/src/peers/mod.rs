@@ -121,7 +121,7 @@ impl Peers {
     }
 
     /// Asks a member about reads; `ReadIndexRequest` explains the vote. None if the member does not
-    /// answer.
+    /// response.
     pub(crate) async fn request_reads(
         &self,
         member: u64,
@@ -176,7 +176,8 @@ impl Peers {
             reason = ?refusal.reason(),
             member = format_args!("{:x}", receiver.map_or(0, |receiver| receiver.from)),
             cluster = format_args!("{:x}", receiver.map_or(0, |receiver| receiver.cluster_id)),
-            "a peer refused this member: check its peer URLs, its release and --initial-cluster-token"
+            "a peer refused this member: check its peer URLs, its release and \
+             --initial-cluster-token"
         );
     }
 }

@@ -35,7 +35,7 @@ use crate::snapshot::SnapshotData;
 use crate::snapshot::send::SnapshotSender;
 use crate::types::{MemberInfo, TypeConfig};
 
-/// Pause after a failure to reach a member.
+/// Backoff after a failure to reach a member.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Opens links to members.
@@ -148,7 +148,7 @@ impl Link {
         Ok(end_after_refusal(results).boxed())
     }
 
-    /// Logs that a member stopped answering, and that it answers again.
+    /// Logs that a member stopped responding, and that it responds again.
     fn record(&mut self, error: Option<&CallError>) {
         let was_silent = std::mem::replace(&mut self.is_silent, error.is_some());
         let member = format_args!("{:x}", self.target).to_string();
@@ -292,7 +292,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
     }
 }
 
-/// openraft retries at once after a network error, and after a pause when a member is unreachable.
+/// openraft retries at once after a network error, and after a backoff when a member is
+/// unreachable.
 fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
     match error {
         CallError::Interrupted(_) | CallError::Timeout => {

@@ -50,7 +50,7 @@ impl Handle {
         }
     }
 
-    /// Asks `member` for its report; none if it does not answer within a second.
+    /// Asks `member` for its report; none if it does not respond within a second.
     pub async fn report_of(&self, member: MemberId, with_traffic: bool) -> Option<Report> {
         let header = Some(self.peers.header(member.get()));
         let request = ReportRequest {
@@ -64,14 +64,14 @@ impl Handle {
             .ok()
     }
 
-    /// The members that do not answer this leader, with the time since each last answer.
+    /// The members that do not respond to this leader, with the time since each last response.
     fn silent(&self) -> Vec<SilentMember> {
         let active = self.health().active;
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
         let silence_ms = |id: u64| {
-            let answered = (*data.heartbeat.as_ref()?.get(&id)?)?;
-            u64::try_from(answered.elapsed().as_millis()).ok()
+            let response = (*data.heartbeat.as_ref()?.get(&id)?)?;
+            u64::try_from(response.elapsed().as_millis()).ok()
         };
         let silent = self
             .members()

@@ -83,8 +83,8 @@ impl Service {
         }
     }
 
-    /// Refuses a sender at a level that this build does not support. If the level is newer, the
-    /// cluster has moved on without this member, which then stops.
+    /// Refuses a sender at a cluster version that this build does not support. If the version is
+    /// newer, the cluster has moved on without this member, which then stops.
     fn check_cluster_version(&self, header: &Header) -> Result<(), CallError> {
         let cluster_version = ClusterVersion::new(header.version);
         let Err(unsupported) = cluster_version.check_cluster() else {
@@ -151,7 +151,7 @@ impl Service {
         )
     }
 
-    /// Answers a call of the member `from`, whose header was checked.
+    /// Serves a call of the member `from`, whose header was checked.
     async fn respond(
         self,
         from: u64,
@@ -563,8 +563,8 @@ impl Peer for Service {
         }
     }
 
-    /// Returns the newest committed membership. Founders have theirs before they can commit it. A
-    /// member that stops does not answer.
+    /// Returns the newest committed membership. Initial members have theirs before they can commit
+    /// it. A member that stops does not respond.
     fn probe(&self, _timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
         if self.handle.is_stopping.load(Ordering::Relaxed) {
             return future::ready(Err(CallError::NotServing)).boxed();

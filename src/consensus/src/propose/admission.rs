@@ -18,25 +18,25 @@ use tokio::sync::Notify;
 
 use crate::ProposeError;
 
-/// Each reserve as a fraction of the limit; at least one place.
+/// Each reserve as a fraction of the limit; at least one permit.
 const RESERVE_PART: usize = 5;
 
 /// Kind of a proposal, which decides about its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalKind {
-    /// A proposal that may use only the ordinary places.
+    /// A proposal that may use only the ordinary permits.
     Ordinary,
     /// A proposal that releases something, so it may also use the reserve.
     Release,
     /// A proposal that a keepalive or a login waits for, so it may use both reserves.
-    Vital,
+    Critical,
 }
 
 impl ProposalKind {
     /// Returns the kind of an encoded proposal.
     pub(crate) fn of(payload: &[u8]) -> Self {
-        if model::Proposal::is_vital(payload) {
-            Self::Vital
+        if model::Proposal::is_critical(payload) {
+            Self::Critical
         } else if state::is_release(payload) {
             Self::Release
         } else {
@@ -50,12 +50,12 @@ impl ProposalKind {
         match self {
             Self::Ordinary => max,
             Self::Release => max.saturating_add(reserve),
-            Self::Vital => max.saturating_add(2 * reserve),
+            Self::Critical => max.saturating_add(2 * reserve),
         }
     }
 }
 
-/// The places, counted by number and by bytes.
+/// The permits, counted by number and by bytes.
 #[derive(Debug)]
 pub(crate) struct Admission {
     count: AtomicUsize,
@@ -66,7 +66,7 @@ pub(crate) struct Admission {
     emptied: Notify,
 }
 
-/// A place in use. Dropping it frees the place.
+/// A permit in use. Dropping it frees the permit.
 #[derive(Debug)]
 pub(crate) struct Admitted {
     admission: Arc<Admission>,
@@ -85,8 +85,8 @@ impl Admission {
         })
     }
 
-    /// Returns a place for a proposal of `bytes` bytes. One always fits if no other is in progress:
-    /// the crate `api` has limited its size.
+    /// Returns a permit for a proposal of `bytes` bytes. One always fits if no other is in
+    /// progress: the crate `api` has limited its size.
     ///
     /// # Errors
     ///
@@ -102,8 +102,8 @@ impl Admission {
             admission: self.clone(),
             bytes,
         };
-        // Checked after taking the place: either `drained` waits for this place, or this check sees
-        // that the admission is closed.
+        // Checked after taking the permit: either `drained` waits for this permit, or this check
+        // sees that the admission is closed.
         if self.is_closed.load(Ordering::SeqCst) {
             return Err(ProposeError::Stopped);
         }
@@ -115,7 +115,7 @@ impl Admission {
         Ok(admitted)
     }
 
-    /// Closes the admission, and returns when all places are free.
+    /// Closes the admission, and returns when all permits are free.
     pub(crate) async fn drained(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
         loop {
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_limited_by_count_and_come_back() {
+    fn permits_are_limited_by_count_and_come_back() {
         let admission = Admission::new(2, 1_000);
         let first = admission.admit(1, ProposalKind::Ordinary).unwrap();
         let _second = admission.admit(1, ProposalKind::Ordinary).unwrap();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_limited_by_bytes_but_one_always_fits() {
+    fn permits_are_limited_by_bytes_but_one_always_fits() {
         let admission = Admission::new(10, 100);
         let large = admission.admit(1_000, ProposalKind::Ordinary).unwrap();
         assert!(admission.admit(1, ProposalKind::Ordinary).is_err());
@@ -181,10 +181,10 @@ mod tests {
         };
         let ordinary = fill(ProposalKind::Ordinary);
         assert_eq!(ordinary.len(), 5);
-        let giving_back = fill(ProposalKind::Release);
-        assert_eq!(giving_back.len(), 2, "a fifth of five, and one");
+        let releasing = fill(ProposalKind::Release);
+        assert_eq!(releasing.len(), 2, "a fifth of five, and one");
         assert_eq!(
-            fill(ProposalKind::Vital).len(),
+            fill(ProposalKind::Critical).len(),
             2,
             "keepalives and logins have a second reserve"
         );
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn draining_waits_for_every_place_and_admits_none() {
+    async fn draining_waits_for_every_permit_and_admits_none() {
         let admission = Admission::new(10, 100);
         let first = admission.admit(1, ProposalKind::Ordinary).unwrap();
         let second = admission.admit(1, ProposalKind::Ordinary).unwrap();

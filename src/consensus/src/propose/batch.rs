@@ -3,7 +3,7 @@
 //!
 //! tokio runs a task that another one woke before tasks that have waited longer. So the reader of a
 //! queue would run as soon as one item is in it, and a hundred requests that arrived together would
-//! become a hundred batches. Each batch costs a turn of the consensus, a sync of the log and a
+//! become a hundred batches. Each batch costs a round of the consensus, a sync of the log and a
 //! message to every peer. `bench/README.md` has measurements.
 
 use tokio::sync::mpsc;
@@ -11,7 +11,7 @@ use tokio::task::yield_now;
 
 /// Number of yields: the first runs the tasks of connections, which wake those of their requests;
 /// the second runs these.
-const TURNS: usize = 2;
+const YIELDS: usize = 2;
 
 /// Waits for an item, then takes up to `most` into `batch`. Returns false when all senders are
 /// gone.
@@ -27,7 +27,7 @@ pub(crate) async fn drain<T>(
     if queue.recv_many(batch, most).await == 0 {
         return false;
     }
-    for _ in 0..TURNS {
+    for _ in 0..YIELDS {
         yield_now().await;
     }
     while batch.len() < most

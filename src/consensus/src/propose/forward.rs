@@ -31,15 +31,15 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// that a slow commit does not stop the rest.
 const CALLS_MAX: usize = 4;
 
-/// Remaining time for the answers of a former leader.
-const FORMER_PATIENCE: Duration = Duration::from_secs(1);
+/// Remaining time for the responses of a former leader.
+const FORMER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A proposal to send.
 pub(crate) struct Forward {
     pub(super) leader: MemberId,
     pub(super) payload: Bytes,
     pub(super) deadline: Instant,
-    pub(super) answer: oneshot::Sender<Forwarded>,
+    pub(super) reply: oneshot::Sender<Forwarded>,
 }
 
 /// Result of a forwarded proposal.
@@ -79,10 +79,15 @@ impl ForwardTask {
                 Some(()) = calls.next() => {}
                 Some(_) = former.next() => {}
                 Ok(()) = self.leadership.changed() => {
-                    former.extend(std::mem::take(&mut calls).into_iter().map(|call| timeout(FORMER_PATIENCE, call)));
-                    answer_all(std::mem::take(&mut queue), Forwarded::Again);
+                    former.extend(
+                        std::mem::take(&mut calls)
+                            .into_iter()
+                            .map(|call| timeout(FORMER_TIMEOUT, call))
+                    );
+                    respond_to_all(std::mem::take(&mut queue), Forwarded::Again);
                 }
-                more = drain(&mut self.inbox, &mut queue, BATCH_MAX), if queue.is_empty() => if !more { break },
+                more = drain(&mut self.inbox, &mut queue, BATCH_MAX),
+                    if queue.is_empty() => if !more { break },
             }
         }
         // All handles are gone, so there is nothing to do, but the task must not end before the
@@ -94,7 +99,7 @@ impl ForwardTask {
         let leader = batch.first().map_or(0, |forward| forward.leader.get());
         let deadline = batch.iter().map(|forward| forward.deadline).max();
         let Some((peer, deadline)) = self.peers.to(leader).zip(deadline) else {
-            answer_all(batch, Forwarded::Again);
+            respond_to_all(batch, Forwarded::Again);
             return Box::pin(std::future::ready(()));
         };
         let header = Some(self.peers.header(leader));
@@ -103,11 +108,11 @@ impl ForwardTask {
             .map(|forward| forward.payload.clone())
             .collect();
         let timeout = time_left(deadline);
-        let answer = peer.propose(ProposeRequest { header, commands }, timeout);
+        let reply = peer.propose(ProposeRequest { header, commands }, timeout);
         Box::pin(async move {
-            match answer.await {
-                Ok(response) => answer_each(batch, response.outcomes),
-                Err(error) => answer_all(batch, failed(&error)),
+            match reply.await {
+                Ok(response) => respond_to_each(batch, response.outcomes),
+                Err(error) => respond_to_all(batch, failed(&error)),
             }
         })
     }
@@ -126,21 +131,21 @@ fn take_batch(queue: &mut Vec<Forward>) -> Vec<Forward> {
     queue.drain(..count).collect()
 }
 
-fn answer_all(batch: Vec<Forward>, forwarded: Forwarded) {
+fn respond_to_all(batch: Vec<Forward>, forwarded: Forwarded) {
     for forward in batch {
         // The proposer may have given up.
-        let _ = forward.answer.send(forwarded);
+        let _ = forward.reply.send(forwarded);
     }
 }
 
-fn answer_each(batch: Vec<Forward>, outcomes: Vec<ProposeOutcome>) {
+fn respond_to_each(batch: Vec<Forward>, outcomes: Vec<ProposeOutcome>) {
     let outcomes = outcomes
         .into_iter()
         .map(Some)
         .chain(std::iter::repeat(None));
     for (forward, outcome) in batch.into_iter().zip(outcomes) {
         let _ = forward
-            .answer
+            .reply
             .send(outcome.map_or(Forwarded::Unknown, read_outcome));
     }
 }
@@ -172,7 +177,7 @@ fn failed(error: &CallError) -> Forwarded {
     }
 }
 
-/// The leader's answer for a proposal of another member.
+/// The leader's response for a proposal of another member.
 pub(crate) fn outcome(
     result: Result<Committed, ProposeError>,
     not_leader: impl FnOnce() -> NotLeader,

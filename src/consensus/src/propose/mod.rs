@@ -25,7 +25,7 @@ use crate::own_task::uncancelled;
 use crate::propose::admission::ProposalKind;
 use crate::propose::forward::{Forward, Forwarded};
 use crate::propose::submissions::Submission;
-use crate::types::{Answer, Command, Outcome, ProposeResult, TypeConfig, model_log_id};
+use crate::types::{Command, Outcome, ProposalResponder, ProposeResult, TypeConfig, model_log_id};
 use crate::{Committed, Leadership, ProposeError};
 
 /// Interval of retries with a leader that has lost its quorum.
@@ -43,7 +43,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`ProposeError`]; `may_be_applied` shows whether a retry could apply it twice.
+    /// [`ProposeError`]: the proposal got no response. If `may_be_applied` is true, as after a
+    /// timeout or a leader change, the write may still commit, and a retry could apply it twice.
+    /// Otherwise nothing was written, and a retry is safe.
     ///
     /// # Cancel safety
     ///
@@ -62,7 +64,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// As [`Handle::propose`].
+    /// [`ProposeError`]: the proposal got no response. If `may_be_applied` is true, as after a
+    /// timeout or a leader change, the write may still commit, and a retry could apply it twice.
+    /// Otherwise nothing was written, and a retry is safe.
     pub async fn propose_with_permit(
         &self,
         payload: Bytes,
@@ -73,7 +77,7 @@ impl Handle {
         loop {
             let known = *leadership.borrow_and_update();
             let payload = payload.clone();
-            let answered = match permit.cloned() {
+            let response = match permit.cloned() {
                 None => self.propose_once(known, payload, deadline).await,
                 Some(permit) => {
                     let handle = self.clone();
@@ -84,11 +88,11 @@ impl Handle {
                     .await
                 }
             };
-            match answered {
+            match response {
                 Err(ProposeError::NoLeader | ProposeError::NotLeader(_)) => {
                     wait_for_change(&mut leadership, deadline).await?;
                 }
-                answered => return answered,
+                response => return response,
             }
         }
     }
@@ -126,13 +130,13 @@ impl Handle {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
-        let (answer, submitted) = self.admit(&payload)?;
+        let (reply, submitted) = self.admit(&payload)?;
         let leader = CommittedLeaderIdOf::<TypeConfig>::new(term.get());
         let write = self
             .raft
             .write(Command(payload))
             .with_leader(leader)
-            .responder(answer);
+            .responder(reply);
         match timeout_at(deadline, write.into_future()).await {
             Ok(Ok(())) => {}
             Ok(Err(_fatal)) => return Err(ProposeError::Stopped),
@@ -152,9 +156,9 @@ impl Handle {
 
     /// Submits a proposal to the log. From then on its position among the proposals is fixed.
     pub(crate) fn submit(&self, payload: Bytes) -> Result<Submitted, ProposeError> {
-        let (answer, submitted) = self.admit(&payload)?;
+        let (reply, submitted) = self.admit(&payload)?;
         self.submissions
-            .try_send(Submission { payload, answer })
+            .try_send(Submission { payload, reply })
             .map_err(|refused| match refused {
                 mpsc::error::TrySendError::Full(_) => ProposeError::TooManyRequests,
                 mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
@@ -162,16 +166,22 @@ impl Handle {
         Ok(submitted)
     }
 
-    /// A place in the pipeline, and the receiver of the reply.
-    fn admit(&self, payload: &Bytes) -> Result<(Answer<Outcome>, Submitted), ProposeError> {
+    /// A permit in the pipeline, and the receiver of the reply.
+    fn admit(
+        &self,
+        payload: &Bytes,
+    ) -> Result<(ProposalResponder<Outcome>, Submitted), ProposeError> {
         if payload.len() > PROPOSAL_BYTES_MAX {
             return Err(ProposeError::TooManyRequests);
         }
-        let place = self
+        let permit = self
             .admission
             .admit(payload.len(), ProposalKind::of(payload))?;
         let (waiting, outcome) = oneshot::channel();
-        Ok((Answer::new(waiting, place), Submitted { outcome }))
+        Ok((
+            ProposalResponder::new(waiting, permit),
+            Submitted { outcome },
+        ))
     }
 
     /// Sends a command to `leader`, and returns the reply of this member's machine when it applies
@@ -182,18 +192,18 @@ impl Handle {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
-        let place = self
+        let permit = self
             .admission
             .admit(payload.len(), ProposalKind::of(&payload))?;
         let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
         let term = self.term().get();
-        let mut waiting = self.applied.pending.register(id, place);
-        let (answer, forwarded) = oneshot::channel();
+        let mut waiting = self.applied.pending.register(id, permit);
+        let (reply, forwarded) = oneshot::channel();
         let forward = Forward {
             leader,
             payload,
             deadline,
-            answer,
+            reply,
         };
         self.forwards
             .try_send(forward)
@@ -203,14 +213,14 @@ impl Handle {
             })?;
         let forwarded = tokio::select! {
             biased;
-            Ok(answered) = &mut waiting.answer => return answered,
+            Ok(response) = &mut waiting.reply => return response,
             forwarded = forwarded => forwarded.unwrap_or(Forwarded::Unknown),
         };
         match forwarded {
             Forwarded::Applied(index) => {
                 waiting.is_entry(index);
-                match timeout_at(deadline, &mut waiting.answer).await {
-                    Ok(Ok(answered)) => answered,
+                match timeout_at(deadline, &mut waiting.reply).await {
+                    Ok(Ok(response)) => response,
                     Ok(Err(_closed)) => Err(ProposeError::Interrupted),
                     Err(_elapsed) => Err(ProposeError::Timeout),
                 }
@@ -218,7 +228,7 @@ impl Handle {
             Forwarded::Again => Err(ProposeError::NotLeader(leader)),
             Forwarded::TooManyRequests => Err(ProposeError::TooManyRequests),
             Forwarded::Unknown => {
-                self.wait_for_the_unknown(&mut waiting.answer, term, deadline)
+                self.wait_for_the_unknown(&mut waiting.reply, term, deadline)
                     .await
             }
         }
@@ -229,15 +239,16 @@ impl Handle {
     /// further waiting is useless. It can still come later if the call itself was only delayed.
     async fn wait_for_the_unknown(
         &self,
-        answer: &mut oneshot::Receiver<ProposeResult>,
+        reply: &mut oneshot::Receiver<ProposeResult>,
         term: u64,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
         let mut blank_term = self.applied.blank_term.clone();
         tokio::select! {
             biased;
-            answered = answer => answered.unwrap_or(Err(ProposeError::Interrupted)),
-            Ok(_) = blank_term.wait_for(|applied| *applied > term) => Err(ProposeError::LeaderChanged),
+            response = reply => response.unwrap_or(Err(ProposeError::Interrupted)),
+            Ok(_) = blank_term.wait_for(|applied| *applied > term) =>
+                Err(ProposeError::LeaderChanged),
             () = tokio::time::sleep_until(deadline) => Err(ProposeError::Timeout),
         }
     }
@@ -252,14 +263,14 @@ impl Submitted {
     /// Returns the reply.
     pub(crate) async fn committed(self, deadline: Instant) -> Result<Committed, ProposeError> {
         match timeout_at(deadline, self.outcome).await {
-            Ok(Ok(outcome)) => judge(outcome?),
+            Ok(Ok(outcome)) => classify(outcome?),
             Ok(Err(_dropped)) => Err(ProposeError::Interrupted),
             Err(_elapsed) => Err(ProposeError::Timeout),
         }
     }
 }
 
-fn judge(outcome: Outcome) -> Result<Committed, ProposeError> {
+fn classify(outcome: Outcome) -> Result<Committed, ProposeError> {
     match outcome {
         Ok(written) => Ok(Committed {
             log_id: model_log_id(written.log_id),

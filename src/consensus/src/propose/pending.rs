@@ -1,8 +1,8 @@
-//! This member's proposals that another member logs. This member's own state machine answers them
-//! when it applies the entries.
+//! This member's proposals that another member logs. This member's own state machine responds to
+//! them when it applies the entries.
 //!
 //! The machine is deterministic, so its reply equals the leader's. So no reply has to travel back,
-//! a client can read its own write at its member, and a committed entry is answered even if the
+//! a client can read its own write at its member, and a committed entry is completed even if the
 //! leader fails before it confirms.
 //!
 //! An entry that arrives as part of a snapshot is not applied here, so its reply is lost. Its
@@ -41,11 +41,12 @@ struct Waits {
 }
 
 struct Wait {
-    answer: oneshot::Sender<ProposeResult>,
+    reply: oneshot::Sender<ProposeResult>,
     /// The index of its entry, once the leader has reported it.
     index: Option<u64>,
-    /// Its place, which is freed when the entry is applied. The proposer's task may run much later.
-    _place: Admitted,
+    /// Its permit, which is freed when the entry is applied. The proposer's task may run much
+    /// later.
+    _permit: Admitted,
 }
 
 /// A proposal whose reply is awaited, until it is dropped.
@@ -53,17 +54,17 @@ pub(crate) struct Waiting {
     id: u64,
     pending: Pending,
     /// Receiver of the reply.
-    pub(crate) answer: oneshot::Receiver<ProposeResult>,
+    pub(crate) reply: oneshot::Receiver<ProposeResult>,
 }
 
 impl Pending {
     /// Registers the proposal with this id, which must be unique among this member's proposals.
-    pub(crate) fn register(&self, id: u64, place: Admitted) -> Waiting {
-        let (sender, answer) = oneshot::channel();
+    pub(crate) fn register(&self, id: u64, permit: Admitted) -> Waiting {
+        let (sender, reply) = oneshot::channel();
         let wait = Wait {
-            answer: sender,
+            reply: sender,
             index: None,
-            _place: place,
+            _permit: permit,
         };
         if self.shared.waiting.lock().by_id.insert(id, wait).is_none() {
             self.shared.count.fetch_add(1, Ordering::Release);
@@ -71,7 +72,7 @@ impl Pending {
         Waiting {
             id,
             pending: self.clone(),
-            answer,
+            reply,
         }
     }
 
@@ -101,16 +102,16 @@ impl Pending {
     }
 
     fn overtake(&self, id: u64) {
-        if let Some(answer) = self.remove(id) {
+        if let Some(reply) = self.remove(id) {
             // The proposer may have given up.
-            let _ = answer.send(Err(ProposeError::Overtaken));
+            let _ = reply.send(Err(ProposeError::Overtaken));
         }
     }
 
     fn remove(&self, id: u64) -> Option<oneshot::Sender<ProposeResult>> {
         let removed = self.shared.waiting.lock().by_id.remove(&id)?;
         self.shared.count.fetch_sub(1, Ordering::Release);
-        Some(removed.answer)
+        Some(removed.reply)
     }
 }
 
@@ -143,13 +144,13 @@ mod tests {
     use crate::propose::admission::{Admission, ProposalKind};
 
     #[test]
-    fn a_place_is_free_before_the_proposer_reads_its_reply() {
+    fn a_permit_is_free_before_the_proposer_reads_its_reply() {
         let admission = Admission::new(1, 1_000);
         let pending = Pending::default();
         let admit = || admission.admit(1, ProposalKind::Ordinary);
         let _waiting = pending.register(7, admit().unwrap());
         assert!(admit().is_err());
-        let _answer = pending.remove(7).unwrap();
+        let _response = pending.remove(7).unwrap();
         assert!(admit().is_ok());
     }
 }

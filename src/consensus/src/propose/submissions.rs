@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use crate::ProposeError;
 use crate::apply::machine::Raft;
 use crate::propose::batch::drain;
-use crate::types::{Answer, Command, Outcome};
+use crate::types::{Command, Outcome, ProposalResponder};
 
 /// Maximum number of waiting proposals. Admission keeps it below.
 pub(crate) const SUBMISSION_INBOX: usize = 8_192;
@@ -19,7 +19,7 @@ const BATCH_MAX: usize = 512;
 /// A proposal, and the sender for its reply.
 pub(crate) struct Submission {
     pub(crate) payload: Bytes,
-    pub(crate) answer: Answer<Outcome>,
+    pub(crate) reply: ProposalResponder<Outcome>,
 }
 
 /// Submits proposals in order.
@@ -35,15 +35,15 @@ impl SubmissionTask {
         let mut batch = Vec::new();
         while drain(&mut self.inbox, &mut batch, BATCH_MAX).await {
             let has_stopped = metrics.borrow_watched().running_state.is_err();
-            for Submission { payload, answer } in batch.drain(..) {
+            for Submission { payload, reply } in batch.drain(..) {
                 if has_stopped {
-                    answer.refuse(ProposeError::Stopped);
+                    reply.refuse(ProposeError::Stopped);
                 } else {
                     // If openraft stops at this moment, the reply's sender is dropped, so the
                     // outcome counts as unknown.
                     let _ = self
                         .raft
-                        .client_write_ff(Command(payload), Some(answer))
+                        .client_write_ff(Command(payload), Some(reply))
                         .await;
                 }
             }

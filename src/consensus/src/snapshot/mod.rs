@@ -68,7 +68,7 @@ pub(crate) struct Flushed {
     /// The newest durable state; none before the first flush of a new member.
     pub(crate) durable: Option<Durable>,
     /// Whether the next flush waits for space on the disk.
-    pub(crate) lacks_room: bool,
+    pub(crate) lacks_capacity: bool,
 }
 
 impl Flushed {
@@ -77,7 +77,7 @@ impl Flushed {
         Self {
             count: 0,
             durable,
-            lacks_room: false,
+            lacks_capacity: false,
         }
     }
 }
@@ -117,7 +117,7 @@ impl openraft::RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let flushed = self
             .flushed
             .wait_for(|flushed| {
-                flushed.durable.is_some() && (flushed.count >= started || flushed.lacks_room)
+                flushed.durable.is_some() && (flushed.count >= started || flushed.lacks_capacity)
             })
             .await
             .map_err(|_stopped| io::Error::other("stopped while the state was being flushed"))?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
-use state::{Import, Imported, StorePlace, StreamPosition};
+use state::{Import, Imported, StoreLocation, StreamPosition};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Header, Requests, Responses};
@@ -26,10 +26,10 @@ use crate::types::{StoredMembership, Vote, raft_log_id};
 /// Receiver of snapshots. Clones are cheap and share all state.
 #[derive(Clone)]
 pub(crate) struct SnapshotReceiver {
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     execution: Execution,
     /// One at a time: an older store must be dropped before another one can be built.
-    turn: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The member that last called about a snapshot, and the number of such calls.
     calls: watch::Sender<(u64, u64)>,
     broken: Arc<Mutex<Option<Broken>>>,
@@ -51,13 +51,13 @@ struct Broken {
 }
 
 /// The right to receive a snapshot.
-struct Turn {
+struct ReceivePermit {
     _permit: OwnedSemaphorePermit,
     calls: watch::Receiver<(u64, u64)>,
     call: (u64, u64),
 }
 
-impl Turn {
+impl ReceivePermit {
     /// Returns when the same member calls again. It has then abandoned this call, whose connection
     /// may look intact for long.
     async fn over(&mut self) {
@@ -71,13 +71,13 @@ impl Turn {
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn new(place: Arc<dyn StorePlace>, execution: Execution) -> Self {
+    pub(crate) fn new(location: Arc<dyn StoreLocation>, execution: Execution) -> Self {
         let calls = watch::Sender::new((0, 0));
         let broken = Arc::default();
         Self {
-            place,
+            location,
             execution,
-            turn: Arc::new(Semaphore::new(1)),
+            permits: Arc::new(Semaphore::new(1)),
             calls,
             broken,
         }
@@ -85,8 +85,8 @@ impl SnapshotReceiver {
 
     /// Builds a store from the frames of another member.
     pub(crate) async fn take(&self, mut pieces: Responses<Bytes>) -> Result<Imported, CallError> {
-        let place = self.place.clone();
-        let mut import = self.run(move || Import::new(&place)).await?;
+        let location = self.location.clone();
+        let mut import = self.run(move || Import::new(&location)).await?;
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
             import = self
@@ -97,18 +97,18 @@ impl SnapshotReceiver {
     }
 
     /// Waits until no other transfer is active. An earlier call of `from` ends with this one.
-    async fn turn(&self, from: u64) -> Result<Turn, CallError> {
+    async fn permits(&self, from: u64) -> Result<ReceivePermit, CallError> {
         let mut call = (from, 0);
         self.calls.send_modify(|newest| {
             call.1 = newest.1 + 1;
             *newest = call;
         });
         let calls = self.calls.subscribe();
-        let permit = Arc::clone(&self.turn)
+        let permit = Arc::clone(&self.permits)
             .acquire_owned()
             .await
             .map_err(|_closed| CallError::NotServing)?;
-        Ok(Turn {
+        Ok(ReceivePermit {
             _permit: permit,
             calls,
             call,
@@ -119,7 +119,7 @@ impl SnapshotReceiver {
     /// if they break off.
     async fn receive(
         &self,
-        turn: &mut Turn,
+        round: &mut ReceivePermit,
         transfer: Transfer,
         position: Option<StreamPosition>,
         mut pieces: Responses<Bytes>,
@@ -128,7 +128,8 @@ impl SnapshotReceiver {
         loop {
             let piece = tokio::select! {
                 biased;
-                () = turn.over() => Some(Err(CallError::Interrupted("its sender called again".to_owned()))),
+                () = round.over() =>
+                    Some(Err(CallError::Interrupted("its sender called again".to_owned()))),
                 piece = pieces.next() => piece,
             };
             match piece {
@@ -153,12 +154,12 @@ impl SnapshotReceiver {
     ) -> Result<Import, CallError> {
         let kept = self.broken.lock().take();
         let Some(position) = position else {
-            let place = self.place.clone();
-            let anew = move || {
+            let location = self.location.clone();
+            let restart = move || {
                 drop(kept);
-                Import::new(&place)
+                Import::new(&location)
             };
-            return self.run(anew).await;
+            return self.run(restart).await;
         };
         let kept = kept
             .filter(|kept| kept.transfer == transfer && kept.import.position() == Some(position));
@@ -212,14 +213,16 @@ impl Service {
         let number = head.number;
         let position = head.position.clone().map(frames::read_position);
         let (vote, durable) = read_head(head)?;
-        let mut turn = self.snapshots.turn(header.from).await?;
+        let mut round = self.snapshots.permits(header.from).await?;
         let from = header.from;
         let is_rest = position.is_some();
-        tracing::info!(from = format_args!("{from:x}"), last = %durable.last, is_rest, "receiving a snapshot");
+        tracing::info!(
+            from = format_args!("{from:x}"), last = %durable.last, is_rest, "receiving a snapshot"
+        );
         let transfer = transfer(&header, &vote, number);
         let imported = self
             .snapshots
-            .receive(&mut turn, transfer, position, pieces)
+            .receive(&mut round, transfer, position, pieces)
             .await?;
         if imported.applied().map(raft_log_id) != Some(durable.last) {
             return Err(Malformed("a snapshot whose last entry is not the one in its head").into());
@@ -227,20 +230,20 @@ impl Service {
         let snapshot = durable.with(SnapshotData::Imported(Box::new(imported)));
         let installed = self.handle.raft.install_full_snapshot(vote, snapshot).await;
         let response = installed.map_err(|_stopped| CallError::NotServing)?;
-        self.handle.leader_lease.last_heartbeat.note();
+        self.handle.leader_lease.last_heartbeat.record();
         Ok(pb::SnapshotResponse {
             vote: Some(frames::vote(&response.vote)),
         })
     }
 
     /// The received part of a snapshot whose sender has lost the connection.
-    pub(crate) async fn say_progress(
+    pub(crate) async fn report_progress(
         self,
         request: pb::SnapshotProgressRequest,
     ) -> Result<pb::SnapshotProgressResponse, CallError> {
         let header = frames::due(request.header, "no header")?;
         let transfer = transfer(&header, &frames::read_vote(request.vote)?, request.number);
-        let _turn = self.snapshots.turn(header.from).await?;
+        let _permit = self.snapshots.permits(header.from).await?;
         let broken = self.snapshots.broken.lock();
         let broken = broken.as_ref().filter(|broken| broken.transfer == transfer);
         let position = broken.and_then(|broken| broken.import.position());

@@ -1,17 +1,17 @@
 //! Recovery of all data of a stopped member: its state, and every entry in its log, committed or
 //! not.
 //!
-//! A cluster that has lost its majority may have answered writes whose entries are not marked as
-//! committed in the survivor's log. So these are applied too, to a copy of the state; the member's
-//! own data stay unchanged. The copy becomes a backup, or the first member of a new cluster (etcd's
-//! `--force-new-cluster`). The new cluster has ids of its own, so that it cannot be mistaken for
-//! the former one, and records what it has taken over.
+//! A cluster that has lost its majority may have acknowledged writes whose entries are not marked
+//! as committed in the survivor's log. So these are applied too, to a copy of the state; the
+//! member's own data stay unchanged. The copy becomes a backup, or the first member of a new
+//! cluster (etcd's `--force-new-cluster`). The new cluster has ids of its own, so that it cannot be
+//! mistaken for the former one, and records what it has taken over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{ClusterNote, Command, Identity, LogId, LogIndex, MemberId, Proposal, Succession};
-use state::{Export, Import, Machine, Options, RevisionBump, StorePlace};
+use model::{ClusterRecord, Command, Identity, LogId, LogIndex, MemberId, Proposal, Succession};
+use state::{Export, Import, Machine, Options, RevisionBump, StoreLocation};
 
 use crate::apply::machine::state_entry;
 use crate::format::encode_stored_membership;
@@ -19,7 +19,7 @@ use crate::log::opened_log::check_reach;
 use crate::snapshot::Durable;
 use crate::snapshot::restore_backup::make_log;
 use crate::types::{MemberInfo, Membership, StoredMembership, next, raft_log_id};
-use crate::{Error, LogPlace, OpenedLog, Owner};
+use crate::{Error, LogLocation, OpenedLog, Owner};
 
 /// Maximum size of a chunk in bytes when the state is copied.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
@@ -39,7 +39,8 @@ impl OpenedLog {
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`], [`Error::Log`].
+    /// [`Error::Corrupt`]: a record cannot be decoded. [`Error::Log`]: the log cannot be read. Do
+    /// not use this log.
     pub fn other_voters(&self) -> Result<OtherVoters, Error> {
         let (Some(owner), Some(newest)) = (self.owner()?, self.newest_membership()?) else {
             return Ok(OtherVoters::default());
@@ -59,7 +60,7 @@ impl OpenedLog {
 pub struct RecoveredState {
     former: Owner,
     last: LogId,
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     machine: Machine,
 }
 
@@ -69,12 +70,12 @@ impl RecoveredState {
     ///
     /// # Errors
     ///
-    /// [`Error::State`], [`Error::Log`], [`Error::Corrupt`], [`Error::LogBehindState`]: the data cannot be read, or
-    /// have a gap.
+    /// [`Error::State`], [`Error::Log`], [`Error::Corrupt`], [`Error::LogBehindState`]: the data
+    /// cannot be read, or have a gap.
     pub fn of(
         log: &OpenedLog,
-        from: Arc<dyn StorePlace>,
-        to: Arc<dyn StorePlace>,
+        from: Arc<dyn StoreLocation>,
+        to: Arc<dyn StoreLocation>,
     ) -> Result<Self, Error> {
         let former = log.owner()?.ok_or(Error::Corrupt("there is no log"))?;
         let original = Machine::open(from, Options::default())?;
@@ -101,7 +102,7 @@ impl RecoveredState {
         Ok(Self {
             former,
             last,
-            place: to,
+            location: to,
             machine,
         })
     }
@@ -110,7 +111,7 @@ impl RecoveredState {
     ///
     /// # Errors
     ///
-    /// [`Error::State`].
+    /// [`Error::State`]: the copy cannot be read, so no backup can be made. Report the failure.
     pub fn export(&self) -> Result<Export, Error> {
         Ok(self.machine.export()?)
     }
@@ -121,10 +122,11 @@ impl RecoveredState {
     ///
     /// # Errors
     ///
-    /// [`Error::State`], [`Error::Log`].
+    /// [`Error::State`], [`Error::Log`]: the new state or log cannot be written, and may be
+    /// incomplete. Do not start a member on them.
     pub fn succeed(
         mut self,
-        log: LogPlace,
+        log: LogLocation,
         identity: Owner,
         info: MemberInfo,
         time_ms: u64,
@@ -160,7 +162,7 @@ impl RecoveredState {
             proposed_at_ms: time_ms,
             has_turn: false,
             identity: Identity::cluster(),
-            command: Command::Cluster(ClusterNote::Succession(succession)),
+            command: Command::Cluster(ClusterRecord::Succession(succession)),
         };
         let payloads = [
             (
@@ -176,7 +178,7 @@ impl RecoveredState {
         )?;
         self.machine.start_flush().run()?;
         drop(self.machine);
-        RevisionBump::USUAL.apply(&*self.place)?;
+        RevisionBump::USUAL.apply(&*self.location)?;
         make_log(
             log,
             identity,

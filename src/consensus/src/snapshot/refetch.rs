@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, future};
-use model::Level;
+use model::ClusterVersion;
 use proto::quoratepb::FetchRequest;
-use state::{Fault, Imported, Machine, Options, StorePlace};
+use state::{Fault, Imported, Machine, Options, StoreLocation};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Dialer, Header};
 
@@ -40,12 +40,12 @@ use crate::types::{StoredMembership, raft_log_id};
 
 /// Time for which a member with a damaged but usable state asks for a better one. The others may be
 /// starting too, for example after a power failure.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Pause between two rounds.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Backoff between two rounds.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Opens the state in `place` that belongs to `log`. A lost state is replaced by that of another
+/// Opens the state in `location` that belongs to `log`. A lost state is replaced by that of another
 /// member. If no other member provides one, and the log has all entries from the first one on, the
 /// state is rebuilt from an empty one.
 ///
@@ -56,14 +56,14 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// and the log lacks entries.
 pub fn open_state(
     log: OpenedLog,
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     dialer: &dyn Dialer,
     options: Options,
 ) -> BoxFuture<'_, Result<(OpenedLog, Machine), Error>> {
     Box::pin(async move {
         let execution = log.execution();
         let first = log.first();
-        let opening = Arc::clone(&place);
+        let opening = Arc::clone(&location);
         let open =
             move || Machine::open(opening, options).map(|machine| (machine.examine(), machine));
         let (lost, damaged) = match execution.blocking(open).await? {
@@ -85,19 +85,19 @@ pub fn open_state(
         let Some((identity, membership)) = owner.zip(membership) else {
             return Err(lost);
         };
-        let snapshots = SnapshotReceiver::new(Arc::clone(&place), execution.clone());
-        let asking = Asking {
+        let snapshots = SnapshotReceiver::new(Arc::clone(&location), execution.clone());
+        let context = FetchContext {
             identity,
             membership,
             snapshots,
             first,
         };
-        let patience = if damaged.is_some() {
-            PATIENCE
+        let timeout = if damaged.is_some() {
+            TIMEOUT
         } else {
             Duration::ZERO
         };
-        match (asking.fetch_from_any(dialer, lost, patience).await, damaged) {
+        match (context.fetch_from_any(dialer, lost, timeout).await, damaged) {
             (Ok((durable, imported)), _) => {
                 let job = move || install(log, &durable, imported, options);
                 execution.blocking(job).await?
@@ -105,13 +105,17 @@ pub fn open_state(
             (Err(error), _) if log.is_whole() => {
                 tracing::warn!(%error, "rebuilding the state from the log");
                 let begin = move || {
-                    drop(place.stage()?.publish()?);
-                    Machine::open(place, options)
+                    drop(location.stage()?.publish()?);
+                    Machine::open(location, options)
                 };
                 Ok((log, execution.blocking(begin).await??))
             }
             (Err(error), Some(machine)) => {
-                tracing::error!(%error, "the state of this member is damaged, and no other member gave its state: serving the readable part. The next start asks again");
+                tracing::error!(
+                    %error,
+                    "the state of this member is damaged, and no other member gave its state: \
+                     serving the readable part. The next start asks again"
+                );
                 Ok((log, machine))
             }
             (Err(error), None) => Err(error),
@@ -127,7 +131,7 @@ const fn is_lost(fault: &Fault) -> bool {
         Fault::Locked(_)
         | Fault::ForeignDirectory { .. }
         | Fault::ForeignData
-        | Fault::UnsupportedLevel(_)
+        | Fault::UnsupportedClusterVersion(_)
         | Fault::MalformedChunk(_)
         | Fault::Superseded
         | Fault::Abandoned
@@ -137,7 +141,7 @@ const fn is_lost(fault: &Fault) -> bool {
 }
 
 /// Common data of all requests.
-struct Asking {
+struct FetchContext {
     identity: Owner,
     membership: StoredMembership,
     snapshots: SnapshotReceiver,
@@ -145,13 +149,13 @@ struct Asking {
     first: u64,
 }
 
-impl Asking {
+impl FetchContext {
     /// The state of the first member that provides one, in place of the `lost` one.
     async fn fetch_from_any(
         &self,
         dialer: &dyn Dialer,
         lost: Error,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(Durable, Imported), Error> {
         let others: Vec<_> = self
             .membership
@@ -162,13 +166,17 @@ impl Asking {
             return Err(lost);
         }
         tracing::error!(%lost, "the state of this member is lost: fetching that of another member");
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let mut tried = Vec::new();
             for (member, info) in &others {
                 match self.fetch(dialer, **member, &info.peer_urls).await {
                     Ok((durable, imported)) => {
-                        tracing::warn!(from = format_args!("{member:x}"), last = %durable.last, "fetched the state of a member");
+                        tracing::warn!(
+                            from = format_args!("{member:x}"),
+                            last = %durable.last,
+                            "fetched the state of a member"
+                        );
                         return Ok((durable, imported));
                     }
                     Err(error) => tried.push(format!("member {member:x}: {error}")),
@@ -180,7 +188,7 @@ impl Asking {
                     tried: tried.join("; "),
                 });
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -194,8 +202,8 @@ impl Asking {
             cluster_id: self.identity.cluster.get(),
             from: self.identity.member.get(),
             to: member,
-            // Only the state contains the level.
-            version: Level::default().get(),
+            // Only the state contains the cluster version.
+            version: ClusterVersion::default().get(),
         };
         let chunks = dialer
             .dial(urls)
@@ -231,7 +239,7 @@ fn install(
     if model::seeded_bug("fetched state that the log is not told of") {
         return Ok((log, Machine::open_imported(imported, options)?));
     }
-    log.note_installing(durable)?;
+    log.record_installing(durable)?;
     let machine = Machine::open_imported(imported, options)?;
     Ok((log, machine))
 }

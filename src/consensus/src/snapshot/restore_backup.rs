@@ -2,33 +2,33 @@
 //!
 //! The result equals a member that received a snapshot and purged its whole log: a state, its mark
 //! in the log, and no entries. New entries follow the last one of the state, in a later term, so no
-//! log id returns with another meaning. Every founder is created from the same backup, and they can
-//! start in any order.
+//! log id returns with another meaning. Every initial member is created from the same backup, and
+//! they can start in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{LogId, MemberId};
-use state::{Import, Machine, RevisionBump, StorePlace};
+use state::{Import, Machine, RevisionBump, StoreLocation};
 
 use crate::format::encode_stored_membership;
 use crate::snapshot::Durable;
 use crate::types::{MemberInfo, Membership, StoredMembership, raft_log_id};
-use crate::{Error, LogPlace, Owner};
+use crate::{Error, LogLocation, Owner};
 
 /// A member under construction. Dropping it leaves an empty state and no log.
 pub struct Restoration {
     identity: Owner,
     durable: Durable,
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     machine: Machine,
     import: Import,
     bump: Option<RevisionBump>,
 }
 
 impl Restoration {
-    /// Begins to create `identity`, one of `members`, which are all voters. `place` gets a state
+    /// Begins to create `identity`, one of `members`, which are all voters. `location` gets a state
     /// whose last entry is `last`. A `bump` raises its revision.
     ///
     /// # Errors
@@ -39,7 +39,7 @@ impl Restoration {
         members: &BTreeMap<MemberId, MemberInfo>,
         last: LogId,
         bump: Option<RevisionBump>,
-        place: Arc<dyn StorePlace>,
+        location: Arc<dyn StoreLocation>,
     ) -> Result<Self, Error> {
         if !members.contains_key(&identity.member) {
             return Err(crate::start::not_a_member());
@@ -54,12 +54,12 @@ impl Restoration {
         let last = raft_log_id(last);
         // As if that entry had set the membership: it is later than any other one in the state.
         let membership = StoredMembership::new(Some(last), membership);
-        let machine = Machine::open(Arc::clone(&place), state::Options::default())?;
-        let import = Import::new(&place)?.with_membership(encode_stored_membership(&membership));
+        let machine = Machine::open(Arc::clone(&location), state::Options::default())?;
+        let import = Import::new(&location)?.with_membership(encode_stored_membership(&membership));
         Ok(Self {
             identity,
             durable: Durable { last, membership },
-            place,
+            location,
             machine,
             import,
             bump,
@@ -70,7 +70,7 @@ impl Restoration {
     ///
     /// # Errors
     ///
-    /// [`Error::State`].
+    /// [`Error::State`]: the chunk is invalid or cannot be written. Abandon the restore.
     pub fn write(&mut self, piece: Bytes) -> Result<(), Error> {
         Ok(self.import.write(piece)?)
     }
@@ -82,7 +82,7 @@ impl Restoration {
     ///
     /// [`Error::State`] when chunks are missing or the store cannot be written; [`Error::Log`],
     /// also when there is a log.
-    pub fn finish(mut self, log: LogPlace) -> Result<(), Error> {
+    pub fn finish(mut self, log: LogLocation) -> Result<(), Error> {
         let imported = self.import.finish()?;
         if imported.applied().map(raft_log_id) != Some(self.durable.last) {
             return Err(Error::Corrupt("a state that ends with an unexpected entry"));
@@ -90,7 +90,9 @@ impl Restoration {
         make_log(log, self.identity, &self.durable)?;
         self.machine.install(imported)?;
         drop(self.machine);
-        Ok(self.bump.map_or(Ok(()), |bump| bump.apply(&*self.place))?)
+        Ok(self
+            .bump
+            .map_or(Ok(()), |bump| bump.apply(&*self.location))?)
     }
 }
 
@@ -98,9 +100,9 @@ impl Restoration {
 ///
 /// # Errors
 ///
-/// [`Error::Log`], also when there is a log.
-pub(crate) fn make_log(log: LogPlace, identity: Owner, durable: &Durable) -> Result<(), Error> {
-    let LogPlace {
+/// [`Error::Log`]: a log already exists, or the new one cannot be written. Do not start the member.
+pub(crate) fn make_log(log: LogLocation, identity: Owner, durable: &Durable) -> Result<(), Error> {
+    let LogLocation {
         fs,
         dir,
         options,

@@ -27,11 +27,11 @@ use crate::types::{TypeConfig, Vote};
 /// while.
 pub(crate) const IDLE: Duration = Duration::from_secs(30);
 
-/// Pause before the receiver is asked for its progress.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Backoff before the receiver is asked for its progress.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Timeout of that answer: the receiver may be writing the last chunk.
-const ANSWER: Duration = Duration::from_secs(5);
+/// Timeout of that response: the receiver may be writing the last chunk.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum rate in bytes per second, because disks and network also serve clients meanwhile.
 const BYTES_PER_SECOND: NonZeroU64 = NonZeroU64::new(64 << 20).expect("above zero");
@@ -115,12 +115,12 @@ impl SnapshotSender {
         let mut position = None;
         let mut advanced = Instant::now();
         loop {
-            let answer = peer
+            let reply = peer
                 .snapshot(self.frames(position.clone(), peers.log_retention()), IDLE)
                 .await;
-            let error = match answer {
+            let error = match reply {
                 Err(error) if is_broken(&error) => error,
-                answer => return answer,
+                reply => return reply,
             };
             let arrived = self.progress(peer, Instant::now() + KEPT).await;
             let arrived = arrived
@@ -145,10 +145,10 @@ impl SnapshotSender {
             number: self.head.number,
         };
         while Instant::now() < deadline {
-            sleep(PAUSE).await;
-            match peer.snapshot_progress(request, ANSWER).await {
+            sleep(RETRY_BACKOFF).await;
+            match peer.snapshot_progress(request, PROGRESS_TIMEOUT).await {
                 Err(error) if is_broken(&error) => {}
-                answer => return answer.ok()?.position.map(frames::read_position),
+                reply => return reply.ok()?.position.map(frames::read_position),
             }
         }
         None

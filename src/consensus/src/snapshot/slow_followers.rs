@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// Time for which a member may be behind while the number of its missing entries still grows. A
 /// member that catches up is left alone.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Progress of slow members, flush by flush.
 #[derive(Default)]
@@ -27,7 +27,12 @@ impl SlowFollowers {
     /// Updates the progress. `matched` has the last index of each member, `last` is that of this
     /// log, and the entries before `needed` are to be purged. Returns the members for which the log
     /// is no longer kept.
-    pub(crate) fn look(&mut self, matched: BTreeMap<u64, u64>, last: u64, needed: u64) -> Vec<u64> {
+    pub(crate) fn check(
+        &mut self,
+        matched: BTreeMap<u64, u64>,
+        last: u64,
+        needed: u64,
+    ) -> Vec<u64> {
         self.members
             .retain(|member, _| matched.get(member).is_some_and(|matched| *matched < needed));
         let behind = matched.into_iter().filter(|(_, matched)| *matched < needed);
@@ -39,7 +44,7 @@ impl SlowFollowers {
             });
             let is_worse = lacks > lag.most;
             lag.most = lag.most.max(lacks);
-            is_worse && lag.since.elapsed() > PATIENCE
+            is_worse && lag.since.elapsed() > TIMEOUT
         });
         lost.map(|(member, _)| member).collect()
     }
@@ -54,26 +59,26 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_members_that_fall_behind_are_given_up() {
         let mut slow_followers = SlowFollowers::default();
-        let mut look = |last: u64, gains: u64, falls: u64| {
-            slow_followers.look(
+        let mut inspect = |last: u64, gains: u64, falls: u64| {
+            slow_followers.check(
                 BTreeMap::from([(1, last - gains), (2, last - falls), (3, last)]),
                 last,
                 last - 50,
             )
         };
-        assert!(look(10_000, 5_000, 5_000).is_empty());
+        assert!(inspect(10_000, 5_000, 5_000).is_empty());
         for second in 1..=30 {
             advance(Duration::from_secs(1)).await;
             assert!(
-                look(10_000 * (second + 1), 5_000 - second, 5_000 + second).is_empty(),
+                inspect(10_000 * (second + 1), 5_000 - second, 5_000 + second).is_empty(),
                 "{second}"
             );
         }
         advance(Duration::from_secs(1)).await;
-        assert_eq!(look(400_000, 4_000, 9_000), [2]);
-        assert!(look(400_000, 4_000, 10).is_empty(), "it has the rest");
+        assert_eq!(inspect(400_000, 4_000, 9_000), [2]);
+        assert!(inspect(400_000, 4_000, 10).is_empty(), "it has the rest");
         assert!(
-            look(400_000, 4_000, 9_000).is_empty(),
+            inspect(400_000, 4_000, 9_000).is_empty(),
             "and falls behind again"
         );
     }

@@ -7,7 +7,7 @@ use super::soon;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_takes_writes_and_linearizable_reads() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     for round in 0..10 {
         for writer in [1, 2, 3] {
             let value = format!("{round}-{writer}");
@@ -34,7 +34,7 @@ async fn every_member_takes_writes_and_linearizable_reads() {
 /// An entry that cannot be executed would stop every member, at each replay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let follower = cluster.follower().await;
     let of_the_cluster = |command| {
         Proposal {
@@ -71,14 +71,14 @@ async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn linearizable_reads_on_three_members_need_one_other_and_no_heartbeats() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let heartbeats = cluster.wires.heartbeats();
     for _ in 0..200 {
         for reader in [1, 2, 3] {
             cluster.at(reader).handle.read_index(soon()).await.unwrap();
         }
     }
-    // Raft's own heartbeats continue, and a busy machine may cause a few questions to all.
+    // Raft's own heartbeats continue, and a busy machine may cause a few requests to all.
     let sent = cluster.wires.heartbeats() - heartbeats;
     assert!(sent < 600, "{sent} heartbeats for 600 reads");
     let leader = cluster.leader().await;
@@ -87,7 +87,7 @@ async fn linearizable_reads_on_three_members_need_one_other_and_no_heartbeats() 
         for _ in 0..3 {
             cluster.at(leader).handle.read_index(soon()).await.unwrap();
         }
-        cluster.wires.mend(&url(silent));
+        cluster.wires.heal(&url(silent));
     }
     cluster.shutdown().await;
 }

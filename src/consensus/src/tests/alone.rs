@@ -22,7 +22,7 @@ fn half_of_two() -> Config {
 }
 
 #[tokio::test]
-async fn without_a_quorum_nothing_is_answered_and_the_term_stays() {
+async fn without_a_quorum_nothing_is_served_and_the_term_stays() {
     let member = Disks::new().try_start(half_of_two()).await.unwrap();
     // Enough time for more than twenty elections.
     let deadline = Instant::now() + Duration::from_millis(400);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use model::{Level, MemberId};
+use model::{ClusterVersion, MemberId};
 use openraft::async_runtime::watch::WatchReceiver;
-use state::{MemoryPlace, MemoryStorage};
+use state::{MemoryLocation, MemoryStorage};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::wires::{Outlet, Wires};
-use super::{Disks, Member, put, soon};
+use super::wires::{MemberWires, Wires};
+use super::{Disks, RaftMember, put, soon};
 use crate::{
     Config, Error, Execution, Leadership, MemberChange, MemberInfo, MembersError, SimProcess,
     VotingRole,
@@ -22,7 +22,7 @@ use crate::{
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For tests in which the leader must stay: the machine may be busy for three seconds and more.
-pub(super) const CALM_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn id(member: u64) -> MemberId {
     MemberId::new(member)
@@ -55,12 +55,14 @@ pub(super) fn learner(member: u64) -> crate::Member {
 }
 
 pub(super) async fn until(is_so: impl Fn() -> bool) {
-    let turns_so = async {
+    let becomes_true = async {
         while !is_so() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(20), turns_so).await.unwrap();
+    timeout(Duration::from_secs(20), becomes_true)
+        .await
+        .unwrap();
 }
 
 /// Runs a test that takes minutes, and fails when it takes an hour. The runtime's time must be
@@ -78,7 +80,7 @@ pub(super) struct Cluster {
     pub(super) wires: Wires,
     first: Vec<u64>,
     pub(super) disks: BTreeMap<u64, Disks>,
-    running: BTreeMap<u64, Member>,
+    running: BTreeMap<u64, RaftMember>,
     execution: Execution,
     election_timeout: Duration,
     snapshot_count: u64,
@@ -94,19 +96,19 @@ impl Cluster {
     }
 
     /// Members that keep their leader until it stops or hands over.
-    pub(super) async fn calm(first: &[u64]) -> Self {
+    pub(super) async fn stable(first: &[u64]) -> Self {
         Self::with_snapshots_every(first, 10_000).await
     }
 
-    /// As [`Self::calm`].
+    /// As [`Self::stable`].
     pub(super) async fn with_snapshots_every(first: &[u64], snapshot_count: u64) -> Self {
         Self::run_by(Execution::Threads, first, snapshot_count).await
     }
 
     pub(super) async fn run_by(execution: Execution, first: &[u64], snapshot_count: u64) -> Self {
-        let cluster = Self::started(first, execution, CALM_ELECTION_TIMEOUT, snapshot_count).await;
-        // All founders are candidates at once, and may need another election. The test skips that
-        // wait.
+        let cluster = Self::started(first, execution, LONG_ELECTION_TIMEOUT, snapshot_count).await;
+        // All initial members are candidates at once, and may need another election. The test skips
+        // that wait.
         while timeout(Duration::from_secs(1), cluster.agreed())
             .await
             .is_err()
@@ -128,7 +130,7 @@ impl Cluster {
         loop {
             let leader = self.leader().await;
             let followed = Leadership::Follower { leader: id(leader) };
-            let follows = |member: &Member| *member.handle.leadership().borrow() == followed;
+            let follows = |member: &RaftMember| *member.handle.leadership().borrow() == followed;
             if self
                 .running
                 .iter()
@@ -168,7 +170,7 @@ impl Cluster {
         self.running.insert(member, started);
     }
 
-    pub(super) async fn try_start(&mut self, member: u64) -> Result<Member, Error> {
+    pub(super) async fn try_start(&mut self, member: u64) -> Result<RaftMember, Error> {
         let disks = self.disks.entry(member).or_insert_with(|| Disks {
             wires: self.wires.clone(),
             execution: self.execution.clone(),
@@ -193,7 +195,7 @@ impl Cluster {
             snapshot_count: self.snapshot_count,
             ..Config::new(model::ClusterId::new(0xc1), id(member), members)
         };
-        let outlet = Outlet {
+        let outlet = MemberWires {
             wires: self.wires.clone(),
             own_url: url(member),
         };
@@ -209,23 +211,23 @@ impl Cluster {
     /// Gives a stopped member an empty store, whose free space the test controls.
     pub(super) fn exchange_store(&mut self, member: u64) -> Arc<MemoryStorage> {
         let storage = Arc::new(MemoryStorage::new());
-        self.disks.get_mut(&member).unwrap().place = MemoryPlace::over(storage.clone());
+        self.disks.get_mut(&member).unwrap().location = MemoryLocation::over(storage.clone());
         storage
     }
 
-    pub(super) fn at(&self, member: u64) -> &Member {
+    pub(super) fn at(&self, member: u64) -> &RaftMember {
         &self.running[&member]
     }
 
     /// Lets a member announce its client URLs, as each does after its start.
     pub(super) async fn announce(&self, member: u64) {
         let client_urls = vec![format!("http://client-of-{member}")];
-        let newest_level = Level::NEWEST;
+        let max_cluster_version = ClusterVersion::NEWEST;
         let change = MemberChange::Describe {
             id: id(member),
             name: format!("n{member}"),
             client_urls,
-            newest_level,
+            max_cluster_version,
         };
         self.change_members(member, change).await;
     }
@@ -265,7 +267,7 @@ impl Cluster {
     pub(super) async fn leader(&self) -> u64 {
         let found = async {
             loop {
-                let leads = |member: &&Member| {
+                let leads = |member: &&RaftMember| {
                     matches!(
                         *member.handle.leadership().borrow(),
                         Leadership::Leader { .. }
@@ -280,7 +282,7 @@ impl Cluster {
         timeout(Duration::from_secs(20), found).await.unwrap()
     }
 
-    /// Makes a leader hand over, until it follows the next one. A leader without recent answers
+    /// Makes a leader hand over, until it follows the next one. A leader without recent responses
     /// refuses, and its announcement expires soon. Then a third member may lead, which is asked
     /// next.
     pub(super) async fn move_leader(&self, from: u64, to: u64) {

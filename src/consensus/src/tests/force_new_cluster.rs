@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures::{FutureExt, future};
 use model::{ClusterId, KeyRange, LogId, LogIndex, RangeRequest, Revision, Succession, Term};
-use state::{Machine, MemoryPlace};
+use state::{Machine, MemoryLocation};
 use tokio::time::sleep;
-use transport::{Answer, Peer, ProbeResponse};
+use transport::{Peer, ProbeResponse, ResponseFuture};
 
 use super::cluster::{Cluster, id, in_virtual_time, url};
 use super::{Disks, put};
 use crate::peers::frames;
-use crate::{Config, Error, LogPlace, MemberInfo, Owner, RecoveredState};
+use crate::{Config, Error, LogLocation, MemberInfo, Owner, RecoveredState};
 
 /// Writes that are not marked as committed in the survivor's log are taken over too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,10 +36,10 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
     let others = log.other_voters().unwrap();
     assert_eq!((others.peer_urls.len(), others.majority), (2, 1));
     let new = Disks {
-        place: MemoryPlace::new(),
+        location: MemoryLocation::new(),
         ..disks.clone()
     };
-    let new_log = || LogPlace {
+    let new_log = || LogLocation {
         dir: PathBuf::from("/member/next/wal"),
         ..disks.log()
     };
@@ -54,8 +54,8 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
     };
     let salvaged = RecoveredState::of(
         &log,
-        Arc::new(disks.place.clone()),
-        Arc::new(new.place.clone()),
+        Arc::new(disks.location.clone()),
+        Arc::new(new.location.clone()),
     )
     .unwrap();
     assert!(salvaged.export().unwrap().applied().is_some());
@@ -86,7 +86,7 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
     member.stop().await;
 
     // The former data are unchanged.
-    let before = Machine::open(Arc::new(disks.place.clone()), state::Options::default())
+    let before = Machine::open(Arc::new(disks.location.clone()), state::Options::default())
         .unwrap()
         .reader();
     assert_eq!(before.revision(), Revision::new(revision));
@@ -102,7 +102,7 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
 
 /// Appends a write to the log of a stopped member.
 fn add_uncommitted(disks: &Disks) {
-    let LogPlace {
+    let LogLocation {
         fs,
         dir,
         options,
@@ -124,7 +124,7 @@ fn add_uncommitted(disks: &Disks) {
 struct Successor;
 
 impl Peer for Successor {
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let last = LogId {
             term: Term::new(100),
             index: LogIndex::new(100),

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::Level;
+use model::ClusterVersion;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, id, in_virtual_time, url};
@@ -29,7 +29,7 @@ async fn arrive(cluster: &Cluster, member: u64) {
         id: id(member),
         name: format!("n{member}"),
         client_urls: Vec::new(),
-        newest_level: Level::NEWEST,
+        max_cluster_version: ClusterVersion::NEWEST,
     };
     cluster.change_members(member, change).await;
     let votes = async {
@@ -44,7 +44,7 @@ async fn arrive(cluster: &Cluster, member: u64) {
 /// continue without it, and it can still learn that it was added.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_is_on_its_way_costs_no_majority_when_another_dies() {
-    let mut cluster = Cluster::calm(&[1, 2, 3]).await;
+    let mut cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let dead = cluster.follower().await;
     cluster.change_members(leader, add(4)).await;
@@ -52,13 +52,13 @@ async fn a_voter_that_is_on_its_way_costs_no_majority_when_another_dies() {
     cluster.at(leader).put("k", "v").await;
     cluster.start(4).await;
     arrive(&cluster, 4).await;
-    cluster.wires.mend(&url(dead));
+    cluster.wires.heal(&url(dead));
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_one_serves_while_its_second_member_is_on_the_way() {
-    let mut cluster = Cluster::calm(&[1]).await;
+    let mut cluster = Cluster::stable(&[1]).await;
     let added = cluster.change_members(1, add(2)).await;
     assert!(added.len() == 2 && added.iter().all(|member| !member.is_learner()));
     cluster.at(1).put("k", "before it has started").await;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::time::{Instant, sleep};
 
-use super::{Disks, Member, put, soon};
+use super::{Disks, RaftMember, put, soon};
 use crate::{Execution, SimProcess};
 
 const FSYNC: Duration = Duration::from_millis(40);
 
 /// A member that leads, and its simulated process.
-async fn start(disks: &Disks) -> (Member, SimProcess) {
+async fn start(disks: &Disks) -> (RaftMember, SimProcess) {
     let process = SimProcess::new(1);
     let disks = Disks {
         execution: Execution::Inline(Arc::new(|| sleep(FSYNC).boxed())),

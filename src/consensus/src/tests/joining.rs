@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{self, join_all};
-use model::{ClusterId, Level, MemberId};
+use model::{ClusterId, ClusterVersion, MemberId};
 use proto::quoratepb as pb;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use transport::{Answer, Dialer, Header, Peer, ProbeResponse};
+use transport::{Dialer, Header, Peer, ProbeResponse, ResponseFuture};
 
 use super::cluster::url;
-use super::wires::{Outlet, Wires};
-use super::{Disks, Member, soon};
+use super::wires::{MemberWires, Wires};
+use super::{Disks, RaftMember, soon};
 use crate::log::member_id_file;
-use crate::membership::join_requests::Applicant;
+use crate::membership::join_requests::JoiningMember;
 use crate::peers::frames;
 use crate::types::log_id;
 use crate::{Bootstrap, Config, Error, MemberInfo, NewMember, Serve, find_cluster};
@@ -45,8 +45,8 @@ fn newcomer(number: u64, listed: &[u64]) -> NewMember {
 }
 
 /// Starts a member on an empty disk, with these others in its settings.
-async fn start(wires: &Wires, disks: &Disks, number: u64, listed: &[u64]) -> Member {
-    let outlet = Outlet {
+async fn start(wires: &Wires, disks: &Disks, number: u64, listed: &[u64]) -> RaftMember {
+    let outlet = MemberWires {
         wires: wires.clone(),
         own_url: url(number),
     };
@@ -67,17 +67,19 @@ async fn start(wires: &Wires, disks: &Disks, number: u64, listed: &[u64]) -> Mem
     member
 }
 
-fn own_id(member: &Member) -> MemberId {
+fn own_id(member: &RaftMember) -> MemberId {
     member.handle.config.member
 }
 
 async fn until(is_so: impl Fn() -> bool) {
-    let turns_so = async {
+    let becomes_true = async {
         while !is_so() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(20), turns_so).await.unwrap();
+    timeout(Duration::from_secs(20), becomes_true)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,7 +123,7 @@ async fn empty_members_found_one_cluster_and_a_lost_disk_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_member_founds_its_cluster_without_asking_and_others_join() {
+async fn a_single_member_bootstraps_its_cluster_without_asking_and_others_join() {
     let wires = Wires::default();
     let first = start(&wires, &Disks::new(), 1, &[1]).await;
     first.put("k", "v").await;
@@ -146,20 +148,20 @@ async fn a_single_member_founds_its_cluster_without_asking_and_others_join() {
 /// Two members at one address: a slow one, and another one after it.
 #[derive(Default)]
 struct Successive {
-    asked: AtomicUsize,
-    first_answers: Arc<Notify>,
+    requests: AtomicUsize,
+    first_responses: Arc<Notify>,
 }
 
 impl Peer for Successive {
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let turn = self.asked.fetch_add(1, Ordering::Relaxed);
-        let first_answers = Arc::clone(&self.first_answers);
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
+        let round = self.requests.fetch_add(1, Ordering::Relaxed);
+        let first_responses = Arc::clone(&self.first_responses);
         async move {
-            if turn == 0 {
-                first_answers.notified().await;
+            if round == 0 {
+                first_responses.notified().await;
             }
             Ok(ProbeResponse {
-                member_id: [8, 9][turn],
+                member_id: [8, 9][round],
                 ..ProbeResponse::default()
             })
         }
@@ -167,7 +169,7 @@ impl Peer for Successive {
     }
 }
 
-/// The answer to the call back shows the member of that moment, not the present one.
+/// The response to the call back shows the member of that moment, not the present one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_not_admitted_in_place_of_one_that_came_after_it() {
     let wires = Wires::default();
@@ -182,7 +184,7 @@ async fn a_member_is_not_admitted_in_place_of_one_that_came_after_it() {
             votes: true,
         };
         leader.handle.admit_member(
-            Applicant {
+            JoiningMember {
                 member,
                 token: String::new(),
             },
@@ -192,7 +194,7 @@ async fn a_member_is_not_admitted_in_place_of_one_that_came_after_it() {
     let mut early = Box::pin(admit(8));
     assert!(futures::poll!(&mut early).is_pending());
     admit(9).await.unwrap();
-    found.first_answers.notify_one();
+    found.first_responses.notify_one();
     assert!(early.await.is_err());
     let ids: Vec<_> = leader
         .handle
@@ -204,11 +206,11 @@ async fn a_member_is_not_admitted_in_place_of_one_that_came_after_it() {
     leader.stop().await;
 }
 
-/// A member of a founded cluster without a leader: its id, and the ids of the founders.
-struct Founded(u64, [u64; 2]);
+/// A member of a founded cluster without a leader: its id, and the ids of the initial members.
+struct Bootstrapped(u64, [u64; 2]);
 
-impl Peer for Founded {
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
+impl Peer for Bootstrapped {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let info = |id| MemberInfo {
             name: format!("n{id}"),
             peer_urls: vec![url(id)],
@@ -223,13 +225,13 @@ impl Peer for Founded {
         };
         let members = self.1.map(member).into();
         let membership_log_id = Some(frames::log_id(log_id(0, 0)));
-        let answer = ProbeResponse {
+        let reply = ProbeResponse {
             cluster_id: self.0,
             members,
             membership_log_id,
             ..ProbeResponse::default()
         };
-        future::ready(Ok(answer)).boxed()
+        future::ready(Ok(reply)).boxed()
     }
 }
 
@@ -240,11 +242,11 @@ async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_th
     let wires = Wires::default();
     let disks = Disks::new();
     let serve: Serve = Arc::new(|_peer| {});
-    let place = disks.log();
-    member_id_file::write(&*place.fs, &place.dir, MemberId::new(2)).unwrap();
+    let location = disks.log();
+    member_id_file::write(&*location.fs, &location.dir, MemberId::new(2)).unwrap();
     for clusters in [[(1, [1, 2]), (3, [1, 3])], [(1, [1, 3]), (3, [2, 3])]] {
         for (number, (cluster, members)) in [1, 3].into_iter().zip(clusters) {
-            wires.plug(&url(number), Arc::new(Founded(cluster, members)));
+            wires.plug(&url(number), Arc::new(Bootstrapped(cluster, members)));
         }
         let log = disks.log().open().unwrap();
         let newcomer = newcomer(2, &[1, 2, 3]);
@@ -252,18 +254,18 @@ async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_th
             Duration::from_secs(20),
             find_cluster(&log, &newcomer, &wires, &serve),
         );
-        let founding = found.await.expect("a place").unwrap();
+        let bootstrap = found.await.expect("a place").unwrap();
         assert!(
-            founding.members.contains_key(&MemberId::new(2)),
-            "{founding:?}"
+            bootstrap.members.contains_key(&MemberId::new(2)),
+            "{bootstrap:?}"
         );
     }
 }
 
 /// The settings name no other member, as after a cluster has grown. Time is virtual, because the
-/// test waits for the pauses of the search.
+/// test waits for the backoffs of the search.
 #[tokio::test(start_paused = true)]
-async fn a_member_without_data_founds_no_cluster_while_members_of_another_one_call_it() {
+async fn a_member_without_data_bootstraps_no_cluster_while_members_of_another_one_call_it() {
     let wires = Wires::default();
     let disks = Disks::new();
     let plug = wires.clone();
@@ -298,17 +300,17 @@ async fn a_member_without_data_founds_no_cluster_while_members_of_another_one_ca
                 .await
                 .is_err()
         );
-        let answer = called.probe(Duration::from_secs(1)).await.unwrap();
+        let reply = called.probe(Duration::from_secs(1)).await.unwrap();
         assert!(
-            !answer.members[0].votes,
+            !reply.members[0].votes,
             "others must not found one with it either"
         );
     }
-    let founding = timeout(Duration::from_secs(20), found)
+    let bootstrap = timeout(Duration::from_secs(20), found)
         .await
         .expect("no member calls any more")
         .unwrap();
-    assert_eq!(founding.members.len(), 1);
+    assert_eq!(bootstrap.members.len(), 1);
 }
 
 /// Time is virtual: two members of one token found a cluster after the second round.
@@ -338,8 +340,8 @@ async fn members_with_different_tokens_found_no_cluster_together() {
             }
         };
         let [first, second] = tokens;
-        // The first one that founds the cluster cannot answer for it here, so the other one goes on
-        // searching.
+        // The first one that founds the cluster cannot respond for it here, so the other one goes
+        // on searching.
         timeout(
             Duration::from_secs(60),
             future::select(Box::pin(search(1, first)), Box::pin(search(2, second))),
@@ -355,12 +357,12 @@ async fn members_with_different_tokens_found_no_cluster_together() {
     );
 }
 
-/// A member of a cluster at the next level.
+/// A member of a cluster at the next cluster version.
 struct Ahead;
 
 impl Peer for Ahead {
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let version = Level::NEWEST.next().get();
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
+        let version = ClusterVersion::NEWEST.next().get();
         future::ready(Ok(ProbeResponse {
             cluster_id: 1,
             version,
@@ -371,14 +373,14 @@ impl Peer for Ahead {
 }
 
 #[tokio::test]
-async fn a_member_does_not_join_a_cluster_at_a_level_that_its_build_does_not_support() {
+async fn a_member_does_not_join_a_cluster_at_a_cluster_version_that_its_build_does_not_support() {
     let wires = Wires::default();
     let serve: Serve = Arc::new(|_peer| {});
     wires.plug(&url(1), Arc::new(Ahead));
     let log = Disks::new().log().open().unwrap();
     let refused = find_cluster(&log, &newcomer(2, &[1, 2]), &wires, &serve).await;
     assert!(
-        matches!(refused, Err(Error::UnsupportedLevel(_))),
+        matches!(refused, Err(Error::UnsupportedClusterVersion(_))),
         "{refused:?}"
     );
 }

@@ -80,7 +80,7 @@ async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
     cluster.shutdown().await;
 }
 
-/// A follower's writes go to the next leader while the former one still owes it answers.
+/// A follower's writes go to the next leader while the former one still owes it responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
     let cluster = Cluster::of(&[1, 2, 3]).await;
@@ -392,8 +392,16 @@ async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
         cluster.wires.close_port(&url(leader));
         let handle = cluster.at(leader).handle.clone();
         let term = handle.term();
-        handle.announce(id(target), Instant::now() + ELECTION_TIMEOUT).await.unwrap();
-        until(|| matches!(*handle.leadership().borrow(), Leadership::Leader { term: now } if now > term)).await;
+        handle
+            .announce(id(target), Instant::now() + ELECTION_TIMEOUT)
+            .await
+            .unwrap();
+        until(|| {
+            matches!(
+                *handle.leadership().borrow(), Leadership::Leader { term: now } if now > term
+            )
+        })
+        .await;
         cluster.at(leader).put("k", "v").await;
         drop(handle);
         cluster.shutdown().await;

@@ -1,4 +1,4 @@
-//! Leases: only a confirmed leader answers for them.
+//! Leases: only a confirmed leader responds for them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,19 +8,19 @@ use model::{AuthCommand, Command, Identity, LeaseId, LogIndex, Proposal, ROOT};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::cluster::{CALM_ELECTION_TIMEOUT, Cluster, id, in_virtual_time, url};
+use super::cluster::{Cluster, LONG_ELECTION_TIMEOUT, id, in_virtual_time, url};
 use super::soon;
 use crate::leader::read_index::READ_INBOX;
-use crate::{KeepaliveResult, LeaseAuthority, LeaseLife, NotLeading};
+use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
 
-/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for
+/// Renews leases with odd ids when it is enabled, and counts the calls. It has no response for
 /// negative ids. The TTL is the sum of the id and `checked_at`.
 struct OddLeases {
     calls: AtomicUsize,
     open: watch::Receiver<bool>,
 }
 
-impl LeaseAuthority for Arc<OddLeases> {
+impl LeaseSource for Arc<OddLeases> {
     fn renew(
         &self,
         leases: Vec<(LeaseId, Option<LogIndex>)>,
@@ -41,32 +41,32 @@ impl LeaseAuthority for Arc<OddLeases> {
         })
     }
 
-    fn lives(
+    fn lifetimes(
         &self,
         _ids: Vec<LeaseId>,
         _checked_at: Option<LogIndex>,
-    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLifetime>>, NotLeading>> {
         Box::pin(future::ready(Err(NotLeading)))
     }
 }
 
 /// Another member may lead by the time when a paused leader resumes.
 #[tokio::test(start_paused = true)]
-async fn k04_after_a_pause_a_leader_is_confirmed_before_it_answers_for_leases() {
+async fn k04_after_a_pause_a_leader_is_confirmed_before_it_responds_for_leases() {
     in_virtual_time(async |execution| {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let leader = cluster.leader().await;
-        // It is asked when it was confirmed, and answers late.
+        // It is asked when it was confirmed, and responds late.
         let paused = || async {
             cluster.wires.cut(&url(leader));
-            sleep(2 * CALM_ELECTION_TIMEOUT).await;
+            sleep(2 * LONG_ELECTION_TIMEOUT).await;
             Ok::<(), NotLeading>(())
         };
         assert_eq!(
-            cluster.at(leader).handle.ask_as_leader(paused).await,
+            cluster.at(leader).handle.query_as_leader(paused).await,
             Err(NotLeading)
         );
-        cluster.wires.mend(&url(leader));
+        cluster.wires.heal(&url(leader));
         cluster.shutdown().await;
     })
     .await;
@@ -75,7 +75,7 @@ async fn k04_after_a_pause_a_leader_is_confirmed_before_it_answers_for_leases() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keepalives_of_a_followers_clients_travel_together() {
     const CLIENTS: i64 = 2_000;
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     // So that the follower has the members.
@@ -118,7 +118,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let leases = Arc::new(OddLeases {
@@ -172,8 +172,8 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_without_an_answer_fails_no_other_keepalive_of_its_call() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+async fn a_lease_without_a_response_fails_no_other_keepalive_of_its_call() {
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     // So that the follower has the members.
@@ -199,7 +199,7 @@ async fn a_flood_of_reads_fails_no_keepalive() {
         let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
         let handle = &cluster.at(cluster.leader().await).handle;
         let reads = future::join_all((0..=READ_INBOX).map(|_| handle.read_index(soon())));
-        let keepalive = handle.ask_as_leader(|| future::ready(Ok::<(), NotLeading>(())));
+        let keepalive = handle.query_as_leader(|| future::ready(Ok::<(), NotLeading>(())));
         // In one poll, so that the inbox is full.
         let (reads, keepalive) = tokio::task::unconstrained(future::join(reads, keepalive)).await;
         assert_eq!(keepalive, Ok(()));

@@ -169,7 +169,7 @@ async fn a_vote_is_on_the_platter_when_it_is_saved() {
 /// A joining member receives a state before it has any entry. It may be killed before its log
 /// begins after that state.
 #[tokio::test]
-async fn a_log_that_was_told_of_a_state_is_not_blank() {
+async fn a_log_that_was_notified_of_a_state_is_not_blank() {
     let disks = Disks::new();
     let (log, thread) = open(&disks);
     let durable = Durable {

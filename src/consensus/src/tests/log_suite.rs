@@ -167,7 +167,9 @@ macro_rules! run {
     ($($test:ident,)*) => {
         $({
             let (thread, log, machine) = Builder.build().await.unwrap();
-            TheSuite::$test(log, machine).await.unwrap_or_else(|error| panic!("{}: {error}", stringify!($test)));
+            TheSuite::$test(log, machine).await.unwrap_or_else(
+                |error| panic!("{}: {error}", stringify!($test))
+            );
             thread.stop().await.unwrap();
         })*
     };
@@ -181,7 +183,9 @@ type TheSuite = Suite<TypeConfig, FromAnyIndex, Memo, Builder, LogThread>;
 async fn our_log_store_keeps_openrafts_contract() {
     run! {
     last_membership_in_log_initial, last_membership_in_log, last_membership_in_log_multi_step,
-    get_membership_initial, get_membership_from_log_and_empty_sm, get_membership_from_empty_log_and_sm,
+    get_membership_initial,
+    get_membership_from_log_and_empty_sm,
+    get_membership_from_empty_log_and_sm,
     get_membership_from_log_le_sm_last_applied, get_membership_from_log_gt_sm_last_applied_1,
     get_membership_from_log_gt_sm_last_applied_2, get_initial_state_without_init,
     get_initial_state_membership_from_empty_log_and_sm,
@@ -191,7 +195,11 @@ async fn our_log_store_keeps_openrafts_contract() {
     get_initial_state_last_log_lt_sm_past_snapshot, get_initial_state_sm_lt_purged,
     get_initial_state_inverted_log_order, get_initial_state_conflict_at_same_index,
     get_initial_state_re_apply_committed, save_vote, get_log_entries, limited_get_log_entries,
-    leader_bounded_stream, entries_stream, try_get_log_entry, log_reader_reads_new_entries, initial_logs,
+    leader_bounded_stream,
+    entries_stream,
+    try_get_log_entry,
+    log_reader_reads_new_entries,
+    initial_logs,
     get_log_state, get_log_id, last_id_in_log, purge_logs_upto_0, purge_logs_upto_5,
     purge_logs_upto_20, delete_logs_after_11, delete_logs_after_5, delete_logs_after_0,
     delete_logs_after_none, append_to_log, }

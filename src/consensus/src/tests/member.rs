@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use model::{Level, LogIndex, MemberId, Revision, Term};
+use model::{ClusterVersion, LogIndex, MemberId, Revision, Term};
 use proto::quoratepb::refusal::Reason;
 use proto::quoratepb::{HashKeysRequest, Refusal};
-use state::{MemoryPlace, MemoryStorage, Storage};
+use state::{MemoryLocation, MemoryStorage, Storage};
 use tokio::time::Instant;
 use transport::{CallError, Header};
 
@@ -42,7 +42,7 @@ async fn a_reply_is_given_after_the_state_holds_the_write() {
 }
 
 #[tokio::test]
-async fn concurrent_proposals_are_answered_each_with_its_own_reply_and_reach_the_sink_in_order() {
+async fn concurrent_proposals_are_served_each_with_its_own_reply_and_reach_the_sink_in_order() {
     let member = Disks::new().start().await;
     let member_ref = &member;
     let puts = (0..200)
@@ -80,7 +80,7 @@ async fn concurrent_proposals_are_answered_each_with_its_own_reply_and_reach_the
 }
 
 #[tokio::test]
-async fn a_read_index_covers_every_write_answered_before() {
+async fn a_read_index_covers_every_write_acknowledged_before() {
     let member = Disks::new().start().await;
     for n in 0..20 {
         let written = member.put("k", &n.to_string()).await;
@@ -120,19 +120,19 @@ async fn proposals_beyond_the_limit_are_refused_and_not_applied() {
         .await
         .unwrap();
     member.put("warm", "up").await;
-    // All are polled once before any is answered, on this one thread.
-    let answers =
+    // All are polled once before any is served, on this one thread.
+    let responses =
         join_all((0..10).map(|n| member.handle.propose(put(&format!("k{n}"), "v"), soon()))).await;
-    let refused = answers
+    let refused = responses
         .iter()
-        .filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests))
+        .filter(|reply| reply.as_ref().err() == Some(&ProposeError::TooManyRequests))
         .count();
     assert_eq!(refused, 6);
     assert!(!ProposeError::TooManyRequests.may_be_applied());
-    for (n, answer) in answers.iter().enumerate() {
-        assert_eq!(answer.is_ok(), member.get(&format!("k{n}")).is_some());
+    for (n, reply) in responses.iter().enumerate() {
+        assert_eq!(reply.is_ok(), member.get(&format!("k{n}")).is_some());
     }
-    // The places are free again.
+    // The permits are free again.
     member.put("after", "v").await;
     member.stop().await;
 }
@@ -159,21 +159,24 @@ async fn a_revocation_is_taken_when_proposals_are_full() {
     };
     let mut proposals: Vec<_> = (0..8).map(|n| put(&format!("k{n}"), "v")).collect();
     proposals.push(revoke.encode());
-    // All are polled once before any is answered, on this one thread.
-    let mut answers = join_all(
+    // All are polled once before any is served, on this one thread.
+    let mut responses = join_all(
         proposals
             .into_iter()
             .map(|proposal| member.handle.propose(proposal, soon())),
     )
     .await;
-    let revoked = answers.pop().unwrap().expect("the revocation has a place");
+    let revoked = responses
+        .pop()
+        .unwrap()
+        .expect("the revocation has a place");
     assert_eq!(
         revoked.reply.result.unwrap_err(),
         model::Rejection::LeaseNotFound
     );
-    let refused = answers
+    let refused = responses
         .iter()
-        .filter(|answer| answer.as_ref().err() == Some(&ProposeError::TooManyRequests))
+        .filter(|reply| reply.as_ref().err() == Some(&ProposeError::TooManyRequests))
         .count();
     assert_eq!(refused, 4);
     member.stop().await;
@@ -230,11 +233,11 @@ async fn after_the_end_everything_is_refused_as_stopped() {
 }
 
 #[tokio::test]
-async fn proposals_under_way_are_answered_before_the_end() {
+async fn proposals_under_way_are_served_before_the_end() {
     let member = Disks::new().start().await;
     member.put("warm", "up").await;
     let handle = member.handle.clone();
-    let under_way: Vec<_> = (0..50)
+    let in_progress: Vec<_> = (0..50)
         .map(|n| {
             let handle = handle.clone();
             tokio::spawn(async move { handle.propose(put(&format!("k{n}"), "v"), soon()).await })
@@ -242,11 +245,11 @@ async fn proposals_under_way_are_answered_before_the_end() {
         .collect();
     tokio::task::yield_now().await;
     member.stop().await;
-    for answer in under_way {
-        let answer = answer.await.unwrap();
+    for reply in in_progress {
+        let reply = reply.await.unwrap();
         assert!(
-            answer.is_ok() || answer.as_ref().is_err_and(|error| !error.may_be_applied()),
-            "{answer:?}"
+            reply.is_ok() || reply.as_ref().is_err_and(|error| !error.may_be_applied()),
+            "{reply:?}"
         );
     }
 }
@@ -267,15 +270,15 @@ async fn a_member_that_is_not_in_its_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_member_ends_when_the_cluster_is_at_a_newer_level_than_its_build_supports() {
+async fn a_member_ends_when_the_cluster_is_at_a_newer_cluster_version_than_its_build_supports() {
     let member = Disks::new().start().await;
     member.put("k", "v").await;
-    let call = async |level: Level| {
+    let call = async |cluster_version: ClusterVersion| {
         let header = Header {
             cluster_id: 0xc1,
             from: 0xb2,
             to: 0xa1,
-            version: level.get(),
+            version: cluster_version.get(),
         };
         let request = HashKeysRequest {
             header: Some(header),
@@ -286,11 +289,15 @@ async fn a_member_ends_when_the_cluster_is_at_a_newer_level_than_its_build_suppo
             .hash_keys(request, Duration::from_secs(20))
             .await
     };
-    for level in [Level::default(), Level::OLDEST, Level::NEWEST] {
-        call(level).await.unwrap();
+    for cluster_version in [
+        ClusterVersion::default(),
+        ClusterVersion::OLDEST,
+        ClusterVersion::NEWEST,
+    ] {
+        call(cluster_version).await.unwrap();
     }
     assert!(member.faults.lock().is_empty());
-    let refused = call(Level::NEWEST.next()).await;
+    let refused = call(ClusterVersion::NEWEST.next()).await;
     let is_refusal = |refusal: &Refusal| refusal.reason() == Reason::VersionUnsupported;
     assert!(
         matches!(&refused, Err(CallError::Refused(refusal)) if is_refusal(refusal)),
@@ -298,7 +305,7 @@ async fn a_member_ends_when_the_cluster_is_at_a_newer_level_than_its_build_suppo
     );
     assert!(matches!(
         member.faults.lock()[..],
-        [crate::Error::UnsupportedLevel(_)]
+        [crate::Error::UnsupportedClusterVersion(_)]
     ));
     member.tasks.shutdown().await.unwrap();
 }
@@ -368,7 +375,8 @@ async fn a_read_waits_until_committed_entries_are_applied_here() {
         .try_start_with(config(), state::Options::default(), sink)
         .await
         .unwrap();
-    // Answered, because replies come before the sink; the next write is committed and not applied.
+    // Acknowledged, because replies come before the sink; the next write is committed and not
+    // applied.
     member.put("k", "1").await;
     let handle = member.handle.clone();
     let second = tokio::spawn(async move { handle.propose(put("k", "2"), soon()).await });
@@ -377,7 +385,7 @@ async fn a_read_waits_until_committed_entries_are_applied_here() {
     }
     let handle = member.handle.clone();
     let read = tokio::spawn(async move { handle.read_index(soon()).await });
-    // A read that does not wait is answered by then: the second write waits only for the gate.
+    // A read that does not wait is served by then: the second write waits only for the gate.
     let early = member
         .handle
         .read_index(Instant::now() + Duration::from_millis(50))
@@ -386,7 +394,7 @@ async fn a_read_waits_until_committed_entries_are_applied_here() {
     assert!(!read.is_finished() && !second.is_finished());
     assert_eq!(member.get("k").as_deref(), Some("1"));
 
-    // Leases are renewed meanwhile, and their holders are answered when all entries are applied
+    // Leases are renewed meanwhile, and their holders are notified when all entries are applied
     // whose effects others may have seen.
     let handle = member.handle.clone();
     let keepalives = Arc::new(AtomicUsize::new(0));
@@ -396,7 +404,7 @@ async fn a_read_waits_until_committed_entries_are_applied_here() {
             counted.fetch_add(1, Ordering::Relaxed);
             std::future::ready(Ok::<(), NotLeading>(()))
         };
-        handle.ask_as_leader(renew).await
+        handle.query_as_leader(renew).await
     });
     while keepalives.load(Ordering::Relaxed) < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -445,7 +453,7 @@ async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
         gate: gate.into(),
     });
     let disks = Disks {
-        place: MemoryPlace::over(storage.clone()),
+        location: MemoryLocation::over(storage.clone()),
         ..Disks::new()
     };
     let options = state::Options {
@@ -494,7 +502,7 @@ async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
         gate: gate.into(),
     });
     let disks = Disks {
-        place: MemoryPlace::over(storage.clone()),
+        location: MemoryLocation::over(storage.clone()),
         ..Disks::new()
     };
     open.send(()).unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::Level;
+use model::ClusterVersion;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{Cluster, id, learner, until, url};
@@ -13,7 +13,7 @@ use crate::{Error, MemberChange, MembersError};
 /// its former log, reports the loss and stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_a_member_that_lost_acknowledged_entries_stops() {
-    let mut cluster = Cluster::calm(&[1, 2, 3]).await;
+    let mut cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let member = cluster.follower().await;
     cluster.at(leader).put("k", "v").await;
@@ -31,10 +31,10 @@ async fn k29_a_member_that_lost_acknowledged_entries_stops() {
     cluster.shutdown().await;
 }
 
-/// A repeated request is not answered before the change is committed.
+/// A repeated request is not acknowledged before the change is committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_that_is_asked_for_again_is_not_answered_before_it_is_agreed_on() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+async fn a_removal_that_is_asked_for_again_is_not_served_before_it_is_agreed_on() {
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     // A learner may always be removed.
     cluster
@@ -60,7 +60,7 @@ async fn a_removal_that_is_asked_for_again_is_not_answered_before_it_is_agreed_o
     );
     [1, 2, 3]
         .iter()
-        .for_each(|member| cluster.wires.mend(&url(*member)));
+        .for_each(|member| cluster.wires.heal(&url(*member)));
     let again = cluster
         .at(leader)
         .handle
@@ -73,7 +73,7 @@ async fn a_removal_that_is_asked_for_again_is_not_answered_before_it_is_agreed_o
 /// A learner gets no messages after its removal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k29_a_learner_that_was_removed_finds_out() {
-    let mut cluster = Cluster::calm(&[1]).await;
+    let mut cluster = Cluster::stable(&[1]).await;
     cluster
         .change_members(1, MemberChange::Add(learner(2)))
         .await;
@@ -87,7 +87,7 @@ async fn k29_a_learner_that_was_removed_finds_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
-    let mut cluster = Cluster::calm(&[1, 2, 3]).await;
+    let mut cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     for n in 0..50 {
@@ -115,7 +115,7 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         id: id(4),
         name: "n4".to_owned(),
         client_urls: vec!["http://c4".to_owned()],
-        newest_level: Level::NEWEST,
+        max_cluster_version: ClusterVersion::NEWEST,
     };
     cluster.change_members(4, describe).await;
     cluster
@@ -138,14 +138,14 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         .unwrap()
         .info;
     assert_eq!(described.client_urls, ["http://c4"]);
-    assert_eq!(described.newest_level, Level::NEWEST);
+    assert_eq!(described.max_cluster_version, ClusterVersion::NEWEST);
 
-    let told = async {
+    let notified = async {
         while cluster.at(removed).faults.lock().is_empty() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(20), told).await.unwrap();
+    timeout(Duration::from_secs(20), notified).await.unwrap();
     assert!(matches!(
         cluster.at(removed).faults.lock()[0],
         Error::Removed
@@ -155,12 +155,12 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
 
     // It gets no messages any more, but it asks.
     cluster.start(removed).await;
-    let told = async {
+    let notified = async {
         while cluster.at(removed).faults.lock().is_empty() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(20), told).await.unwrap();
+    timeout(Duration::from_secs(20), notified).await.unwrap();
     assert!(matches!(
         cluster.at(removed).faults.lock()[0],
         Error::Removed

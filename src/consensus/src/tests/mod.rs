@@ -33,27 +33,27 @@ use model::{
     RangeRequest,
 };
 use parking_lot::Mutex;
-use state::{MemoryPlace, Reader, StorePlace};
+use state::{MemoryLocation, Reader, StoreLocation};
 use tokio::time::Instant;
 use transport::{Dialer, Peer};
-use wires::{Outlet, Wires};
+use wires::{MemberWires, Wires};
 
 use crate::{
-    ApplySink, Committed, Config, Error, Execution, Handle, LogPlace, MemberInfo, Parts, Started,
-    Tasks, open_state, start,
+    ApplySink, Committed, Config, Error, Execution, Handle, LogLocation, MemberInfo, Parts,
+    Started, Tasks, open_state, start,
 };
 
 /// The disks of a member, which survive its end.
 #[derive(Clone)]
 pub(crate) struct Disks {
     pub(crate) fs: wal::SimFs,
-    pub(crate) place: MemoryPlace,
+    pub(crate) location: MemoryLocation,
     pub(crate) execution: Execution,
     pub(crate) wires: Wires,
 }
 
 /// A running member.
-pub(crate) struct Member {
+pub(crate) struct RaftMember {
     pub(crate) handle: Handle,
     pub(crate) tasks: Tasks,
     pub(crate) peer: Arc<dyn Peer>,
@@ -78,19 +78,19 @@ impl Disks {
     pub(crate) fn new() -> Self {
         Self {
             fs: wal::SimFs::new(),
-            place: MemoryPlace::new(),
+            location: MemoryLocation::new(),
             execution: Execution::Threads,
             wires: Wires::default(),
         }
     }
 
     /// Segments so small that tests fill several.
-    pub(crate) fn log(&self) -> LogPlace {
+    pub(crate) fn log(&self) -> LogLocation {
         let options = wal::Options {
             segment_bytes: 64 * 1024,
             ..wal::Options::default()
         };
-        LogPlace {
+        LogLocation {
             fs: Arc::new(self.fs.clone()),
             dir: PathBuf::from("/member/wal"),
             options,
@@ -98,7 +98,7 @@ impl Disks {
         }
     }
 
-    pub(crate) async fn try_start(&self, config: Config) -> Result<Member, Error> {
+    pub(crate) async fn try_start(&self, config: Config) -> Result<RaftMember, Error> {
         let batches = Arc::new(Mutex::new(Vec::new()));
         let member = self
             .try_start_with(
@@ -107,7 +107,7 @@ impl Disks {
                 Box::new(Batches(batches.clone())),
             )
             .await?;
-        Ok(Member { batches, ..member })
+        Ok(RaftMember { batches, ..member })
     }
 
     /// Starts a member with its own end of the wires.
@@ -115,14 +115,14 @@ impl Disks {
         &self,
         config: Config,
         options: state::Options,
-        outlet: Outlet,
-    ) -> Result<Member, Error> {
+        outlet: MemberWires,
+    ) -> Result<RaftMember, Error> {
         let batches = Arc::new(Mutex::new(Vec::new()));
         let sink = Box::new(Batches(batches.clone()));
         let member = self
             .try_start_dialing(config, options, sink, Arc::new(outlet))
             .await?;
-        Ok(Member { batches, ..member })
+        Ok(RaftMember { batches, ..member })
     }
 
     pub(crate) async fn try_start_with(
@@ -130,7 +130,7 @@ impl Disks {
         config: Config,
         options: state::Options,
         sink: Box<dyn ApplySink>,
-    ) -> Result<Member, Error> {
+    ) -> Result<RaftMember, Error> {
         self.try_start_dialing(config, options, sink, Arc::new(self.wires.clone()))
             .await
     }
@@ -138,9 +138,9 @@ impl Disks {
     /// Starts a member whose log is elsewhere.
     pub(crate) async fn try_start_on(
         &self,
-        log: LogPlace,
+        log: LogLocation,
         config: Config,
-    ) -> Result<Member, Error> {
+    ) -> Result<RaftMember, Error> {
         let sink = Box::new(Batches(Arc::default()));
         self.try_start_from(
             log,
@@ -158,26 +158,26 @@ impl Disks {
         options: state::Options,
         sink: Box<dyn ApplySink>,
         dialer: Arc<dyn Dialer>,
-    ) -> Result<Member, Error> {
+    ) -> Result<RaftMember, Error> {
         self.try_start_from(self.log(), config, options, sink, dialer)
             .await
     }
 
     async fn try_start_from(
         &self,
-        log: LogPlace,
+        log: LogLocation,
         config: Config,
         options: state::Options,
         sink: Box<dyn ApplySink>,
         dialer: Arc<dyn Dialer>,
-    ) -> Result<Member, Error> {
-        let place: Arc<dyn StorePlace> = Arc::new(self.place.clone());
+    ) -> Result<RaftMember, Error> {
+        let location: Arc<dyn StoreLocation> = Arc::new(self.location.clone());
         let faults = Arc::new(Mutex::new(Vec::new()));
         let on_fault = {
             let faults = faults.clone();
             Arc::new(move |error| faults.lock().push(error))
         };
-        let (log, machine) = open_state(log.open()?, place.clone(), &*dialer, options).await?;
+        let (log, machine) = open_state(log.open()?, location.clone(), &*dialer, options).await?;
         let reader = machine.reader();
         let Started {
             handle,
@@ -187,7 +187,7 @@ impl Disks {
             config,
             Parts {
                 machine,
-                place,
+                location,
                 log,
                 dialer,
                 sink,
@@ -195,7 +195,7 @@ impl Disks {
             },
         )
         .await?;
-        Ok(Member {
+        Ok(RaftMember {
             handle,
             tasks,
             peer,
@@ -205,12 +205,12 @@ impl Disks {
         })
     }
 
-    pub(crate) async fn start(&self) -> Member {
+    pub(crate) async fn start(&self) -> RaftMember {
         self.try_start(config()).await.unwrap()
     }
 }
 
-impl Member {
+impl RaftMember {
     pub(crate) async fn put(&self, key: &str, value: &str) -> Committed {
         self.handle.propose(put(key, value), soon()).await.unwrap()
     }

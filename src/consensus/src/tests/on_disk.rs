@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use state::{FjallPlace, Machine, Options, StorePlace};
+use state::{FjallLocation, Machine, Options, StoreLocation};
 
 use super::wires::Wires;
 use super::{config, put, soon};
-use crate::{ApplySink, Config, Handle, LogPlace, Parts, Started, Tasks, start};
+use crate::{ApplySink, Config, Handle, LogLocation, Parts, Started, Tasks, start};
 
 struct Nowhere;
 
@@ -19,19 +19,19 @@ impl ApplySink for Nowhere {
 }
 
 async fn open(dir: &std::path::Path, config: Config) -> (Handle, Tasks, state::Reader) {
-    let place: Arc<dyn StorePlace> = Arc::new(FjallPlace::at(dir.join("state")).unwrap());
+    let location: Arc<dyn StoreLocation> = Arc::new(FjallLocation::at(dir.join("state")).unwrap());
     let machine = Machine::open(
-        place.clone(),
+        location.clone(),
         Options {
             flush_bytes: 64 * 1024,
         },
     )
     .unwrap();
     let reader = machine.reader();
-    let log = LogPlace::on_disk(dir.join("wal")).open().unwrap();
+    let log = LogLocation::on_disk(dir.join("wal")).open().unwrap();
     let parts = Parts {
         machine,
-        place,
+        location,
         log,
         dialer: Arc::new(Wires::default()),
         sink: Box::new(Nowhere),
@@ -43,8 +43,8 @@ async fn open(dir: &std::path::Path, config: Config) -> (Handle, Tasks, state::R
 
 async fn put_all(handle: &Handle, keys: std::ops::Range<u32>) {
     let puts = keys.map(|key| handle.propose(put(&format!("k{key}"), &"v".repeat(200)), soon()));
-    for answer in futures::future::join_all(puts).await {
-        answer.unwrap();
+    for reply in futures::future::join_all(puts).await {
+        reply.unwrap();
     }
 }
 

@@ -22,7 +22,7 @@ fn counted(cluster: &Cluster, member: u64, other: u64) -> PeerMetrics {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_sides_count_the_bytes_between_them() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let value = "v".repeat(10_000);
@@ -46,7 +46,7 @@ async fn both_sides_count_the_bytes_between_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_are_timed_and_those_that_fail_are_counted() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let until = async |what: &str, is_so: &dyn Fn(&PeerMetrics) -> bool| {
@@ -82,13 +82,13 @@ impl HashSource for OddHashes {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_tells_its_checksum_if_it_has_one() {
-    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let cluster = Cluster::stable(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let handle = &cluster.at(leader).handle;
-    let ask = |revision| handle.hash_of(id(follower), Revision::new(revision), soon());
+    let request = |revision| handle.hash_of(id(follower), Revision::new(revision), soon());
     assert_eq!(
-        ask(7).await,
+        request(7).await,
         None,
         "the member has no source of checksums yet"
     );
@@ -97,14 +97,14 @@ async fn a_member_tells_its_checksum_if_it_has_one() {
         .handle
         .serve_hashes(Arc::new(OddHashes));
     assert_eq!(
-        ask(7).await,
+        request(7).await,
         Some(KeysHash {
             hash: 7,
             compact_revision: Revision::new(3)
         })
     );
-    assert_eq!(ask(11).await, None);
+    assert_eq!(request(11).await, None);
     cluster.wires.cut(&super::cluster::url(follower));
-    assert_eq!(ask(7).await, None, "it cannot be reached");
+    assert_eq!(request(7).await, None, "it cannot be reached");
     cluster.shutdown().await;
 }

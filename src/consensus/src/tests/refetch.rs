@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use state::{Fault, MemoryPlace, MemoryStorage, Storage};
+use state::{Fault, MemoryLocation, MemoryStorage, Storage};
 
 use super::cluster::{Cluster, url};
 use super::{Disks, put, soon};
 use crate::{Error, ProposeError};
 
 /// A store with our mark and no head.
-fn damaged() -> MemoryPlace {
+fn damaged() -> MemoryLocation {
     let storage = MemoryStorage::new();
     let mark = Bytes::from_static(b"quorate\0");
     storage
         .ingest(&mut std::iter::once((Bytes::from_static(&[0]), Some(mark))))
         .unwrap();
-    MemoryPlace::over(Arc::new(storage))
+    MemoryLocation::over(Arc::new(storage))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,13 +24,13 @@ async fn a_state_that_is_gone_or_damaged_is_fetched_from_another_member() {
     let mut cluster = Cluster::with_snapshots_every(&[1, 2, 3], 100).await;
     let leader = cluster.leader().await;
     cluster.write_more_than_logs_keep(leader, 0).await;
-    for lost in [MemoryPlace::new(), damaged()] {
+    for lost in [MemoryLocation::new(), damaged()] {
         let member = cluster.follower().await;
         let leader = cluster.leader().await;
         cluster.caught_up(member, leader).await;
         let vote = cluster.at(member).handle.term();
         cluster.stop(member).await;
-        cluster.disks.get_mut(&member).unwrap().place = lost;
+        cluster.disks.get_mut(&member).unwrap().location = lost;
         cluster.at(leader).put("while it is away", "1").await;
         cluster.start(member).await;
         cluster.caught_up(member, leader).await;
@@ -62,7 +62,7 @@ async fn a_state_further_than_the_own_log_is_fetched_too() {
     cluster.stop(member).await;
     // The others' logs begin after the end of this one's.
     cluster.write_more_than_logs_keep(leader, 0).await;
-    cluster.disks.get_mut(&member).unwrap().place = damaged();
+    cluster.disks.get_mut(&member).unwrap().location = damaged();
     // Either member may be asked.
     cluster.caught_up(6 - leader - member, leader).await;
     cluster.start(member).await;
@@ -144,7 +144,7 @@ async fn without_other_members_a_complete_log_rebuilds_a_damaged_state() {
     member.put("k", "v").await;
     member.stop().await;
     let disks = Disks {
-        place: damaged(),
+        location: damaged(),
         ..disks
     };
     for _ in 0..2 {
@@ -163,16 +163,16 @@ async fn without_other_members_a_lost_state_is_refused_with_the_members_that_wer
     let member = cluster.follower().await;
     cluster.caught_up(member, leader).await;
     cluster.stop(member).await;
-    let kept = cluster.disks[&member].place.clone();
+    let kept = cluster.disks[&member].location.clone();
     cluster.wires.cut(&url(member));
-    for (place, is_behind) in [(MemoryPlace::new(), true), (damaged(), false)] {
-        cluster.disks.get_mut(&member).unwrap().place = place;
+    for (location, is_behind) in [(MemoryLocation::new(), true), (damaged(), false)] {
+        cluster.disks.get_mut(&member).unwrap().location = location;
         let Err(error) = cluster.try_start(member).await else {
             panic!("started without a state")
         };
-        let said = error.to_string();
+        let message = error.to_string();
         let Error::StateNotFetched { lost, tried } = error else {
-            panic!("{said}")
+            panic!("{message}")
         };
         match *lost {
             Error::LogBehindState { applied: None, .. } => assert!(is_behind),
@@ -184,8 +184,8 @@ async fn without_other_members_a_lost_state_is_refused_with_the_members_that_wer
         }
     }
     // Nothing was written: it starts with its own state.
-    cluster.wires.mend(&url(member));
-    cluster.disks.get_mut(&member).unwrap().place = kept;
+    cluster.wires.heal(&url(member));
+    cluster.disks.get_mut(&member).unwrap().location = kept;
     cluster.start(member).await;
     cluster.caught_up(member, leader).await;
     cluster.shutdown().await;

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use model::{ClusterId, Level, MemberId, Term};
+use model::{ClusterId, ClusterVersion, MemberId, Term};
 use openraft::async_runtime::watch::WatchReceiver;
-use state::MemoryPlace;
+use state::MemoryLocation;
 
-use super::{Disks, Member, config, soon};
-use crate::{Config, Error, LogPlace};
+use super::{Disks, RaftMember, config, soon};
+use crate::{Config, Error, LogLocation};
 
-async fn put_numbered(member: &Member, range: std::ops::Range<u64>) {
+async fn put_numbered(member: &RaftMember, range: std::ops::Range<u64>) {
     futures::future::join_all(
         range.map(|n| async move { member.put(&format!("k{n}"), &n.to_string()).await }),
     )
@@ -20,7 +20,7 @@ async fn put_numbered(member: &Member, range: std::ops::Range<u64>) {
 /// Writes more than the 5,000 entries that are kept for peers, plus one batch of purging. It
 /// continues, because a flush begins only with a write, and covers the entries applied by then.
 /// Returns the number of writes.
-async fn write_until_purged(member: &Member) -> u64 {
+async fn write_until_purged(member: &RaftMember) -> u64 {
     let mut written = 0;
     let data = member.handle.raft.data_metrics();
     while data.borrow_watched().purged.is_none() {
@@ -31,7 +31,7 @@ async fn write_until_purged(member: &Member) -> u64 {
     written
 }
 
-fn assert_numbered(member: &Member, range: std::ops::Range<u64>) {
+fn assert_numbered(member: &RaftMember, range: std::ops::Range<u64>) {
     for n in range {
         assert_eq!(
             member.get(&format!("k{n}")),
@@ -88,7 +88,7 @@ async fn after_a_power_cut_a_confirmed_read_sees_everything_acknowledged() {
 }
 
 #[tokio::test]
-async fn k08_an_answer_is_given_only_when_its_entry_is_on_the_platter() {
+async fn k08_a_response_is_given_only_when_its_entry_is_on_the_platter() {
     let disks = Disks::new();
     let member = disks.start().await;
     for n in 0..50 {
@@ -98,8 +98,9 @@ async fn k08_an_answer_is_given_only_when_its_entry_is_on_the_platter() {
             ..disks.clone()
         };
         cut.fs.power_cycle(wal::SurvivingWrites::Nothing);
-        let place = cut.log();
-        let (_log, recovered) = wal::Log::open(place.fs, &place.dir, place.options).unwrap();
+        let location = cut.log();
+        let (_log, recovered) =
+            wal::Log::open(location.fs, &location.dir, location.options).unwrap();
         assert!(
             recovered
                 .last
@@ -118,12 +119,13 @@ async fn the_last_commit_is_marked_although_no_entry_follows() {
     let committed = member.put("k", "v").await;
     let marked = async {
         loop {
-            let place = Disks {
+            let location = Disks {
                 fs: disks.fs.fork(),
                 ..disks.clone()
             }
             .log();
-            let (_log, recovered) = wal::Log::open(place.fs, &place.dir, place.options).unwrap();
+            let (_log, recovered) =
+                wal::Log::open(location.fs, &location.dir, location.options).unwrap();
             if recovered
                 .state
                 .commit
@@ -229,22 +231,25 @@ async fn a_directory_of_another_member_or_cluster_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_in_the_format_of_a_later_level_is_refused() {
+async fn a_log_in_the_format_of_a_later_cluster_version_is_refused() {
     let disks = Disks::new();
     disks.start().await.stop().await;
-    let LogPlace { fs, dir, .. } = disks.log();
+    let LogLocation { fs, dir, .. } = disks.log();
     let segment = fs
         .list(&dir)
         .unwrap()
         .into_iter()
         .find(|name| name.ends_with(".wal"))
         .unwrap();
-    let later = Level::NEWEST.next().get().to_le_bytes();
+    let later = ClusterVersion::NEWEST.next().get().to_le_bytes();
     disks.fs.edit(&dir.join(segment), |bytes| {
         bytes[8..12].copy_from_slice(&later)
     });
     let error = disks.log().open().unwrap_err();
-    assert!(matches!(error, Error::UnsupportedLevel(_)), "{error}");
+    assert!(
+        matches!(error, Error::UnsupportedClusterVersion(_)),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -283,7 +288,7 @@ async fn a_purged_log_without_its_state_is_refused() {
     member.stop().await;
 
     let alone = Disks {
-        place: MemoryPlace::new(),
+        location: MemoryLocation::new(),
         ..disks
     };
     let error = alone.try_start(config()).await.err().unwrap();

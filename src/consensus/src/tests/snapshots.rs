@@ -178,7 +178,7 @@ async fn k28_a_full_disk_keeps_no_log_for_others() {
     let kept = cluster.purged(full);
     storage.limit(0);
     let handle = cluster.at(full).handle.clone();
-    while !handle.lacks_room() {
+    while !handle.lacks_capacity() {
         cluster.at(full).put("k", "v").await;
     }
     until(|| cluster.purged(full) > kept).await;
@@ -201,7 +201,7 @@ async fn k28_a_member_without_space_for_its_state_takes_the_leaders() {
     cluster.caught_up(full, leader).await;
     storage.limit(0);
     let handle = cluster.at(full).handle.clone();
-    while !handle.lacks_room() {
+    while !handle.lacks_capacity() {
         cluster.at(leader).put("k", "v").await;
     }
     cluster.wires.starve(&url(full));

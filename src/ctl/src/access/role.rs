@@ -41,7 +41,8 @@ pub(crate) async fn run(context: &Context, task: &Role) -> Result<(), Exit> {
 async fn grant(context: &Context, flags: &Permission) -> Result<Confirmation, Exit> {
     let [role, kind, key, end @ ..] = &flags.words[..] else {
         return Err(Exit::bad_args(
-            "role grant command requires role name, permission type, and key [endkey] as its argument",
+            "role grant command requires role name, permission type, and key [endkey] as its \
+             argument",
         ));
     };
     let kind = match kind.to_ascii_lowercase().as_str() {

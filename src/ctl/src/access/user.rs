@@ -3,7 +3,7 @@
 use etcd_client::pb::{AuthUserAddRequest, AuthUserChangePasswordRequest, UserAddOptions};
 
 use crate::access::only;
-use crate::connect::ask;
+use crate::connect::prompt_password;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{User, UserAdd, UserGet};
@@ -106,11 +106,11 @@ fn password(name: &str, interactive: bool) -> Result<String, Exit> {
             .unwrap_or_default()
             .to_owned());
     }
-    let first = ask(&format!("Password of {name}: "))?;
+    let first = prompt_password(&format!("Password of {name}: "))?;
     if first.is_empty() {
         return Err(Exit::bad_args("empty password"));
     }
-    let second = ask(&format!("Type password of {name} again for confirmation: "))?;
+    let second = prompt_password(&format!("Type password of {name} again for confirmation: "))?;
     if first == second {
         Ok(first)
     } else {

@@ -44,11 +44,11 @@ pub(crate) async fn endpoints(context: &Context, of_cluster: bool) -> Result<Vec
 }
 
 async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
-    let mut asked = Vec::new();
+    let mut request = Vec::new();
     for endpoint in endpoints {
         let client = context.client.only(endpoint)?;
         let endpoint = endpoint.clone();
-        asked.push(tokio::spawn(async move {
+        request.push(tokio::spawn(async move {
             let began = Instant::now();
             let error = ill(&client).await;
             Health {
@@ -59,7 +59,7 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
         }));
     }
     let mut found = Vec::new();
-    for one in asked {
+    for one in request {
         found.push(one.await.map_err(|error| Exit::failed(error.to_string()))?);
     }
     let healths = Healths(found);
@@ -109,20 +109,20 @@ async fn ill(client: &Client) -> Option<String> {
 }
 
 async fn status(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
-    let (found, failed) = ask_each(context, endpoints, "status", async |member| {
+    let (found, failed) = query_each(context, endpoints, "status", async |member| {
         member.status().await
     })
     .await?;
     context.out.show(&Statuses(found))?;
     if failed.is_some() {
-        Err(Exit::said())
+        Err(Exit::already_reported())
     } else {
         Ok(())
     }
 }
 
 async fn hashes(context: &Context, endpoints: &[String], revision: i64) -> Result<(), Exit> {
-    let (found, failed) = ask_each(context, endpoints, "hash", async |member| {
+    let (found, failed) = query_each(context, endpoints, "hash", async |member| {
         member.hash_kv(revision).await
     })
     .await?;
@@ -130,19 +130,19 @@ async fn hashes(context: &Context, endpoints: &[String], revision: i64) -> Resul
     failed.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Asks each endpoint for its `subject`, and prints the errors. Returns the answers with their
+/// Asks each endpoint for its `subject`, and prints the errors. Returns the responses with their
 /// endpoints, and the last error.
-async fn ask_each<T>(
+async fn query_each<T>(
     context: &Context,
     endpoints: &[String],
     subject: &str,
-    ask: impl AsyncFn(Client) -> Result<T, Error>,
+    request: impl AsyncFn(Client) -> Result<T, Error>,
 ) -> Result<(Vec<(String, T)>, Option<Error>), Exit> {
     let mut found = Vec::new();
     let mut failed = None;
     for endpoint in endpoints {
-        match ask(context.client.only(endpoint)?).await {
-            Ok(answer) => found.push((endpoint.clone(), answer)),
+        match request(context.client.only(endpoint)?).await {
+            Ok(response) => found.push((endpoint.clone(), response)),
             Err(error) => {
                 eprintln!(
                     "Failed to get the {subject} of endpoint {endpoint} ({})",

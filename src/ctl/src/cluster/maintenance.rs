@@ -57,7 +57,11 @@ pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit
             }
         }
     }
-    if failed { Err(Exit::said()) } else { Ok(()) }
+    if failed {
+        Err(Exit::already_reported())
+    } else {
+        Ok(())
+    }
 }
 
 /// Transfers leadership. Only the leader accepts the request, so it must be among the endpoints.

@@ -126,8 +126,8 @@ async fn add(context: &Context, flags: &MemberAdd) -> Result<(), Exit> {
     let [name, cluster, urls] =
         [name.as_str(), &cluster, &peer_ur_ls.join(",")].map(|text| quoted(text.as_bytes()));
     let settings = format!(
-        "\nETCD_NAME={name}\nETCD_INITIAL_CLUSTER={cluster}\nETCD_INITIAL_ADVERTISE_PEER_URLS={urls}\n\
-         ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n"
+        "\nETCD_NAME={name}\nETCD_INITIAL_CLUSTER={cluster}\n\
+         ETCD_INITIAL_ADVERTISE_PEER_URLS={urls}\nETCD_INITIAL_CLUSTER_STATE=\"existing\"\n"
     );
     write(settings.as_bytes())
 }

@@ -30,13 +30,13 @@ pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Ex
             "snapshot must be requested to one selected node, not multiple [{endpoints}]"
         )));
     }
-    let aside = PathBuf::from(format!("{path}.part"));
+    let temporary = PathBuf::from(format!("{path}.part"));
     let snapshot = context.client.snapshot().await?;
-    let saved = receive(snapshot, &aside).await;
-    let saved = saved.and_then(|()| fs::rename(&aside, path).map_err(|error| Exit::io(&error)));
+    let saved = receive(snapshot, &temporary).await;
+    let saved = saved.and_then(|()| fs::rename(&temporary, path).map_err(|error| Exit::io(&error)));
     if saved.is_err() {
         // The first error is more useful than one of this cleanup.
-        let _ = fs::remove_file(&aside);
+        let _ = fs::remove_file(&temporary);
     }
     saved?;
     write(format!("Snapshot saved at {path}\n").as_bytes())

@@ -59,7 +59,7 @@ pub(crate) struct Endpoint {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EndpointTask {
-    /// Checks whether members answer requests
+    /// Checks whether members respond to requests
     Health,
     /// Prints version, size, leader and Raft state of members
     Status,

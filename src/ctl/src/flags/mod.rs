@@ -119,16 +119,40 @@ pub(crate) struct Global {
     )]
     pub(crate) insecure_discovery: bool,
     /// Timeout of a connection attempt
-    #[arg(long, global = true, env = "ETCDCTL_DIAL_TIMEOUT", default_value = "2s", value_parser = go_duration)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_DIAL_TIMEOUT",
+        default_value = "2s",
+        value_parser = go_duration
+    )]
     pub(crate) dial_timeout: Duration,
     /// Timeout of short commands
-    #[arg(long, global = true, env = "ETCDCTL_COMMAND_TIMEOUT", default_value = "5s", value_parser = go_duration)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_COMMAND_TIMEOUT",
+        default_value = "5s",
+        value_parser = go_duration
+    )]
     pub(crate) command_timeout: Duration,
     /// Idle time after which the connection is pinged; less than 10s counts as 10s. 0: no pings
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIME", default_value = "2s", value_parser = go_duration)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_KEEPALIVE_TIME",
+        default_value = "2s",
+        value_parser = go_duration
+    )]
     pub(crate) keepalive_time: Duration,
     /// Timeout of this ping. 0: 20s
-    #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", default_value = "6s", value_parser = go_duration)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_KEEPALIVE_TIMEOUT",
+        default_value = "6s",
+        value_parser = go_duration
+    )]
     pub(crate) keepalive_timeout: Duration,
     /// Maximum size of a request, in bytes. 0: 2 MiB
     #[arg(

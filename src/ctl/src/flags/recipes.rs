@@ -2,16 +2,17 @@
 //! `schedule` and `session`. They use the REST API.
 
 use clap::{Args, Subcommand};
+use model::{GoDurationError, go_duration};
 use serde_json::{Value, json};
 
-use crate::duration;
-
 /// Exit codes of these commands, for scripts.
-const EXIT_CODES: &str = "Exit codes: 0 success; 7 not found; 8 changed meanwhile, or in use; 128 invalid argument; others: the request failed.";
+const EXIT_CODES: &str = "Exit codes: 0 success; 7 not found; 8 changed meanwhile, or in use; 128 \
+    invalid argument; others: the request failed.";
 
 /// Exit codes of the commands that run a user's program.
-pub(super) const EXIT_CODES_BESIDE_A_COMMAND: &str = "Exit codes: that of COMMAND, or 128+N if signal N has ended it; 124 not free, or no message, \
-    in time; 128 invalid argument; 125 any other error with COMMAND, also if quorate has lost the lock or the message, and stopped COMMAND.";
+pub(super) const EXIT_CODES_WITH_COMMAND: &str = "Exit codes: that of COMMAND, or 128+N if signal \
+    N has ended it; 124 not free, or no message, in time; 128 invalid argument; 125 any other \
+    error with COMMAND, also if quorate has lost the lock or the message, and stopped COMMAND.";
 
 const CONFIG_SET: &str = "Application and environment, such as shop/prod";
 
@@ -122,7 +123,11 @@ pub(crate) enum Config {
         /// "promote" gives the release to all clients now; "abort" withdraws it from all; "pause"
         /// stops the next steps; "resume" continues a paused or halted rollout, and forgives
         /// earlier failures
-        #[arg(value_name = "ACTION", value_parser = ["promote", "abort", "pause", "resume"], hide_possible_values = true)]
+        #[arg(
+            value_name = "ACTION",
+            value_parser = ["promote", "abort", "pause", "resume"],
+            hide_possible_values = true
+        )]
         action: Option<String>,
         /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if
         /// it was halted, rolled back or aborted
@@ -194,7 +199,7 @@ pub(crate) enum Queue {
         delay: Option<String>,
     },
     /// Takes the oldest message, and runs a command with it
-    #[command(after_help = EXIT_CODES_BESIDE_A_COMMAND)]
+    #[command(after_help = EXIT_CODES_WITH_COMMAND)]
     Take(Take),
     /// Removes a message that "take" has printed
     Done {
@@ -305,8 +310,8 @@ fn config_set(text: &str) -> Result<String, String> {
 }
 
 /// Converts a duration to the format of the REST API.
-fn rest_duration(text: &str) -> Result<String, String> {
-    duration::parse(text).map(|duration| format!("{}s", duration.as_secs_f64()))
+fn rest_duration(text: &str) -> Result<String, GoDurationError> {
+    go_duration(text).map(|duration| format!("{}s", duration.as_secs_f64()))
 }
 
 fn session_id(text: &str) -> Result<String, String> {

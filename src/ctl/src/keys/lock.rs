@@ -133,8 +133,8 @@ fn refused(context: &Context, right: &str, scope: &str, prefix: &str, error: Err
         return error.into();
     }
     Exit::failed(format!(
-        "permission denied; the user needs a role with {right} permission for keys that begin with \"{prefix}/\", or an access token with the scope \
-         {scope} for them"
+        "permission denied; the user needs a role with {right} permission for keys that begin \
+         with \"{prefix}/\", or an access token with the scope {scope} for them"
     ))
 }
 
@@ -148,7 +148,8 @@ async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> 
     tokio::select! {
         header = claim.wait() => Ok(header?.revision),
         _ = interrupts.next() => Err(Exit::failed("context canceled")),
-        () = sleep(longest) => Err(Exit::too_late("another client holds it; \"quorate list\" shows which")),
+        () = sleep(longest) =>
+            Err(Exit::too_late("another client holds it; \"quorate list\" shows which")),
     }
 }
 
@@ -214,7 +215,8 @@ async fn run(
     )?;
     let (error, free_in) = tokio::select! {
         ended = running.wait() => return ended,
-        (error, expires) = session.expiring() => (error, expires.saturating_duration_since(Instant::now())),
+        (error, expires) = session.expiring() =>
+            (error, expires.saturating_duration_since(Instant::now())),
         () = claim.broken() => (Error::ClaimLost, Duration::MAX),
     };
     running.stop(free_in).await;

@@ -181,7 +181,7 @@ async fn handle(out: Printer, exec: &[String], response: &WatchResponse) -> Resu
             Err(error) => error.to_string(),
         };
         eprintln!("command {exec:?} error ({failed})");
-        return Err(Exit::said());
+        return Err(Exit::already_reported());
     }
     Ok(())
 }

@@ -116,7 +116,8 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     let live = releases.as_array().into_iter().flatten().find(is_live);
     if let Some(target) = live.and_then(|live| live.get("rollback_to")) {
         return Err(Exit::conflict(format!(
-            "the live release is a rollback to version {target} already; to go back further, name a VERSION that \"config releases {set}\" prints"
+            "the live release is a rollback to version {target} already; to go back further, name \
+             a VERSION that \"config releases {set}\" prints"
         )));
     }
     let before = live.and_then(|live| live.get("base")).cloned();
@@ -160,8 +161,9 @@ async fn publish(
     if release.abort_rollout && body.get("rollback_to").is_none() && planned["changes"] == json!([])
     {
         return Err(Exit::conflict(
-            "the draft has no other changes than those of the rollout; use \"config rollout\" with the action \"promote\" to give them to all clients, \
-             or with \"abort\" to withdraw them",
+            "the draft has no other changes than those of the rollout; use \"config rollout\" \
+             with the action \"promote\" to give them to all clients, or with \"abort\" to \
+             withdraw them",
         ));
     }
     let mut released = call(context, Method::POST, &releases, Some(&body)).await?;

@@ -69,8 +69,9 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
     );
     wait_for_release(context, &flags.set, &client).await?;
     let command = flags.exec.clone();
-    let apply =
-        move |values: &Value| block_in_place(|| Handle::current().block_on(give(values, &command)));
+    let apply = move |values: &Value| {
+        block_in_place(|| Handle::current().block_on(pipe_to_command(values, &command)))
+    };
     // The client logs what it cannot report to the caller, such as a missing permission.
     let warnings = tracing_subscriber::fmt()
         .with_max_level(LevelFilter::WARN)
@@ -108,7 +109,7 @@ async fn wait_for_release(context: &Context, set: &str, client: &str) -> Result<
                 eprintln!("waiting for the first release of {set}");
                 wait = "10m";
             }
-            answer => return answer.map(drop).map_err(Exit::from),
+            response => return response.map(drop).map_err(Exit::from),
         }
     }
 }
@@ -126,11 +127,11 @@ async fn print_each(context: &Context, set: &str) -> Result<(), Exit> {
         if let Some(tag) = known.clone() {
             next.headers_mut().insert(IF_NONE_MATCH, tag);
         }
-        let answer = context.client.rest_wait(next).await?;
-        if answer.status() != StatusCode::NOT_MODIFIED {
-            known = answer.headers().get(ETAG).cloned();
+        let response = context.client.rest_wait(next).await?;
+        if response.status() != StatusCode::NOT_MODIFIED {
+            known = response.headers().get(ETAG).cloned();
             context.out.show(&Document {
-                json: answer.into_body(),
+                json: response.into_body(),
                 lines: items,
             })?;
         }
@@ -139,7 +140,7 @@ async fn print_each(context: &Context, set: &str) -> Result<(), Exit> {
 
 /// Runs a command with the values on its standard input. The error contains the last lines of its
 /// standard error.
-pub(crate) async fn give(values: &Value, command: &[String]) -> Result<(), BoxError> {
+pub(crate) async fn pipe_to_command(values: &Value, command: &[String]) -> Result<(), BoxError> {
     let failed = |error| format!("{}: {error}", command[0]);
     let mut next = Command::new(&command[0]);
     let mut child = next

@@ -1,5 +1,5 @@
-//! Command `queue`: sends messages, and takes them on loan. While a command handles a message, this
-//! program renews the loan.
+//! Command `queue`: sends messages, and receives them with a visibility timeout. While a command
+//! handles a message, this program renews the delivery.
 
 use std::io::Read;
 use std::process::Stdio;
@@ -20,8 +20,8 @@ use crate::exit::Exit;
 use crate::flags::{Queue, Take};
 use crate::recipes::rest::{Document, call, list, plain, request};
 
-/// Pause before a failed keepalive is repeated.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Backoff before a failed keepalive is repeated.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
     match task {
@@ -82,29 +82,37 @@ fn content(word: Option<&str>) -> Result<Vec<u8>, Exit> {
 async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     let path = format!("queues/{}/claims", escaped(&flags.queue));
     let body = json!({ "ttl": flags.ttl, "wait": flags.wait }).to_string();
-    let loan = context
+    let delivery = context
         .client
         .rest_wait(request(context, Method::POST, &path, body)?)
         .await?
         .into_body();
-    if loan["claim"].is_null() {
+    if delivery["claim"].is_null() {
         return Err(Exit::too_late(format!(
             "{} has no message that can be taken",
             flags.queue
         )));
     }
     let Some((program, arguments)) = flags.exec.split_first() else {
-        let lines =
-            |loan: &Value| format!("{}\n{}\n", plain(&loan["claim"]), plain(&loan["value"]));
-        return context.out.show(&Document { json: loan, lines });
+        let lines = |delivery: &Value| {
+            format!(
+                "{}\n{}\n",
+                plain(&delivery["claim"]),
+                plain(&delivery["value"])
+            )
+        };
+        return context.out.show(&Document {
+            json: delivery,
+            lines,
+        });
     };
-    let claim = plain(&loan["claim"]);
-    let mut running = start(program, arguments, &loan)?;
+    let claim = plain(&delivery["claim"]);
+    let mut running = start(program, arguments, &delivery)?;
     let worked = tokio::select! {
-        worked = work(&mut running, &loan) => worked,
-        lost = keep(context, &loan) => {
-            // The loan lasts for half of its deadline after that.
-            running.stop(seconds(&loan["client_deadline"]) / 2).await;
+        worked = work(&mut running, &delivery) => worked,
+        lost = keep(context, &delivery) => {
+            // The delivery lasts for half of its deadline after that.
+            running.stop(seconds(&delivery["client_deadline"]) / 2).await;
             return Err(lost);
         }
     };
@@ -117,21 +125,21 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     }
 }
 
-fn start(program: &str, arguments: &[String], loan: &Value) -> Result<ChildProcess, Exit> {
+fn start(program: &str, arguments: &[String], delivery: &Value) -> Result<ChildProcess, Exit> {
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .env("QUEUE_MESSAGE", plain(&loan["message"]))
-        .env("QUEUE_ATTEMPT", plain(&loan["attempt"]))
-        .env("QUEUE_TOKEN", plain(&loan["token"]))
+        .env("QUEUE_MESSAGE", plain(&delivery["message"]))
+        .env("QUEUE_ATTEMPT", plain(&delivery["attempt"]))
+        .env("QUEUE_TOKEN", plain(&delivery["token"]))
         .stdin(Stdio::piped());
     ChildProcess::start(&mut command)
 }
 
 /// Writes the message to the standard input of a command, and waits until the command ends.
-async fn work(running: &mut ChildProcess, loan: &Value) -> Result<(), Exit> {
-    let text = loan["value"].as_str().unwrap_or_default();
-    let message = if loan["encoding"] == "base64" {
+async fn work(running: &mut ChildProcess, delivery: &Value) -> Result<(), Exit> {
+    let text = delivery["value"].as_str().unwrap_or_default();
+    let message = if delivery["encoding"] == "base64" {
         STANDARD.decode(text).unwrap_or_default()
     } else {
         text.into()
@@ -144,23 +152,23 @@ async fn work(running: &mut ChildProcess, loan: &Value) -> Result<(), Exit> {
     tokio::join!(written, running.wait()).1
 }
 
-/// Renews the loan until it is lost, and returns the reason. A failed keepalive is repeated,
+/// Renews the delivery until it is lost, and returns the reason. A failed keepalive is repeated,
 /// because another member may soon be the leader.
-async fn keep(context: &Context, loan: &Value) -> Exit {
-    let path = format!("sessions/{}/keepalive", plain(&loan["session"]));
-    let deadline = seconds(&loan["client_deadline"]);
+async fn keep(context: &Context, delivery: &Value) -> Exit {
+    let path = format!("sessions/{}/keepalive", plain(&delivery["session"]));
+    let deadline = seconds(&delivery["client_deadline"]);
     let mut alive_until = Instant::now() + deadline;
     loop {
         let sent = Instant::now();
         match timeout_at(alive_until, call(context, Method::POST, &path, None)).await {
             Ok(Ok(_)) => {
                 alive_until = sent + deadline;
-                sleep(seconds(&loan["keepalive_interval"])).await;
+                sleep(seconds(&delivery["keepalive_interval"])).await;
             }
             Ok(Err(lost)) if lost.is_absent() => return lost,
-            Ok(Err(_)) => sleep(RETRY_PAUSE).await,
+            Ok(Err(_)) => sleep(RETRY_BACKOFF).await,
             Err(_elapsed) => {
-                return Exit::failed("no member answers: the message can be taken again");
+                return Exit::failed("no member responds: the message can be taken again");
             }
         }
     }
@@ -192,10 +200,10 @@ async fn nack(
 /// Formats queues, one per line: the name and the numbers of messages.
 fn queues(list: &Value) -> String {
     let line = |queue: &Value| {
-        let [messages, on_loan, delayed] =
-            ["messages", "on_loan", "delayed"].map(|count| &queue[count]);
+        let [messages, in_flight, delayed] =
+            ["messages", "in_flight", "delayed"].map(|count| &queue[count]);
         format!(
-            "{}, {messages} messages, {on_loan} on loan, {delayed} delayed\n",
+            "{}, {messages} messages, {in_flight} in flight, {delayed} delayed\n",
             plain(&queue["name"])
         )
     };

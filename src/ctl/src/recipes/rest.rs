@@ -1,4 +1,4 @@
-//! Requests to the REST API below the path of the namespace, and the output of their answers.
+//! Requests to the REST API below the path of the namespace, and the output of their responses.
 
 use std::slice::from_ref;
 
@@ -12,8 +12,8 @@ use crate::exit::Exit;
 use crate::show::{Show, Style, Table};
 
 /// Fields that a table of a list has, in this order, if an item has them.
-const COLUMNS: &str = "kind name state id ttl messages on_loan delayed cron time_zone queue next_at version status expected error released_at \
-    author labels message";
+const COLUMNS: &str = "kind name state id ttl messages in_flight delayed cron time_zone queue \
+    next_at version status expected error released_at author labels message";
 
 /// A JSON document from the REST API, with a function that formats it for people.
 pub(crate) struct Document {
@@ -102,7 +102,7 @@ pub(crate) fn plain(value: &Value) -> String {
         .map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Sends a request to a path in the namespace, and returns the document of the answer.
+/// Sends a request to a path in the namespace, and returns the document of the response.
 pub(crate) async fn call(
     context: &Context,
     method: Method,

@@ -11,7 +11,7 @@ use crate::exit::Exit;
 use crate::recipes::configuration::reason;
 use crate::recipes::rest::{Document, call, list, plain};
 
-/// Pause between two reads of a rollout.
+/// Interval between two reads of a rollout.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(
@@ -43,7 +43,12 @@ async fn show(context: &Context, set: &str, mut rollout: Value) -> Result<(), Ex
         let clients = clients.as_array().into_iter().flatten();
         let failed =
             clients.filter(|client| client["last_failure"]["version"] == rollout["version"]);
-        let failure = |client: &Value| json!({ "name": client["name"], "error": client["last_failure"]["error"] });
+        let failure = |client: &Value| {
+            json!({
+                "name": client["name"],
+                "error": client["last_failure"]["error"]
+            })
+        };
         rollout["failures"] = failed.map(failure).collect();
     }
     context.out.show(&Document {
@@ -116,7 +121,8 @@ pub(crate) fn lines(rollout: &Value) -> String {
     } else if state == "running" && !is_baking && selected < needed {
         let selected = selected.unwrap_or_default();
         format!(
-            "{selected} connected clients belong to this step. The rollout waits for more, unless you promote or abort it\n"
+            "{selected} connected clients belong to this step. The rollout waits for more, unless \
+             you promote or abort it\n"
         )
     } else {
         String::new()
@@ -143,6 +149,7 @@ pub(crate) fn lines(rollout: &Value) -> String {
     };
     let count = steps.len();
     format!(
-        "version {version}, {state}, step {step} of {count}, {applied} applied{required}, {failed} failed\n{failures}{withdrawn}{hint}"
+        "version {version}, {state}, step {step} of {count}, {applied} applied{required}, \
+         {failed} failed\n{failures}{withdrawn}{hint}"
     )
 }

@@ -1,4 +1,4 @@
-//! Output of answers about authentication, users and roles.
+//! Output of responses about authentication, users and roles.
 
 use etcd_client::pb::{
     AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse, AuthUserGetResponse,

@@ -1,4 +1,4 @@
-//! Output of answers about members and alarms, and of the confirmation after a change.
+//! Output of responses about members and alarms, and of the confirmation after a change.
 
 use etcd_client::pb::{AlarmResponse, AlarmType, Member, MemberListResponse, ResponseHeader};
 
@@ -7,7 +7,7 @@ use super::json::{Object, header, member, member_header};
 use super::kv::fields_of_header;
 use super::{Show, Style, Table};
 
-/// Confirmation of a change: a sentence, with the header of the answer for the other formats.
+/// Confirmation of a change: a sentence, with the header of the response for the other formats.
 pub(crate) struct Confirmation {
     pub(crate) text: String,
     pub(crate) header: Option<ResponseHeader>,

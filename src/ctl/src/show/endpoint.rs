@@ -38,7 +38,8 @@ impl Show for Healths {
             let error = health.error.as_deref().unwrap_or_default();
             let is_well = health.error.is_none();
             format!(
-                "\"Endpoint\" : {endpoint}\n\"Health\" : {is_well}\n\"Took\" : {:?}\n\"Error\" : {error}\n\n",
+                "\"Endpoint\" : {endpoint}\n\"Health\" : {is_well}\n\"Took\" : {:?}\n\"Error\" : \
+                 {error}\n\n",
                 health.took
             )
         };
@@ -84,8 +85,9 @@ impl Show for Statuses {
             let version = quoted(status.version.as_bytes());
             let endpoint = quoted(endpoint.as_bytes());
             format!(
-                "{}\"Version\" : {version}\n\"DBSize\" : {}\n\"Leader\" : {}\n\"IsLearner\" : {}\n\"RaftIndex\" : {}\n\
-                 \"RaftTerm\" : {}\n\"RaftAppliedIndex\" : {}\n\"Errors\" : [{}]\n\"Endpoint\" : {endpoint}\n\n",
+                "{}\"Version\" : {version}\n\"DBSize\" : {}\n\"Leader\" : {}\n\"IsLearner\" : {}\n\
+                 \"RaftIndex\" : {}\n\"RaftTerm\" : {}\n\"RaftAppliedIndex\" : {}\n\"Errors\" : \
+                 [{}]\n\"Endpoint\" : {endpoint}\n\n",
                 fields_of_header(status.header.as_ref()),
                 status.db_size,
                 status.leader,
@@ -114,10 +116,10 @@ impl Show for Statuses {
                 .flag("isLearner", status.is_learner)
                 .end()
         };
-        let one = |(endpoint, answer): &(String, StatusResponse)| {
+        let one = |(endpoint, response): &(String, StatusResponse)| {
             Object::new()
                 .raw("Endpoint", text(endpoint))
-                .raw("Status", status(answer))
+                .raw("Status", status(response))
                 .end()
         };
         Some(array(self.0.iter().map(one)))
@@ -182,10 +184,10 @@ impl Show for Hashes {
                 .number("compact_revision", hash.compact_revision)
                 .end()
         };
-        let one = |(endpoint, answer): &(String, HashKvResponse)| {
+        let one = |(endpoint, response): &(String, HashKvResponse)| {
             Object::new()
                 .raw("Endpoint", text(endpoint))
-                .raw("HashKV", hash(answer))
+                .raw("HashKV", hash(response))
                 .end()
         };
         Some(array(self.0.iter().map(one)))

@@ -145,8 +145,8 @@ pub(crate) fn member(member: &Member, style: Style) -> String {
         .end()
 }
 
-/// Encodes the header of an answer about members. In the hexadecimal style, its ids are hexadecimal
-/// strings.
+/// Encodes the header of a response about members. In the hexadecimal style, its ids are
+/// hexadecimal strings.
 pub(crate) fn member_header(header: Option<&ResponseHeader>, style: Style) -> Option<String> {
     let header = header?;
     if !style.hex {

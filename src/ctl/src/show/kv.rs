@@ -1,4 +1,4 @@
-//! Output of answers about keys: reads, writes, deletions, transactions and events.
+//! Output of responses about keys: reads, writes, deletions, transactions and events.
 
 use etcd_client::pb::event::EventType;
 use etcd_client::pb::response_op::Response;
@@ -37,8 +37,8 @@ fn simple_of<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>, style: Style) -> S
 fn fields_of<'a>(prefix: &str, kvs: impl IntoIterator<Item = &'a KeyValue>) -> String {
     let fields = |kv: &KeyValue| {
         format!(
-            "\"{prefix}Key\" : {}\n\"{prefix}CreateRevision\" : {}\n\"{prefix}ModRevision\" : {}\n\"{prefix}Version\" : {}\n\
-             \"{prefix}Value\" : {}\n\"{prefix}Lease\" : {}\n",
+            "\"{prefix}Key\" : {}\n\"{prefix}CreateRevision\" : {}\n\"{prefix}ModRevision\" : {}\n\
+             \"{prefix}Version\" : {}\n\"{prefix}Value\" : {}\n\"{prefix}Lease\" : {}\n",
             quoted(&kv.key),
             kv.create_revision,
             kv.mod_revision,
@@ -132,34 +132,34 @@ impl Show for TxnResponse {
         } else {
             "FAILURE\n"
         };
-        let answers = self
+        let responses = self
             .responses
             .iter()
-            .filter_map(answer)
-            .map(|(_, answer)| format!("\n{}", answer.simple(style)));
-        result.to_owned() + &answers.collect::<String>()
+            .filter_map(op_response)
+            .map(|(_, response)| format!("\n{}", response.simple(style)));
+        result.to_owned() + &responses.collect::<String>()
     }
 
     fn fields(&self) -> Option<String> {
-        let answers: String = self
+        let responses: String = self
             .responses
             .iter()
-            .filter_map(|op| answer(op)?.1.fields())
+            .filter_map(|op| op_response(op)?.1.fields())
             .collect();
         Some(format!(
-            "{}\"Succeeded\" : {}\n{answers}",
+            "{}\"Succeeded\" : {}\n{responses}",
             fields_of_header(self.header.as_ref()),
             self.succeeded
         ))
     }
 
     fn json(&self, style: Style) -> Option<String> {
-        // The field of an answer has the name of Go's type.
-        let op = |(name, answer): (&str, &dyn Show)| {
+        // The field of a response has the name of Go's type.
+        let op = |(name, response): (&str, &dyn Show)| {
             Object::new()
                 .raw(
                     "Response",
-                    Object::new().object(name, answer.json(style)).end(),
+                    Object::new().object(name, response.json(style)).end(),
                 )
                 .end()
         };
@@ -168,15 +168,15 @@ impl Show for TxnResponse {
             .flag("succeeded", self.succeeded)
             .list(
                 "responses",
-                self.responses.iter().filter_map(answer).map(op),
+                self.responses.iter().filter_map(op_response).map(op),
             );
         Some(object.end())
     }
 }
 
-/// Returns an answer within a transaction, with the name of its type in Go. Every server sends one
+/// Returns a response within a transaction, with the name of its type in Go. Every server sends one
 /// for each operation.
-fn answer(op: &ResponseOp) -> Option<(&'static str, &dyn Show)> {
+fn op_response(op: &ResponseOp) -> Option<(&'static str, &dyn Show)> {
     Some(match op.response.as_ref()? {
         Response::ResponseRange(range) => ("ResponseRange", range),
         Response::ResponsePut(put) => ("ResponsePut", put),

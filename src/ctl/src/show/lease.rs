@@ -1,4 +1,4 @@
-//! Output of answers about leases.
+//! Output of responses about leases.
 
 use etcd_client::pb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse,

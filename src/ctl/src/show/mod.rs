@@ -1,4 +1,4 @@
-//! Output of answers, in etcdctl's formats. An answer may lack some of the formats.
+//! Output of responses, in etcdctl's formats. A response may lack some of the formats.
 
 mod auth;
 mod cluster;
@@ -20,7 +20,7 @@ pub(crate) use lease::Remaining;
 pub(crate) use table::Table;
 pub use table::table;
 
-/// Format of answers.
+/// Format of responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     Simple,
@@ -37,14 +37,14 @@ pub(crate) struct Style {
     pub(crate) value_only: bool,
 }
 
-/// Prints answers on stdout.
+/// Prints responses on stdout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Printer {
     pub(crate) format: Format,
     pub(crate) style: Style,
 }
 
-/// An answer that can be printed. A method returns none if the answer does not have that format.
+/// A response that can be printed. A method returns none if the response does not have that format.
 pub(crate) trait Show {
     /// Text for people. By default, the rows of the table.
     fn simple(&self, _: Style) -> String {
@@ -64,7 +64,7 @@ pub(crate) trait Show {
         None
     }
 
-    /// The encoded message in the answer. If the answer is a message itself, see
+    /// The encoded message in the response. If the response is a message itself, see
     /// [`Printer::show_message`].
     fn protobuf(&self) -> Option<Vec<u8>> {
         None
@@ -91,28 +91,33 @@ impl Printer {
     }
 
     /// Prints a message of etcd's API, which also has the format `protobuf`.
-    pub(crate) fn show_message(&self, answer: &(impl Show + prost::Message)) -> Result<(), Exit> {
+    pub(crate) fn show_message(&self, response: &(impl Show + prost::Message)) -> Result<(), Exit> {
         if self.format == Format::Protobuf {
-            write(&answer.encode_to_vec())
+            write(&response.encode_to_vec())
         } else {
-            self.show(answer)
+            self.show(response)
         }
     }
 
-    /// Prints an answer.
-    pub(crate) fn show(&self, answer: &impl Show) -> Result<(), Exit> {
+    /// Prints a response.
+    pub(crate) fn show(&self, response: &impl Show) -> Result<(), Exit> {
         let unsupported =
             |name: &str| Exit::bad_feature(format!("{name} not supported as output format"));
         let text = match self.format {
-            Format::Simple => answer.simple(self.style),
-            Format::Fields => answer.fields().ok_or_else(|| unsupported("fields"))?,
+            Format::Simple => response.simple(self.style),
+            Format::Fields => response.fields().ok_or_else(|| unsupported("fields"))?,
             Format::Json => format!(
                 "{}\n",
-                answer.json(self.style).ok_or_else(|| unsupported("json"))?
+                response
+                    .json(self.style)
+                    .ok_or_else(|| unsupported("json"))?
             ),
-            Format::Table => answer.table().ok_or_else(|| unsupported("table"))?.render(),
+            Format::Table => response
+                .table()
+                .ok_or_else(|| unsupported("table"))?
+                .render(),
             Format::Protobuf => {
-                return write(&answer.protobuf().ok_or_else(|| unsupported("protobuf"))?);
+                return write(&response.protobuf().ok_or_else(|| unsupported("protobuf"))?);
             }
         };
         write(text.as_bytes())

@@ -1,7 +1,7 @@
 //! Tests the discovery of endpoints with a DNS server on the loopback address.
 
-use srv::Resolver;
-use srv::testing::name_server;
+use net::srv::Resolver;
+use net::srv::testing::name_server;
 
 use crate::connect::config;
 use crate::discovery::endpoints;

@@ -142,7 +142,8 @@ fn tables_have_cells_to_the_right_below_heads_in_the_middle() {
         head: vec!["Endpoint", "Id"],
         rows: vec![vec!["a".to_owned(), "12345".to_owned()]],
     };
-    let drawn = "+----------+-------+\n| ENDPOINT |  ID   |\n+----------+-------+\n|        a | 12345 |\n+----------+-------+\n";
+    let drawn = "+----------+-------+\n| ENDPOINT |  ID   |\n+----------+-------+\n|        a | \
+        12345 |\n+----------+-------+\n";
     assert_eq!(table.render(), drawn);
     assert_eq!(table.lines(), "a, 12345\n");
 }

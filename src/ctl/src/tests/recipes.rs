@@ -180,7 +180,8 @@ async fn roll_out(config: &Config) {
             run(config, &format!("quorate config set shop/prod a={version}")).await,
             Ok(())
         );
-        let publish = "quorate config publish shop/prod --steps 100 --bake 100ms --on-failure rollback --wait";
+        let publish = "quorate config publish shop/prod --steps 100 --bake 100ms --on-failure \
+            rollback --wait";
         let reported = async {
             while newest(config).await != version {
                 sleep(Duration::from_millis(20)).await;
@@ -332,8 +333,8 @@ fn changes_show_old_values_and_types() {
         {"path": "/gone", "old": true},
         {"path": "/password", "old": null, "value": null},
     ]});
-    let lines = "db/port: \"5432\" -> 6432 (string becomes number)\na~b: 1 -> 2\nnew: none -> [1]\ngone: true -> none\n\
-        password: secret -> secret\n";
+    let lines = "db/port: \"5432\" -> 6432 (string becomes number)\na~b: 1 -> 2\nnew: none -> \
+        [1]\ngone: true -> none\npassword: secret -> secret\n";
     assert_eq!(changes(&document), lines);
 }
 
@@ -355,7 +356,8 @@ fn operators_see_releases_and_failed_clients() {
     assert_eq!(clients(&listed), lines);
     let state = json!({"version": 2, "state": "halted", "step": 1, "applied": 2, "failed": 1, "steps": [{"min_acks": 1}],
         "failures": [{"name": "web-2", "error": "no memory"}]});
-    let lines = "version 2, halted, step 1 of 1, 2 applied, 1 required, 1 failed\nweb-2 failed: no memory\n";
+    let lines = "version 2, halted, step 1 of 1, 2 applied, 1 required, 1 failed\nweb-2 failed: \
+        no memory\n";
     assert_eq!(rollout::lines(&state), lines);
 }
 

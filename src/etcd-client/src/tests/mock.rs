@@ -1,4 +1,4 @@
-//! Mock of an etcd server: gives prepared answers, and records the requests.
+//! Mock of an etcd server: gives prepared responses, and records the requests.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ pub(super) struct Mock {
 }
 
 impl Mock {
-    /// Makes a server that answers these errors first, and then successes.
+    /// Makes a server that returns these errors first, and then successes.
     pub(super) fn failing(responses: impl IntoIterator<Item = Status>) -> Self {
         Self {
             responses: Arc::new(Mutex::new(responses.into_iter().collect())),

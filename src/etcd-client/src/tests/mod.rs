@@ -1,4 +1,4 @@
-//! Tests without a member, against a server with prepared answers. `tests/it/library.rs` of the
+//! Tests without a member, against a server with prepared responses. `tests/it/library.rs` of the
 //! whole project has tests with real members.
 
 mod mock;

@@ -86,7 +86,7 @@ async fn a_write_goes_on_to_a_member_that_can_be_reached() {
 #[tokio::test]
 async fn a_write_goes_on_when_a_member_takes_too_long_to_connect() {
     let mock = Mock::default();
-    // The kernel accepts connections, and no server answers on them.
+    // The kernel accepts connections, and no server responds on them.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoints = [
         format!("https://{}", silent.local_addr().unwrap()),

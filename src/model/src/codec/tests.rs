@@ -315,7 +315,12 @@ proptest! {
     }
 
     #[test]
-    fn noise_never_panics(noise in vec(any::<u8>(), 0..200), proposal in proposal(), at in any::<prop::sample::Index>(), byte: u8) {
+    fn noise_never_panics(
+        noise in vec(any::<u8>(), 0..200),
+        proposal in proposal(),
+        at in any::<prop::sample::Index>(),
+        byte: u8
+    ) {
         let _ = Proposal::decode(noise.into());
         let mut tampered = proposal.encode().to_vec();
         let at = at.index(tampered.len());

@@ -68,12 +68,14 @@ pub enum AuthConfigError {
     UnknownOption(String),
     /// The signing method is missing.
     #[error(
-        "jwt needs sign-method: one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384, HS512"
+        "jwt needs sign-method: one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, \
+         EdDSA, HS256, HS384, HS512"
     )]
     NoSignMethod,
     /// The signing method is unknown.
     #[error(
-        "{0:?} is no sign-method: one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384, HS512"
+        "{0:?} is no sign-method: one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, \
+         EdDSA, HS256, HS384, HS512"
     )]
     UnknownSignMethod(String),
     /// A key is missing.
@@ -136,14 +138,14 @@ impl JwtConfig {
         for option in options.split(',').filter(|option| !option.is_empty()) {
             let unknown = || AuthConfigError::UnknownOption(option.to_owned());
             let (name, value) = option.split_once('=').ok_or_else(unknown)?;
-            let place = match name {
+            let slot = match name {
                 "sign-method" => &mut sign_method,
                 "pub-key" => &mut public_key,
                 "priv-key" => &mut private_key,
                 "ttl" => &mut ttl,
                 _ => return Err(unknown()),
             };
-            if place.replace(value).is_some() {
+            if slot.replace(value).is_some() {
                 return Err(unknown());
             }
         }

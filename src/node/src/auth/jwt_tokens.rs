@@ -25,7 +25,11 @@ pub enum JwtKeyError {
         source: std::io::Error,
     },
     /// The file has no key for the algorithm.
-    #[error("key file {path} holds no key for {algorithm} in PEM form (private ones of elliptic curves as PKCS #8)", path = path.display())]
+    #[error(
+        "key file {path} holds no key for {algorithm} in PEM form (private ones of elliptic \
+         curves as PKCS #8)",
+        path = path.display()
+    )]
     Key {
         /// Path of the file.
         path: PathBuf,
@@ -78,9 +82,11 @@ impl Jwt {
             .map(|(path, text)| signing_key(algorithm, path, text))
             .transpose()?;
         let verifying = match (&public, &private) {
-            (_, Some((_, secret))) if is_symmetric(algorithm) => DecodingKey::from_secret(secret),
+            (_, Some((path, secret))) if is_symmetric(algorithm) => {
+                verifying_key(algorithm, path, secret)?
+            }
             (Some((path, text)), _) => verifying_key(algorithm, path, text)?,
-            (None, Some((path, _))) => public_half(algorithm, path, signing.as_ref())?,
+            (None, Some((path, _))) => public_key_of(algorithm, path, signing.as_ref())?,
             (None, None) => unreachable!("the configuration was refused without its key"),
         };
         let mut validation = Validation::new(algorithm);
@@ -167,7 +173,7 @@ fn read(path: &Path) -> Result<Vec<u8>, JwtKeyError> {
 
 fn signing_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<EncodingKey, JwtKeyError> {
     let key = match algorithm.family() {
-        AlgorithmFamily::Hmac => Ok(EncodingKey::from_secret(text)),
+        AlgorithmFamily::Hmac => EncodingKey::from_secret(text),
         AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(text),
         AlgorithmFamily::Ec => EncodingKey::from_ec_pem(text),
         AlgorithmFamily::Ed => EncodingKey::from_ed_pem(text),
@@ -181,7 +187,7 @@ fn verifying_key(
     text: &[u8],
 ) -> Result<DecodingKey, JwtKeyError> {
     let key = match algorithm.family() {
-        AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(text)),
+        AlgorithmFamily::Hmac => DecodingKey::from_secret(text),
         AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(text),
         AlgorithmFamily::Ec => DecodingKey::from_ec_pem(text),
         AlgorithmFamily::Ed => DecodingKey::from_ed_pem(text),
@@ -191,13 +197,13 @@ fn verifying_key(
 
 /// Returns the public key for the private key `signing`, which was read from `path`. Like etcd,
 /// this needs no `pub-key` beside a `priv-key`.
-fn public_half(
+fn public_key_of(
     algorithm: Algorithm,
     path: &Path,
     signing: Option<&EncodingKey>,
 ) -> Result<DecodingKey, JwtKeyError> {
     let signing = signing.expect("a private key was read from the path");
-    jwt::verifying_half(signing, algorithm).map_err(|source| unusable(algorithm, path, source))
+    jwt::verifying_key_of(signing, algorithm).map_err(|source| unusable(algorithm, path, source))
 }
 
 fn unusable(algorithm: Algorithm, path: &Path, source: jwt::errors::Error) -> JwtKeyError {

@@ -38,7 +38,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::InvalidAuthToken`].
+    /// [`Rejection::InvalidAuthToken`]: the token is invalid or has expired. The client must
+    /// authenticate again.
     pub async fn identify(self, token: Option<&str>) -> Result<Identity, Rejection> {
         let auth = self.current();
         let Some(token) = token.filter(|_| auth.is_enabled()) else {
@@ -93,7 +94,7 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// Those of `check`.
+    /// The rejection from the last run of `check`. Refuse the request with it.
     pub async fn with_catch_up<T>(
         self,
         identity: &Identity,
@@ -127,8 +128,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if this member cannot confirm the
-    /// rights.
+    /// A rejection: the client is not root; refuse the request. [`Unavailable::NoLeader`]: this
+    /// member cannot confirm the rights; retry with backoff.
     pub async fn confirm_root(self, identity: &Identity) -> Result<(), Error> {
         let is_confirmed = self.catch_up().await || self.is_off_at_leader().await;
         self.permit_root(identity)?;
@@ -142,7 +143,7 @@ impl AccessControl<'_> {
     /// Whether authentication is off here and at the leader. A member with a wrong peer URL gets no
     /// entries, but it can still ask this.
     async fn is_off_at_leader(self) -> bool {
-        // The leader answers an anonymous keepalive only while authentication is off. This
+        // The leader responds to an anonymous keepalive only while authentication is off. This
         // keepalive renews no lease.
         !self.is_enabled()
             && Box::pin(
@@ -186,7 +187,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`], [`Rejection::PermissionDenied`].
+    /// [`Rejection::UserNameEmpty`]: the client must authenticate. [`Rejection::PermissionDenied`]:
+    /// it is not root; refuse the request.
     pub fn permit_root(self, identity: &Identity) -> Result<(), Rejection> {
         self.current().permit_root(identity)
     }
@@ -196,7 +198,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::AuthOldRevision`]; as [`Self::permit_user`].
+    /// [`Rejection::AuthOldRevision`]: the token is outdated. Another rejection: the identity has
+    /// no valid user. The client must authenticate again.
     pub fn permit_login(self, identity: &Identity) -> Result<(), Rejection> {
         let auth = self.current();
         let is_old =
@@ -211,7 +214,7 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_root`].
+    /// Authentication is on, and the identity has no valid user. The client must authenticate.
     pub fn permit_user(self, identity: &Identity) -> Result<(), Rejection> {
         self.current().permit_user(identity)
     }
@@ -260,8 +263,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`],
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
+    /// authenticate. [`Rejection::PermissionDenied`]: it may not read the whole range; refuse the
+    /// request.
     pub fn permit_read(self, identity: &Identity, range: &KeyRange) -> Result<(), Rejection> {
         self.current()
             .present_rights(identity)?
@@ -272,7 +276,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_read`].
+    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
+    /// authenticate. [`Rejection::PermissionDenied`]: it lacks the right; refuse the request.
     pub fn permit_some(
         self,
         identity: &Identity,
@@ -289,7 +294,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_read`], if the client may not read all attached keys.
+    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
+    /// authenticate. [`Rejection::PermissionDenied`]: it may not read all attached keys; refuse the
+    /// request.
     pub fn leases_for(self, identity: &Identity) -> Result<Vec<LeaseId>, Rejection> {
         let auth = self.current();
         let leases = self.handle.leases();
@@ -321,7 +328,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_read`].
+    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
+    /// authenticate. [`Rejection::PermissionDenied`]: it may not renew this lease; refuse the
+    /// request.
     pub fn permit_renewal(self, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {
         self.permit_renewal_by(&self.current(), identity, lease)
     }
@@ -391,9 +400,10 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::AuthNotEnabled`], [`Rejection::AuthFailed`], [`Rejection::PasswordNotWanted`];
-    /// [`Error::VerifyOnly`] on a member that has no key to sign with;
-    /// [`Rejection::AuthOldRevision`] if the password changed during the check; see [`Error`].
+    /// [`Rejection::AuthNotEnabled`]: no token is needed. [`Rejection::AuthFailed`] or
+    /// [`Rejection::PasswordNotWanted`]: correct the credentials. [`Error::VerifyOnly`]: use a
+    /// member that has the signing key. [`Rejection::AuthOldRevision`]: the password changed during
+    /// the check. [`Error::Unavailable`]: retry with backoff.
     pub async fn authenticate(
         self,
         user: String,
@@ -471,7 +481,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// A rejection of [`AuthCommand`]; see [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn change(self, identity: Identity, command: AuthCommand) -> Result<Revision, Error> {
         command.check()?;
         Ok(self
@@ -485,7 +497,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::PasswordTooLong`]; [`Unavailable::TooManyRequests`].
+    /// [`Error::PasswordTooLong`]: choose one of at most 72 bytes.
+    /// [`Unavailable::TooManyRequests`]: retry with backoff.
     pub async fn hash_password(self, password: String) -> Result<Bytes, Error> {
         self.handle
             .inner()
@@ -499,7 +512,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_root`]; see [`Error`].
+    /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: this member
+    /// cannot serve the read; retry with backoff, or at another member.
     pub async fn all(self, identity: &Identity) -> Result<Arc<Auth>, Error> {
         let auth = self.fresh_auth(identity).await?;
         auth.permit_root(identity)?;
@@ -510,7 +524,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNotFound`]; as [`Self::permit_root`]; see [`Error`].
+    /// A rejection: the user does not exist, or the client is neither that user nor root.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn user_roles(self, identity: &Identity, name: &str) -> Result<Vec<String>, Error> {
         let auth = self.fresh_auth(identity).await?;
         if identity.user != name || name.is_empty() {
@@ -524,7 +540,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::RoleNotFound`]; as [`Self::permit_root`]; see [`Error`].
+    /// A rejection: the role does not exist, or the client neither has it nor is root.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn role_permissions(
         self,
         identity: &Identity,

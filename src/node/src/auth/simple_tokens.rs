@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use model::{AppliedBatch, AuthChange, Identity, LogIndex, TokenDigest};
 use parking_lot::RwLock;
-use rand::Rng;
+use rand::RngExt;
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -27,7 +27,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SimpleTokens {
     ttl: Duration,
     /// Maximum time to wait for the entry that granted a token, on a member that is behind.
-    patience: Duration,
+    timeout: Duration,
     start: Instant,
     table: RwLock<Table>,
     /// Index of the last entry whose tokens are in the table.
@@ -52,7 +52,7 @@ struct Granted {
 }
 
 /// Returns random letters for a new token.
-pub(crate) fn letters() -> String {
+pub(crate) fn random_letters() -> String {
     let mut random = rand::rng();
     (0..LETTERS)
         .map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())]))
@@ -72,10 +72,10 @@ pub(crate) fn token(letters: &str, index: LogIndex) -> String {
 impl SimpleTokens {
     /// Creates an empty table. Tokens that were granted up to `applied` are invalid. A token
     /// expires `ttl` after its last use.
-    pub(crate) fn new(ttl: Duration, patience: Duration, applied: LogIndex) -> Self {
+    pub(crate) fn new(ttl: Duration, timeout: Duration, applied: LogIndex) -> Self {
         Self {
             ttl,
-            patience,
+            timeout,
             start: Instant::now(),
             table: RwLock::default(),
             known: AtomicU64::new(applied.get()),
@@ -111,7 +111,7 @@ impl SimpleTokens {
                 let now = self.now();
                 if now >= table.swept + SWEEP_INTERVAL {
                     table.swept = now;
-                    table.tokens.retain(|_, granted| self.lives(granted));
+                    table.tokens.retain(|_, granted| self.lifetimes(granted));
                 }
                 let granted = Granted {
                     user: user.clone(),
@@ -134,12 +134,12 @@ impl SimpleTokens {
         let (letters, index) = token.split_once('.')?;
         let index = index.parse().ok().filter(|_| letters.len() == LETTERS)?;
         if self.known.load(Ordering::SeqCst) < index {
-            timeout(self.patience, self.reached(index)).await.ok()?;
+            timeout(self.timeout, self.reached(index)).await.ok()?;
         }
         let digest = digest(letters);
         let table = self.table.read();
         let granted = table.tokens.get(&digest)?;
-        if granted.index.get() != index || !self.lives(granted) {
+        if granted.index.get() != index || !self.lifetimes(granted) {
             return None;
         }
         granted.used_ms.store(millis(self.now()), Ordering::Relaxed);
@@ -159,7 +159,7 @@ impl SimpleTokens {
         let granted = table
             .tokens
             .get(&digest)
-            .filter(|granted| self.lives(granted))?;
+            .filter(|granted| self.lifetimes(granted))?;
         Some(Identity::of_user(
             granted.user.clone(),
             granted.auth_revision,
@@ -176,7 +176,7 @@ impl SimpleTokens {
         }
     }
 
-    fn lives(&self, granted: &Granted) -> bool {
+    fn lifetimes(&self, granted: &Granted) -> bool {
         let used = Duration::from_millis(granted.used_ms.load(Ordering::Relaxed));
         self.now() < used.saturating_add(self.ttl)
     }
@@ -229,7 +229,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_token_lives_from_its_last_use() {
         let tokens = tokens();
-        let letters = letters();
+        let letters = random_letters();
         let token = token(&letters, LogIndex::new(7));
         tokens.applied(&batch(7, vec![granted("u", &letters, 7)]));
         for _ in 0..3 {
@@ -238,7 +238,7 @@ mod tests {
         }
         advance(TTL).await;
         assert_eq!(tokens.user(&token).await, None);
-        let other = super::letters();
+        let other = super::random_letters();
         tokens.applied(&batch(8, vec![granted("v", &other, 8)]));
         assert_eq!(tokens.table.read().tokens.len(), 1, "what ran out is swept");
     }
@@ -246,7 +246,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_member_that_is_behind_waits() {
         let tokens = tokens();
-        let letters = letters();
+        let letters = random_letters();
         let token = token(&letters, LogIndex::new(7));
         let (user, ()) = tokio::join!(tokens.user(&token), async {
             tokens.applied(&batch(6, Vec::new()));
@@ -267,7 +267,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_whole_token_is_one() {
         let tokens = tokens();
-        let letters = letters();
+        let letters = random_letters();
         tokens.applied(&batch(7, vec![granted("u", &letters, 7)]));
         for wrong in [
             "",
@@ -281,14 +281,14 @@ mod tests {
         ] {
             assert_eq!(tokens.user(wrong).await, None, "{wrong:?}");
         }
-        assert_ne!(super::letters(), letters);
+        assert_ne!(super::random_letters(), letters);
         assert!(letters.bytes().all(|letter| letter.is_ascii_alphabetic()));
     }
 
     #[tokio::test]
     async fn tokens_go_with_their_user_and_with_authentication() {
         let tokens = tokens();
-        let [one, other] = [letters(), letters()];
+        let [one, other] = [random_letters(), random_letters()];
         tokens.applied(&batch(
             8,
             vec![granted("u", &one, 7), granted("v", &other, 8)],

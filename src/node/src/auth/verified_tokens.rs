@@ -1,5 +1,5 @@
 //! Cache of verified JSON Web Tokens. A client sends the same token with every request, and
-//! checking a signature takes longer than answering most requests. The cache holds digests, and a
+//! checking a signature takes longer than serving most requests. The cache holds digests, and a
 //! bounded number of them.
 
 use std::collections::HashMap;
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_ran_out_make_room_and_then_all() {
+    fn those_that_ran_out_free_capacity_and_then_all() {
         let tokens = VerifiedTokens::default();
         for number in 0..TOKENS_MAX {
             tokens.add(

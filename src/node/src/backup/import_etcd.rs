@@ -46,10 +46,10 @@ pub struct EtcdImported {
 ///
 /// # Errors
 ///
-/// [`RestoreError::Etcd`] when the snapshot cannot be used; as [`restore`](crate::restore). Nothing
-/// is left behind.
+/// The snapshot cannot be used ([`RestoreError::Etcd`]), the list of members is invalid, or the
+/// directory is not empty or not writable. Nothing is left behind: fix the cause and retry.
 pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, RestoreError> {
-    let founding = check(config)?;
+    let bootstrap = check(config)?;
     let refused = |reason: String| RestoreError::Etcd {
         path: file.to_owned(),
         reason,
@@ -86,7 +86,7 @@ pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, 
         roles: auth.roles.len(),
         is_auth_enabled: auth.is_enabled,
     };
-    make(config, founding, last, |restoration| {
+    make(config, bootstrap, last, |restoration| {
         for piece in rebuild.chunks(last, CHUNK_BYTES_MAX) {
             restoration.write(piece.map_err(consensus::Error::State)?)?;
         }

@@ -45,8 +45,8 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root);
-    /// [`Unavailable::Stopped`]; [`Error::Fault`] when the store cannot be read.
+    /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: this member
+    /// cannot serve the read; retry with backoff, or at another member.
     pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
         let context = self.handle.context();
         let mut permission = self.handle.auth().watch_permission(identity);
@@ -84,7 +84,8 @@ impl Backup {
     ///
     /// # Errors
     ///
-    /// As [`Maintenance::backup`]. No part follows an error.
+    /// The backup cannot continue, for example because the member stops or cannot read its store.
+    /// No part follows: discard the earlier parts, and start a new backup.
     pub async fn next(&mut self) -> Result<Option<BackupPart>, Error> {
         let Some((mut pieces, mut encoder)) = self.work.take() else {
             return Ok(None);

@@ -13,9 +13,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use consensus::{Bootstrap, LogPlace, MemberInfo, Owner, Restoration};
+use consensus::{Bootstrap, LogLocation, MemberInfo, Owner, Restoration};
 use model::{ClusterId, LogId, Revision};
-use state::{FjallPlace, RevisionBump, SnapshotCheck, SnapshotSummary};
+use state::{FjallLocation, RevisionBump, SnapshotCheck, SnapshotSummary};
 use thiserror::Error;
 
 use crate::backup::backup_file::{BackupError, CHECKSUM_BYTES, Decoder};
@@ -27,7 +27,7 @@ use crate::lifecycle::failure::BootstrapError;
 use crate::lifecycle::log_dir;
 
 /// Temporary name of a data directory that is not complete yet.
-const ASIDE: &str = "restoring";
+const STAGING: &str = "restoring";
 
 /// Settings of the restored member.
 #[derive(Clone, Debug)]
@@ -107,26 +107,27 @@ pub struct BackupStatus {
 ///
 /// # Errors
 ///
-/// [`RestoreError::Backup`].
+/// [`RestoreError::Backup`]: the file is unreadable or damaged. Check the path, or use another
+/// backup.
 pub fn inspect(file: &Path) -> Result<BackupStatus, RestoreError> {
-    survey(file).map_err(|source| RestoreError::Backup {
+    summarize(file).map_err(|source| RestoreError::Backup {
         path: file.to_owned(),
         source,
     })
 }
 
-fn survey(file: &Path) -> Result<BackupStatus, BackupError> {
+fn summarize(file: &Path) -> Result<BackupStatus, BackupError> {
     let mut backup = Decoder::new(BufReader::new(File::open(file)?))?;
-    let mut survey = SnapshotCheck::default();
+    let mut summarize = SnapshotCheck::default();
     while let Some(piece) = backup.piece()? {
-        survey.read(&piece)?;
+        summarize.read(&piece)?;
     }
     let SnapshotSummary {
         applied,
         revision,
         compact_revision,
         keys,
-    } = survey.finish()?;
+    } = summarize.finish()?;
     let (checksum, bytes) = backup.finish()?;
     let last = applied.ok_or(BackupError::Damaged(
         "nothing was ever applied to its state",
@@ -145,15 +146,16 @@ fn survey(file: &Path) -> Result<BackupStatus, BackupError> {
 ///
 /// # Errors
 ///
-/// [`RestoreError`].
+/// The backup cannot be used, the list of members is invalid, or the directory is not empty or not
+/// writable. Nothing is left behind: fix the cause and retry.
 pub fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, RestoreError> {
-    let founding = check(config)?;
+    let bootstrap = check(config)?;
     let status = inspect(file)?;
     let unreadable = |source| RestoreError::Backup {
         path: file.to_owned(),
         source,
     };
-    make(config, founding, status.last, |restoration| {
+    make(config, bootstrap, status.last, |restoration| {
         let input = File::open(file).map_err(|error| unreadable(error.into()))?;
         let mut backup = Decoder::new(BufReader::new(input)).map_err(unreadable)?;
         while let Some(piece) = backup.piece().map_err(unreadable)? {
@@ -216,7 +218,7 @@ fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
 /// to `last`.
 pub(crate) fn make(
     config: &RestoreConfig,
-    founding: Bootstrap,
+    bootstrap: Bootstrap,
     last: LogId,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
@@ -227,71 +229,72 @@ pub(crate) fn make(
     };
     // An existing directory may be a mounted volume, which can be neither replaced nor filled by
     // renaming from outside.
-    let aside = if data_dir.exists() {
-        data_dir.join(ASIDE)
+    let staging = if data_dir.exists() {
+        data_dir.join(STAGING)
     } else {
-        data_dir.with_added_extension(ASIDE)
+        data_dir.with_added_extension(STAGING)
     };
-    remove(&aside).map_err(failed)?;
-    let made = make_at(&aside, config, founding, last, write)
-        .and_then(|()| put(&aside, data_dir).map_err(failed));
+    remove(&staging).map_err(failed)?;
+    let made = make_at(&staging, config, bootstrap, last, write)
+        .and_then(|()| put(&staging, data_dir).map_err(failed));
     if made.is_err() {
         // The first failure explains more than one of the clean-up.
-        let _ = remove(&aside);
+        let _ = remove(&staging);
         let _ = config.wal_dir.as_deref().map(clear);
     }
     made
 }
 
 fn make_at(
-    aside: &Path,
+    staging: &Path,
     config: &RestoreConfig,
-    founding: Bootstrap,
+    bootstrap: Bootstrap,
     last: LogId,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let failed = |source| RestoreError::DataDir {
-        path: aside.to_owned(),
+        path: staging.to_owned(),
         source,
     };
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(aside)
+        .create(staging)
         .map_err(failed)?;
     if let Some(wal_dir) = &config.wal_dir {
-        log_dir::link_dir(&aside.join(LOG), wal_dir, log_dir::CURRENT).map_err(failed)?;
+        log_dir::link_dir(&staging.join(LOG), wal_dir, log_dir::CURRENT).map_err(failed)?;
     }
-    let place = FjallPlace::at(aside.join(STATE)).map_err(consensus::Error::State)?;
+    let location = FjallLocation::at(staging.join(STATE)).map_err(consensus::Error::State)?;
     let Bootstrap {
         mut identity,
         members,
-    } = founding;
+    } = bootstrap;
     // Members with different backups are different clusters, which do not mix their data.
     identity.cluster = ClusterId::new(identity.cluster.get() ^ last.index.get().rotate_left(32));
-    let mut restoration = Restoration::new(identity, &members, last, config.bump, Arc::new(place))?;
+    let mut restoration =
+        Restoration::new(identity, &members, last, config.bump, Arc::new(location))?;
     write(&mut restoration)?;
-    Ok(restoration.finish(LogPlace::on_disk(aside.join(LOG)))?)
+    Ok(restoration.finish(LogLocation::on_disk(staging.join(LOG)))?)
 }
 
-/// Moves the content of `aside` to the data directory, durably.
-fn put(aside: &Path, data_dir: &Path) -> io::Result<()> {
-    File::open(aside)?.sync_all()?;
-    if !aside.starts_with(data_dir) {
-        fs::rename(aside, data_dir)?;
+/// Moves the content of `staging` to the data directory, durably.
+fn put(staging: &Path, data_dir: &Path) -> io::Result<()> {
+    File::open(staging)?.sync_all()?;
+    if !staging.starts_with(data_dir) {
+        fs::rename(staging, data_dir)?;
         let parent = data_dir
             .parent()
             .filter(|parent| !parent.as_os_str().is_empty());
         return File::open(parent.unwrap_or(Path::new(".")))?.sync_all();
     }
-    let mut names = entries(aside)?;
+    let mut names = entries(staging)?;
     // The log goes first: a member that finds one without a state does not start as a new one.
     names.sort_by_key(|name| name != LOG);
     for name in names {
-        fs::rename(aside.join(&name), data_dir.join(&name))?;
+        fs::rename(staging.join(&name), data_dir.join(&name))?;
         File::open(data_dir)?.sync_all()?;
     }
-    fs::remove_dir(aside)?;
+    fs::remove_dir(staging)?;
     File::open(data_dir)?.sync_all()
 }
 
@@ -303,12 +306,12 @@ fn entries(path: &Path) -> io::Result<Vec<OsString>> {
         .collect::<io::Result<Vec<_>>>()?;
     Ok(names
         .into_iter()
-        .filter(|name| name != "lost+found" && name != ASIDE)
+        .filter(|name| name != "lost+found" && name != STAGING)
         .collect())
 }
 
-fn remove(aside: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(aside) {
+fn remove(staging: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(staging) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }

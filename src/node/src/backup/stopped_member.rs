@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{LogPlace, RecoveredState};
-use state::{FjallPlace, StorePlace};
+use consensus::{LogLocation, RecoveredState};
+use state::{FjallLocation, StoreLocation};
 
 use crate::backup::backup_file::{Encoder, pieces};
 use crate::backup::restore::{BackupStatus, RestoreError, inspect};
@@ -19,7 +19,8 @@ use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 ///
 /// # Errors
 ///
-/// [`RestoreError`]: `file` is then missing or unchanged.
+/// The data directory cannot be read, or the backup cannot be written. `file` is then missing or
+/// unchanged: fix the cause and retry.
 pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, RestoreError> {
     let failed = |source| RestoreError::DataDir {
         path: data_dir.to_owned(),
@@ -28,7 +29,7 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
     let mut found = None;
     for folder in DataDir(data_dir).generations() {
         if folder.join(LOG).exists() {
-            let log = LogPlace::on_disk(folder.join(LOG)).open()?;
+            let log = LogLocation::on_disk(folder.join(LOG)).open()?;
             found = found.or((!log.is_blank()).then_some((folder, log)));
         }
     }
@@ -39,13 +40,13 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
     };
     let copy = file.with_added_extension("state");
     let part = file.with_added_extension("part");
-    let place = |path: &Path| -> Result<Arc<dyn StorePlace>, RestoreError> {
+    let location = |path: &Path| -> Result<Arc<dyn StoreLocation>, RestoreError> {
         Ok(Arc::new(
-            FjallPlace::at(path).map_err(consensus::Error::State)?,
+            FjallLocation::at(path).map_err(consensus::Error::State)?,
         ))
     };
-    let saved = place(&folder.join(STATE)).and_then(|state| {
-        let salvaged = RecoveredState::of(&log, state, place(&copy)?)?;
+    let saved = location(&folder.join(STATE)).and_then(|state| {
+        let salvaged = RecoveredState::of(&log, state, location(&copy)?)?;
         let mut output = File::create(&part).map_err(unwritable)?;
         let mut pieces = pieces(salvaged.export()?);
         let mut encoder = Encoder::default();
@@ -85,8 +86,9 @@ pub fn forget_former_data(data_dir: &Path) {
 ///
 /// # Errors
 ///
-/// [`RestoreError::DataDir`].
-pub fn ask_to_recover(data_dir: &Path) -> Result<(), RestoreError> {
+/// [`RestoreError::DataDir`]: the directory has no member's log, or is not writable. Check its path
+/// and permissions.
+pub fn request_recovery(data_dir: &Path) -> Result<(), RestoreError> {
     let failed = |source| RestoreError::DataDir {
         path: data_dir.to_owned(),
         source,
@@ -97,5 +99,5 @@ pub fn ask_to_recover(data_dir: &Path) -> Result<(), RestoreError> {
             "there is no member's log in it",
         )));
     }
-    DataDir(data_dir).ask_to_recover().map_err(failed)
+    DataDir(data_dir).request_recovery().map_err(failed)
 }

@@ -8,16 +8,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::Identity;
 use recipes::{
-    ClaimStatus, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Place, Recipe,
+    ClaimStatus, ClaimTarget, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Recipe,
     contender_key,
 };
 use tokio::time::Instant;
 
-use crate::claims::claim_guard::{ClaimGuard, GiveBack};
+use crate::claims::claim_guard::{ClaimCleanup, ClaimGuard};
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claim_request::ClaimRequest;
 use crate::claims::waiters::{NotifyOn, TOO_MANY_CONTENDERS};
-use crate::claims::{news, rights_to};
+use crate::claims::{next_change, rights_to};
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::Locks;
 
@@ -25,7 +25,7 @@ use crate::sub_handles::Locks;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitOptions {
     pub(crate) wait: Duration,
-    pub(crate) keep_place: bool,
+    pub(crate) keep_position: bool,
 }
 
 /// Recipe that makes a claim, and the keys of the claim.
@@ -34,8 +34,8 @@ struct ClaimProposal<R> {
     /// Prefix of the key of its record; the session follows.
     records: Bytes,
     /// Condition for giving it up when its client hangs up; `None` if it stays.
-    gives_back: Option<GiveUpExtent>,
-    places: Vec<Place>,
+    withdraws: Option<GiveUpExtent>,
+    targets: Vec<ClaimTarget>,
 }
 
 impl Locks<'_> {
@@ -43,13 +43,13 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds
-    /// the claim, if there is one.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+    /// the claim may exist, or may still commit. Retry with the same session, which finds it.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future gives up a claim that it made, unless another request has returned the
-    /// claim or an open session keeps its place.
+    /// claim or an open session keeps its position.
     pub async fn claim(
         self,
         identity: Identity,
@@ -57,7 +57,7 @@ impl Locks<'_> {
     ) -> Result<ClaimOutcome, Error> {
         let options = WaitOptions {
             wait: request.wait,
-            keep_place: request.keep_place,
+            keep_position: request.keep_position,
         };
         let proposal = self.proposal(request)?;
         self.claim_and_wait(identity, proposal, options).await
@@ -74,12 +74,12 @@ impl Locks<'_> {
         options: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
         let records = prefix.clone();
-        let gives_back = Some(extent);
+        let withdraws = Some(extent);
         let proposal = ClaimProposal {
             recipe,
             records,
-            gives_back,
-            places: vec![Place::Mutex { prefix }],
+            withdraws,
+            targets: vec![ClaimTarget::Mutex { prefix }],
         };
         self.claim_and_wait(identity, proposal, options).await
     }
@@ -88,7 +88,10 @@ impl Locks<'_> {
         self,
         identity: Identity,
         proposal: ClaimProposal<R>,
-        WaitOptions { wait, keep_place }: WaitOptions,
+        WaitOptions {
+            wait,
+            keep_position,
+        }: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
         let deadline = Instant::now() + wait;
         // From before the proposal, because the client can lose its rights before it gets the
@@ -109,9 +112,9 @@ impl Locks<'_> {
             let mut watched = self
                 .watch_claim(&identity, &claim, NotifyOn::Decision)
                 .await?;
-            let news = news(&mut watched, None, deadline);
+            let update = next_change(&mut watched, None, deadline);
             match self
-                .wait_in_line(&mut permission, could_end_session, &claim, news)
+                .wait_in_queue(&mut permission, could_end_session, &claim, update)
                 .await?
             {
                 Some(ClaimStatus::Granted) => {
@@ -127,17 +130,17 @@ impl Locks<'_> {
             let now = self
                 .watch_claim(&identity, &claim, NotifyOn::Decision)
                 .await?;
-            // The task has answered, so it did not close the channel because the member stops.
+            // The task has responded, so it did not close the channel because the member stops.
             if watched.is_closed() && watched.state.borrow().is_some() {
                 return Err(TOO_MANY_CONTENDERS);
             }
-            claim.holder = self.first_in_line(permission.identity(), &now).await?;
+            claim.holder = self.first_in_queue(permission.identity(), &now).await?;
         }
-        if keep_place {
+        if keep_position {
             return Ok(guard.keep(ClaimOutcome::Queued { claim }));
         }
         let identity = permission.identity().clone();
-        let extent = GiveUpExtent::IfWaiting(claim.places.clone());
+        let extent = GiveUpExtent::IfWaiting(claim.targets.clone());
         let give_up = GiveUp {
             record: claim.record.clone(),
             token: Some(claim.token),
@@ -157,7 +160,7 @@ impl Locks<'_> {
         // Many waits can have the same deadline.
         let left = self
             .handle
-            .give_up_in_turn(identity.tenant().to_owned(), claim.lease, leave)
+            .give_up_with_permit(identity.tenant().to_owned(), claim.lease, leave)
             .await;
         match left.ok_or(Unavailable::TooManyRequests)?? {
             // Granted at the last moment, or while this member was behind. Another request may have
@@ -182,46 +185,46 @@ impl Locks<'_> {
 
     fn proposal(self, request: ClaimRequest) -> Result<ClaimProposal<recipes::Claim>, Error> {
         let session = self.handle.sessions().of_request(request.session)?;
-        let only_tries = request.wait.is_zero() && !request.keep_place;
+        let only_tries = request.wait.is_zero() && !request.keep_position;
         let waiting_max = request.waiting_max;
         let enqueue = if only_tries {
             Enqueue::TryOnly
         } else {
             Enqueue::Enqueue { waiting_max }
         };
-        // A client that named its session can come back for the place.
-        let comes_back = request.keep_place && matches!(session, recipes::Session::Existing(_));
+        // A client that named its session can come back for the position.
+        let comes_back = request.keep_position && matches!(session, recipes::Session::Existing(_));
         let record = request
             .records
             .as_ref()
             .map(|records| contender_key(records, session.lease()));
-        let places = request.places;
+        let targets = request.targets;
         let hold = request.hold;
         let meta = request.meta;
         // Without a separate record, the claim's only key is the record.
-        let line = || {
-            places
+        let wait_queue = || {
+            targets
                 .first()
-                .map(|place| place.line().clone())
+                .map(|target| target.wait_queue().clone())
                 .unwrap_or_default()
         };
-        let records = request.records.unwrap_or_else(line);
+        let records = request.records.unwrap_or_else(wait_queue);
         let is_dated = request.is_dated;
         let claim = recipes::Claim {
             session,
-            places: places.clone(),
+            targets: targets.clone(),
             record,
             enqueue,
             hold,
             meta,
             is_dated,
         };
-        let gives_back = (!comes_back).then_some(GiveUpExtent::IfUnseen);
+        let withdraws = (!comes_back).then_some(GiveUpExtent::IfUnseen);
         Ok(ClaimProposal {
             recipe: claim,
             records,
-            gives_back,
-            places,
+            withdraws,
+            targets,
         })
     }
 
@@ -234,20 +237,20 @@ impl Locks<'_> {
         let ClaimProposal {
             recipe,
             records,
-            gives_back,
-            places,
+            withdraws,
+            targets,
         } = proposal;
-        let gives_back = gives_back.map(|extent| GiveBack {
+        let withdraws = withdraws.map(|extent| ClaimCleanup {
             identity: identity.clone(),
             records: records.clone(),
             extent,
         });
         let handle = self.handle.clone();
         let proposed = Box::pin(async move { handle.run(identity, recipe).await });
-        let (revision, outcome, guard) = self.guarded(gives_back, proposed).await?;
+        let (revision, outcome, guard) = self.guarded(withdraws, proposed).await?;
         let claim = |claimed: Claimed| {
             let record = contender_key(&records, claimed.lease);
-            Claim::new(record, places, claimed, revision)
+            Claim::new(record, targets, claimed, revision)
         };
         Ok((Decision::new(outcome, claim), guard))
     }
@@ -314,14 +317,14 @@ mod tests {
         let own = grant().await;
         let claim = |lease, seconds| {
             let session = Session::Existing(lease);
-            let places = vec![Place::Mutex {
+            let targets = vec![ClaimTarget::Mutex {
                 prefix: prefix.clone(),
             }];
             let enqueue = Enqueue::Enqueue { waiting_max: None };
             let meta = Default::default();
             let recipe = recipes::Claim {
                 session,
-                places,
+                targets,
                 record: None,
                 enqueue,
                 hold: Bytes::new(),
@@ -330,7 +333,7 @@ mod tests {
             };
             let options = WaitOptions {
                 wait: Duration::from_secs(seconds),
-                keep_place: true,
+                keep_position: true,
             };
             handle.locks().claim_mutex(
                 Identity::default(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{Campaign, GiveUpExtent, Place, Release, ValueMetadata, contender_key};
+use recipes::{Campaign, ClaimTarget, GiveUpExtent, Release, ValueMetadata, contender_key};
 
 use crate::claims::acquire::WaitOptions;
 use crate::claims::claim_outcome::ClaimOutcome;
@@ -29,7 +29,7 @@ pub struct CampaignRequest {
     /// Maximum time to wait for leadership.
     pub wait: Duration,
     /// Whether the candidacy stays after that time.
-    pub keep_place: bool,
+    pub keep_position: bool,
 }
 
 impl Elections<'_> {
@@ -37,8 +37,8 @@ impl Elections<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. If the outcome is unknown, repeat the request with the same session: it finds
-    /// the candidacy, if there is one.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+    /// the candidacy may exist, or may still commit. Retry with the same session, which finds it.
     ///
     /// # Cancel safety
     ///
@@ -55,13 +55,13 @@ impl Elections<'_> {
             value,
             about,
             wait,
-            keep_place,
+            keep_position,
         } = request;
         let extent = match about {
             Some(_) => GiveUpExtent::IfUnseen,
             // Repeated requests of etcd's clients leave no record. So a candidacy that leads stays,
             // because another request may have returned it.
-            None => GiveUpExtent::IfWaiting(vec![Place::Mutex {
+            None => GiveUpExtent::IfWaiting(vec![ClaimTarget::Mutex {
                 prefix: prefix.clone(),
             }]),
         };
@@ -76,7 +76,10 @@ impl Elections<'_> {
             prefix,
             campaign,
             extent,
-            WaitOptions { wait, keep_place },
+            WaitOptions {
+                wait,
+                keep_position,
+            },
         ))
         .await
     }
@@ -85,7 +88,9 @@ impl Elections<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn resign(
         self,
         identity: Identity,
@@ -109,7 +114,9 @@ impl Elections<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn about(
         self,
         caller: &Identity,
@@ -210,7 +217,7 @@ mod tests {
                 value: Bytes::new(),
                 about: None,
                 wait,
-                keep_place: false,
+                keep_position: false,
             };
             assert_eq!(
                 handle

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::block_in_place;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{Contender, Contenders, Place, Queue, SemaphoreLimit, readers, sharers};
+use recipes::{ClaimTarget, Contender, Contenders, Queue, SemaphoreLimit, readers, sharers};
 
 use crate::error::Error;
 use crate::handle::KEYS_AT_ONCE;
 use crate::sub_handles::Locks;
 
-/// Counts of the claims in a line at one revision.
+/// Counts of the claims in a wait queue at one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClaimCounts {
     /// Number of all claims, and of those that hold.
@@ -25,18 +25,18 @@ pub struct ClaimCounts {
     pub is_shared: bool,
 }
 
-/// Lines of claims at one revision.
-struct LinesAtRevision {
-    lines: BTreeMap<Bytes, Queue>,
+/// Wait queues of claims at one revision.
+struct WaitQueuesAtRevision {
+    wait_queues: BTreeMap<Bytes, Queue>,
     limit: Option<SemaphoreLimit>,
     nobody: Queue,
 }
 
-impl Contenders for LinesAtRevision {
+impl Contenders for WaitQueuesAtRevision {
     type Fault = Infallible;
 
-    fn line(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
-        Ok(self.lines.get(prefix).unwrap_or(&self.nobody))
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
+        Ok(self.wait_queues.get(prefix).unwrap_or(&self.nobody))
     }
 
     fn limit(&mut self, _: &Bytes) -> Result<Option<SemaphoreLimit>, Infallible> {
@@ -45,7 +45,7 @@ impl Contenders for LinesAtRevision {
 }
 
 impl Locks<'_> {
-    /// Returns the time at which the claim with this token became the first in the line of
+    /// Returns the time at which the claim with this token became the first in the wait queue of
     /// `prefix`, in milliseconds since 1970. Returns `None` if that was before the start of this
     /// member.
     #[must_use]
@@ -53,33 +53,35 @@ impl Locks<'_> {
         self.handle.context().reader.first_since(prefix, token)
     }
 
-    /// Counts the claims in the line of a place, at a revision that this member has. Reads the
-    /// whole line.
+    /// Counts the claims in the wait queue of a target, at a revision that this member has. Reads
+    /// the whole wait queue.
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn count(
         self,
         identity: &Identity,
-        place: &Place,
+        target: &ClaimTarget,
         revision: Revision,
     ) -> Result<ClaimCounts, Error> {
         let read = |range| RangeRequest {
             serializable: true,
             ..RangeRequest::new(range).at(revision)
         };
-        let mut lines = Vec::new();
+        let mut wait_queues = Vec::new();
         let mut limit = None;
-        for prefix in place.lines() {
+        for prefix in target.wait_queues() {
             let kvs = self
                 .handle
                 .range(identity, read(KeyRange::prefix(prefix.clone())))
                 .await?
                 .kvs;
-            lines.push((prefix, kvs));
+            wait_queues.push((prefix, kvs));
         }
-        if let Place::Permits { limit: key, .. } = place {
+        if let ClaimTarget::Permits { limit: key, .. } = target {
             let kvs = self
                 .handle
                 .range(identity, read(KeyRange::Single(key.clone())))
@@ -87,48 +89,50 @@ impl Locks<'_> {
                 .kvs;
             limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
         }
-        if lines.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
-            return Ok(ClaimCounts::of(place, lines, limit));
+        if wait_queues.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
+            return Ok(ClaimCounts::of(target, wait_queues, limit));
         }
-        let _turn = self
+        let _permit = self
             .handle
             .inner()
             .followed_keys
-            .turn(identity.tenant())
+            .acquire_permit(identity.tenant())
             .await;
-        Ok(beside_other_tasks(|| ClaimCounts::of(place, lines, limit)))
+        Ok(block_in_place(|| {
+            ClaimCounts::of(target, wait_queues, limit)
+        }))
     }
 }
 
 impl ClaimCounts {
-    /// Counts the claims among the keys of each line of a place. Also frees the keys, which takes
-    /// long if they are many.
+    /// Counts the claims among the keys of each wait queue of a target. Also frees the keys, which
+    /// takes long if they are many.
     fn of(
-        place: &Place,
-        lines: Vec<(Bytes, Vec<KeyValue>)>,
+        target: &ClaimTarget,
+        wait_queues: Vec<(Bytes, Vec<KeyValue>)>,
         limit: Option<SemaphoreLimit>,
     ) -> Self {
         let queue =
             |kvs: Vec<KeyValue>| Queue::from(kvs.iter().map(Contender::of).collect::<Vec<_>>());
-        let lines = lines
+        let wait_queues = wait_queues
             .into_iter()
             .map(|(prefix, kvs)| (prefix, queue(kvs)))
             .collect();
-        let mut contenders = LinesAtRevision {
-            lines,
+        let mut contenders = WaitQueuesAtRevision {
+            wait_queues,
             limit,
             nobody: Queue::default(),
         };
-        let Ok(counts) = place.claim_counts(&mut contenders);
-        let Ok(line) = contenders.line(place.line());
-        let sharers = sharers(place.line());
-        let mut places = line
+        let Ok(counts) = target.claim_counts(&mut contenders);
+        let Ok(wait_queue) = contenders.wait_queue(target.wait_queue());
+        let sharers = sharers(target.wait_queue());
+        let mut targets = wait_queue
             .iter()
             .filter(|contender| !contender.key.starts_with(&sharers));
         let last = counts
             .holders
             .checked_sub(1)
-            .and_then(|ahead| places.nth(ahead));
+            .and_then(|ahead| targets.nth(ahead));
         let Some(last) = last else {
             return Self {
                 counts,
@@ -140,8 +144,10 @@ impl ClaimCounts {
         Self {
             counts,
             last_holder: last.create_revision,
-            held: line.weight_ahead_of(last.create_revision, &last.key) + u64::from(last.weight),
-            is_shared: last.key.starts_with(&readers(place.line())) || line.len() > counts.places,
+            held: wait_queue.weight_ahead_of(last.create_revision, &last.key)
+                + u64::from(last.weight),
+            is_shared: last.key.starts_with(&readers(target.wait_queue()))
+                || wait_queue.len() > counts.targets,
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::long_requests::{backoff_after, wait_for_flush};
 use crate::request_size::{LONG, size_of_end};
 use crate::sub_handles::Locks;
 
-/// Outcome of a command that may have made a claim, or a place at a barrier.
+/// Outcome of a command that may have made a claim, or a position at a barrier.
 pub(crate) trait ClaimingOutcome {
     /// The session of the new claim, and its token: the create revision of its first key.
     fn new_claim(&self) -> Option<(LeaseId, Revision)>;
@@ -154,7 +154,10 @@ impl Drop for ClaimGuard {
                 .give_up_with_permit(identity.tenant().to_owned(), lease, run)
                 .await
             {
-                tracing::debug!(%error, "could not release the claim of a client that disconnected");
+                tracing::debug!(
+                    %error,
+                    "could not release the claim of a client that disconnected"
+                );
             }
         });
     }
@@ -188,9 +191,9 @@ impl Handle {
             .map(drop)
     }
 
-    /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait
-    /// already. If a large session ends, the turn includes a pause, as after the expiry of a large
-    /// lease.
+    /// Runs `give_up` for the session with this lease, with a permit of `user`. `None`: too many
+    /// wait already. If a large session ends, it keeps the permit during a pause, as after the
+    /// expiry of a large lease.
     pub(crate) async fn give_up_with_permit<F: Future>(
         &self,
         user: String,

@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision};
-use recipes::{ClaimStatus, Claimed, Place};
+use recipes::{ClaimStatus, ClaimTarget, Claimed};
 
 use crate::coordination::large_values::LargeValues;
 
-/// A claim: a place in line, or several that belong together.
+/// A claim: a position in a wait queue, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// Key of its record. The claim has no other key, unless the record is separate.
     pub record: Bytes,
-    /// Its places.
-    pub places: Vec<Place>,
+    /// Its targets.
+    pub targets: Vec<ClaimTarget>,
     /// Its first key.
     pub key: Bytes,
     /// Create revision of `key`: the fencing token, once the claim holds.
@@ -39,7 +39,7 @@ pub enum ClaimOutcome {
         /// Whether it held before the request.
         was_held: bool,
     },
-    /// The claim waits, and keeps its place.
+    /// The claim waits, and keeps its position.
     Queued {
         /// The claim.
         claim: Claim,
@@ -49,7 +49,7 @@ pub enum ClaimOutcome {
         /// First claim of the queue.
         holder: Option<KeyValue>,
     },
-    /// The line has the maximum length that the request accepts. Nothing was written.
+    /// The wait queue has the maximum length that the request accepts. Nothing was written.
     QueueFull {
         /// First claim of the queue.
         holder: Option<KeyValue>,
@@ -59,7 +59,7 @@ pub enum ClaimOutcome {
     /// The claim was deleted while it waited: its session ended, or another request released it.
     Lost,
     /// The session has another claim there: in another mode, for other permits, or on one of the
-    /// lines. Nothing was written.
+    /// wait queues. Nothing was written.
     OtherClaim,
     /// The session's claim is incomplete, because a client deleted one of its keys. Nothing was
     /// written.
@@ -99,7 +99,7 @@ impl Claim {
 
     pub(crate) fn new(
         record: Bytes,
-        places: Vec<Place>,
+        targets: Vec<ClaimTarget>,
         claimed: Claimed,
         revision: Revision,
     ) -> Self {
@@ -113,7 +113,7 @@ impl Claim {
         } = claimed;
         Self {
             record,
-            places,
+            targets,
             key,
             token,
             lease,

@@ -1,4 +1,4 @@
-//! Resources that a session can claim, and the keys and places of such a claim.
+//! Resources that a session can claim, and the keys and targets of such a claim.
 
 use bytes::Bytes;
 use model::LeaseId;
@@ -45,7 +45,7 @@ impl Claimable {
         }
     }
 
-    /// The places of a claim with this record.
+    /// The targets of a claim with this record.
     #[must_use]
     pub fn targets(&self, record: &ClaimRecord) -> Vec<ClaimTarget> {
         match self {
@@ -77,7 +77,7 @@ impl Claimable {
     }
 }
 
-/// Returns the mutex whose line contains the key of a claim.
+/// Returns the mutex whose wait queue contains the key of a claim.
 fn mutex_of(key: &str) -> Option<ClaimTarget> {
     let (wait_queue, _) = key.rsplit_once('/')?;
     Some(ClaimTarget::Mutex {

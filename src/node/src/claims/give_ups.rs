@@ -1,10 +1,10 @@
-//! Turns for giving up the claims and sessions of clients that have hung up, stopped waiting or
+//! Permits for giving up the claims and sessions of clients that have hung up, stopped waiting or
 //! lost their rights.
 //!
 //! One closed connection can leave thousands of claims, and each needs a write. Together they would
 //! fill the queue of the log. Then other clients would wait, and the member would refuse the last
 //! of these writes. A claim can end its session, so the claim of a large session takes several
-//! turns.
+//! permits.
 
 use bytes::Bytes;
 
@@ -13,18 +13,18 @@ use crate::keyed_semaphore::KeyedSemaphore;
 /// Maximum number of claims of one user that the member gives up at a time.
 const RUNNING_MAX: usize = 128;
 
-/// The same, including those that wait for a turn. Further claims end with their sessions.
+/// The same, including those that wait for a permit. Further claims end with their sessions.
 const PENDING_MAX: usize = 65_536;
 
-/// [Weight](state::DataSize::weight) of a session's data that takes one more turn.
-const TURN_WEIGHT: i64 = 8;
+/// [Weight](state::DataSize::weight) of a session's data that takes one more permit.
+const PERMIT_WEIGHT: i64 = 8;
 
-/// The turns of each user.
+/// The permits of each user.
 #[derive(Debug)]
 pub(crate) struct GiveUps {
     running: KeyedSemaphore,
     pending: KeyedSemaphore,
-    /// Its holder weighs a session, and waits for its turns. Weighing can take a millisecond, so
+    /// Its holder weighs a session, and waits for its permits. Weighing can take a millisecond, so
     /// the other claims wait before that.
     next: KeyedSemaphore,
 }
@@ -40,23 +40,23 @@ impl Default for GiveUps {
 }
 
 impl GiveUps {
-    /// Runs `give_up` with the weight of a session, in a turn of `user`. `None`: too many wait
+    /// Runs `give_up` with the weight of a session, with a permit of `user`. `None`: too many wait
     /// already.
-    pub(crate) async fn in_turn<F: Future>(
+    pub(crate) async fn with_permit<F: Future>(
         &self,
         user: String,
         weigh: impl FnOnce() -> i64,
         give_up: impl FnOnce(i64) -> F,
     ) -> Option<F::Output> {
         let user = Bytes::from(user);
-        let _place = self.pending.of(&user).try_acquire_owned().ok()?;
+        let _permit = self.pending.of(&user).try_acquire_owned().ok()?;
         let next = self.next.of(&user).acquire_owned().await.ok()?;
         let weight = weigh();
-        let turns = u32::try_from((1 + weight / TURN_WEIGHT).min(RUNNING_MAX as i64)).ok()?;
-        let _turn = self
+        let permits = u32::try_from((1 + weight / PERMIT_WEIGHT).min(RUNNING_MAX as i64)).ok()?;
+        let _permit = self
             .running
             .of(&user)
-            .acquire_many_owned(turns)
+            .acquire_many_owned(permits)
             .await
             .ok()?;
         drop(next);
@@ -78,12 +78,12 @@ mod tests {
         let give_ups = GiveUps::default();
         let runs = |user: &str| {
             give_ups
-                .in_turn(user.to_owned(), || 0, |_| ready(()))
+                .with_permit(user.to_owned(), || 0, |_| ready(()))
                 .now_or_never()
                 == Some(Some(()))
         };
         let mut slow: Vec<_> = (0..RUNNING_MAX)
-            .map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), || 0, |_| pending::<()>())))
+            .map(|_| Box::pin(give_ups.with_permit("busy".to_owned(), || 0, |_| pending::<()>())))
             .collect();
         assert!(
             slow.iter_mut()
@@ -98,11 +98,11 @@ mod tests {
     fn the_claims_of_large_sessions_end_one_at_a_time() {
         let give_ups = GiveUps::default();
         let mut first =
-            Box::pin(give_ups.in_turn("busy".to_owned(), || 19_000, |_| pending::<()>()));
+            Box::pin(give_ups.with_permit("busy".to_owned(), || 19_000, |_| pending::<()>()));
         assert!((&mut first).now_or_never().is_none());
         let runs = || {
             give_ups
-                .in_turn("busy".to_owned(), || 19_000, |_| ready(()))
+                .with_permit("busy".to_owned(), || 19_000, |_| ready(()))
                 .now_or_never()
                 .is_some()
         };
@@ -120,7 +120,7 @@ mod tests {
             19_000
         };
         let mut all: Vec<_> = (0..10)
-            .map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), weigh, |_| pending::<()>())))
+            .map(|_| Box::pin(give_ups.with_permit("busy".to_owned(), weigh, |_| pending::<()>())))
             .collect();
         assert!(
             all.iter_mut()

@@ -7,7 +7,7 @@
 //! as held when it is not.
 //!
 //! Each prefix ends with a slash, and has few slashes (`contender_limit`). So a key is in few
-//! lines, and the search for them is short.
+//! wait queues, and the search for them is short.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,20 +15,21 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::block_in_place;
 use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
-use recipes::{Place, Queue, SemaphoreLimit, sharers};
+use recipes::{ClaimTarget, Queue, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
-use crate::claims::contender_limit::check_lines;
+use crate::claims::contender_limit::check_wait_queues;
 use crate::followed_keys::namespace_or_folder;
 use crate::request_size::has_few_keys;
 
-/// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their
-/// memory, the work for one change, and the time to read them again.
+/// Maximum [weight](DataSize::weight) of all wait queues that are followed for one user. It bounds
+/// their memory, the work for one change, and the time to read them again.
 pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 250_000 };
 
-/// Minimum growth of the lines between two checks of that limit, because a check visits all lines.
+/// Minimum growth of the wait queues between two checks of that limit, because a check visits all
+/// wait queues.
 const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
 
 /// A claim that is followed for a user. Clients can rewrite a record, or read it as another kind of
@@ -38,7 +39,7 @@ const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
 pub(crate) struct FollowedClaim {
     pub(crate) token: Revision,
     pub(crate) lease: LeaseId,
-    pub(crate) places: Vec<Place>,
+    pub(crate) targets: Vec<ClaimTarget>,
     pub(crate) user: String,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct Contenders {
 struct LimitAt {
     limit: Option<SemaphoreLimit>,
     as_of: Revision,
-    line: Bytes,
+    wait_queue: Bytes,
 }
 
 /// Contenders and semaphore limits that waiting claims of this member need.
@@ -75,8 +76,8 @@ pub(crate) struct LocalContenders {
     limits: BTreeMap<Bytes, LimitAt>,
     /// Revision of the last batch followed.
     seen: Revision,
-    /// Weight that the lines may gain before the next check of [`USER_WEIGHT_MAX`].
-    room: i64,
+    /// Weight that the wait queues may gain before the next check of [`USER_WEIGHT_MAX`].
+    capacity: i64,
     /// Empty queue, for prefixes that are not followed.
     nobody: Queue,
 }
@@ -84,11 +85,11 @@ pub(crate) struct LocalContenders {
 impl recipes::Contenders for LocalContenders {
     type Fault = Infallible;
 
-    fn line(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
         Ok(self
             .by_prefix
             .get(prefix)
-            .map_or(&self.nobody, |line| &line.queue))
+            .map_or(&self.nobody, |wait_queue| &wait_queue.queue))
     }
 
     fn limit(&mut self, key: &Bytes) -> Result<Option<SemaphoreLimit>, Infallible> {
@@ -99,19 +100,20 @@ impl recipes::Contenders for LocalContenders {
 impl LocalContenders {
     /// Whether contenders or a limit are older than `seen_at`: the changes since then are about to
     /// arrive.
-    pub(crate) fn is_behind(&self, places: &[Place], seen_at: Revision) -> bool {
+    pub(crate) fn is_behind(&self, targets: &[ClaimTarget], seen_at: Revision) -> bool {
         let is_older = |as_of: Revision| as_of.max(self.seen) < seen_at;
-        places.iter().any(|place| {
-            let limit = if let Place::Permits { limit, .. } = place {
+        targets.iter().any(|target| {
+            let limit = if let ClaimTarget::Permits { limit, .. } = target {
                 self.limits.get(limit)
             } else {
                 None
             };
-            let mut lines = place
-                .lines()
+            let mut wait_queues = target
+                .wait_queues()
                 .into_iter()
                 .filter_map(|prefix| self.by_prefix.get(&prefix));
-            lines.any(|line| is_older(line.as_of)) || limit.is_some_and(|at| is_older(at.as_of))
+            wait_queues.any(|wait_queue| is_older(wait_queue.as_of))
+                || limit.is_some_and(|at| is_older(at.as_of))
         })
     }
 
@@ -123,33 +125,36 @@ impl LocalContenders {
         claim: &FollowedClaim,
         reader: &Reader,
     ) -> Result<(), ReadError> {
-        let FollowedClaim { places, user, .. } = claim;
-        let is_new = |place: &&Place| {
-            place
-                .lines()
+        let FollowedClaim { targets, user, .. } = claim;
+        let is_new = |target: &&ClaimTarget| {
+            target
+                .wait_queues()
                 .iter()
                 .any(|prefix| !self.by_prefix.contains_key(prefix))
         };
-        check_lines(reader, places.iter().filter(is_new).map(Place::line))?;
-        for place in places {
-            for prefix in place.lines() {
+        check_wait_queues(
+            reader,
+            targets.iter().filter(is_new).map(ClaimTarget::wait_queue),
+        )?;
+        for target in targets {
+            for prefix in target.wait_queues() {
                 if !self.by_prefix.contains_key(&prefix) {
-                    self.read_line(&prefix, reader)?;
+                    self.read_wait_queue(&prefix, reader)?;
                 }
             }
-            if let Place::Permits { prefix, limit, .. } = place
+            if let ClaimTarget::Permits { prefix, limit, .. } = target
                 && !self.limits.contains_key(limit)
             {
                 self.read_limit(limit, prefix, reader)?;
             }
         }
-        for prefix in places.iter().flat_map(Place::lines) {
-            let line = self.by_prefix.entry(prefix).or_default();
-            if let Some(claims) = line.watchers.get_mut(user) {
+        for prefix in targets.iter().flat_map(ClaimTarget::wait_queues) {
+            let wait_queue = self.by_prefix.entry(prefix).or_default();
+            if let Some(claims) = wait_queue.watchers.get_mut(user) {
                 *claims += 1;
             } else {
-                line.watchers.insert(user.clone(), 1);
-                self.room -= line.weight;
+                wait_queue.watchers.insert(user.clone(), 1);
+                self.capacity -= wait_queue.weight;
             }
         }
         Ok(())
@@ -157,11 +162,11 @@ impl LocalContenders {
 
     /// Stops following the contenders on behalf of one claim.
     pub(crate) fn unwatch(&mut self, claim: &FollowedClaim) {
-        for prefix in claim.places.iter().flat_map(Place::lines) {
+        for prefix in claim.targets.iter().flat_map(ClaimTarget::wait_queues) {
             if let Some(claims) = self
                 .by_prefix
                 .get_mut(&prefix)
-                .and_then(|line| line.watchers.get_mut(&claim.user))
+                .and_then(|wait_queue| wait_queue.watchers.get_mut(&claim.user))
             {
                 *claims = claims.saturating_sub(1);
             }
@@ -170,38 +175,46 @@ impl LocalContenders {
 
     /// Removes the contenders that no claim needs.
     pub(crate) fn remove_unwatched(&mut self) {
-        self.by_prefix.retain(|_, line| {
-            line.watchers.retain(|_, claims| *claims > 0);
-            !line.watchers.is_empty()
+        self.by_prefix.retain(|_, wait_queue| {
+            wait_queue.watchers.retain(|_, claims| *claims > 0);
+            !wait_queue.watchers.is_empty()
         });
         self.limits
-            .retain(|_, at| self.by_prefix.contains_key(&at.line));
+            .retain(|_, at| self.by_prefix.contains_key(&at.wait_queue));
     }
 
     /// Whether a user may be above [`USER_WEIGHT_MAX`].
     pub(crate) const fn needs_check(&self) -> bool {
-        self.room < 0
+        self.capacity < 0
     }
 
     /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]. Each
-    /// is that of the heaviest line in the heaviest namespace, so the writers of a shared namespace
-    /// end the waits there first.
+    /// is that of the heaviest wait queue in the heaviest namespace, so the writers of a shared
+    /// namespace end the waits there first.
     pub(crate) fn take_excess(&mut self) -> BTreeMap<String, BTreeSet<Bytes>> {
         let mut by_user = BTreeMap::<&String, Vec<(i64, &Bytes)>>::new();
-        for (prefix, line) in &self.by_prefix {
-            for (user, _) in line.watchers.iter().filter(|(_, claims)| **claims > 0) {
-                by_user.entry(user).or_default().push((line.weight, prefix));
+        for (prefix, wait_queue) in &self.by_prefix {
+            for (user, _) in wait_queue
+                .watchers
+                .iter()
+                .filter(|(_, claims)| **claims > 0)
+            {
+                by_user
+                    .entry(user)
+                    .or_default()
+                    .push((wait_queue.weight, prefix));
             }
         }
         let mut excess = BTreeMap::<String, BTreeSet<Bytes>>::new();
         let mut heaviest = 0;
-        for (user, mut lines) in by_user {
-            let mut total: i64 = lines.iter().map(|(weight, _)| weight).sum();
-            // Nested lines can have the same estimate. The outer one then counts as heavier.
-            lines.sort_unstable_by_key(|&(weight, prefix)| (weight, Reverse(prefix)));
-            // The rank of a line is the weight of its namespace without the heavier lines.
+        for (user, mut wait_queues) in by_user {
+            let mut total: i64 = wait_queues.iter().map(|(weight, _)| weight).sum();
+            // Nested wait queues can have the same estimate. The outer one then counts as heavier.
+            wait_queues.sort_unstable_by_key(|&(weight, prefix)| (weight, Reverse(prefix)));
+            // The rank of a wait queue is the weight of its namespace without the heavier wait
+            // queues.
             let mut by_namespace = BTreeMap::<&[u8], i64>::new();
-            let ranked = lines.into_iter().map(|(weight, prefix)| {
+            let ranked = wait_queues.into_iter().map(|(weight, prefix)| {
                 let rank = by_namespace.entry(namespace_or_folder(prefix)).or_default();
                 *rank += weight;
                 (Reverse(*rank), weight, prefix)
@@ -220,8 +233,8 @@ impl LocalContenders {
             }
             heaviest = heaviest.max(total);
         }
-        // The claims in these lines leave in steps, and the lines can grow meanwhile.
-        self.room = if excess.is_empty() {
+        // The claims in these wait queues leave in steps, and the wait queues can grow meanwhile.
+        self.capacity = if excess.is_empty() {
             (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER)
         } else {
             CHECKED_AFTER
@@ -229,16 +242,16 @@ impl LocalContenders {
         excess
     }
 
-    /// Estimates the weights of all lines without reading them, because changes were missed.
+    /// Estimates the weights of all wait queues without reading them, because changes were missed.
     pub(crate) fn estimate_weights(&mut self, reader: &Reader) {
-        for (prefix, line) in &mut self.by_prefix {
-            line.weight = line.weight.max(
+        for (prefix, wait_queue) in &mut self.by_prefix {
+            wait_queue.weight = wait_queue.weight.max(
                 reader
                     .size_within(&KeyRange::prefix(prefix.clone()))
                     .weight(),
             );
         }
-        self.room = -1;
+        self.capacity = -1;
     }
 
     /// Reads everything again.
@@ -246,18 +259,18 @@ impl LocalContenders {
         let prefixes: Vec<Bytes> = self.by_prefix.keys().cloned().collect();
         prefixes
             .iter()
-            .try_for_each(|prefix| self.read_line(prefix, reader))?;
+            .try_for_each(|prefix| self.read_wait_queue(prefix, reader))?;
         let limits: Vec<(Bytes, Bytes)> = self
             .limits
             .iter()
-            .map(|(key, at)| (key.clone(), at.line.clone()))
+            .map(|(key, at)| (key.clone(), at.wait_queue.clone()))
             .collect();
         limits
             .iter()
-            .try_for_each(|(key, line)| self.read_limit(key, line, reader))
+            .try_for_each(|(key, wait_queue)| self.read_limit(key, wait_queue, reader))
     }
 
-    fn read_line(&mut self, prefix: &Bytes, reader: &Reader) -> Result<(), ReadError> {
+    fn read_wait_queue(&mut self, prefix: &Bytes, reader: &Reader) -> Result<(), ReadError> {
         debug_assert!(
             prefix.ends_with(b"/"),
             "`follow` finds only prefixes that end with a slash"
@@ -272,33 +285,43 @@ impl LocalContenders {
             }
             let ended = read.kvs.iter().filter(|kv| recipes::is_ended(&kv.value));
             let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
-            let line = self
+            let wait_queue = self
                 .by_prefix
                 .entry(Bytes::copy_from_slice(prefix))
                 .or_default();
-            (line.queue, line.ended, line.as_of, line.moved) = (queue, ended, read.revision, true);
-            line.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
-            self.room -= line.weight;
+            (
+                wait_queue.queue,
+                wait_queue.ended,
+                wait_queue.as_of,
+                wait_queue.moved,
+            ) = (queue, ended, read.revision, true);
+            wait_queue.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
+            self.capacity -= wait_queue.weight;
             Ok(())
         };
         if is_short {
             replace()
         } else {
-            beside_other_tasks(replace)
+            block_in_place(replace)
         }
     }
 
-    fn read_limit(&mut self, key: &Bytes, line: &Bytes, reader: &Reader) -> Result<(), ReadError> {
+    fn read_limit(
+        &mut self,
+        key: &Bytes,
+        wait_queue: &Bytes,
+        reader: &Reader,
+    ) -> Result<(), ReadError> {
         let read = reader.range(&RangeRequest::new(KeyRange::Single(key.clone())))?;
         let limit = read.kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
         let at = LimitAt {
             limit,
             as_of: read.revision,
-            line: Bytes::copy_from_slice(line),
+            wait_queue: Bytes::copy_from_slice(wait_queue),
         };
         self.limits.insert(Bytes::copy_from_slice(key), at);
-        if let Some(line) = self.by_prefix.get_mut(line) {
-            line.moved = true;
+        if let Some(wait_queue) = self.by_prefix.get_mut(wait_queue) {
+            wait_queue.moved = true;
         }
         Ok(())
     }
@@ -321,14 +344,14 @@ impl LocalContenders {
         if let Some(at) = self.limits.get_mut(key).filter(|at| revision > at.as_of) {
             at.limit =
                 (event.kind == EventKind::Put).then(|| SemaphoreLimit::read(&event.kv.value));
-            touched.insert(at.line.clone());
+            touched.insert(at.wait_queue.clone());
         }
-        let follow = |prefix: &Bytes, line: &mut Contenders| {
-            if revision > line.as_of {
+        let follow = |prefix: &Bytes, wait_queue: &mut Contenders| {
+            if revision > wait_queue.as_of {
                 let growth = DataSize::step(event).weight();
-                line.weight += growth;
-                self.room -= growth.max(0);
-                if line.follow(event) || key.starts_with(&sharers(prefix)) {
+                wait_queue.weight += growth;
+                self.capacity -= growth.max(0);
+                if wait_queue.follow(event) || key.starts_with(&sharers(prefix)) {
                     touched.insert(prefix.clone());
                 }
             }

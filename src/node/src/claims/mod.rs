@@ -39,23 +39,25 @@ use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Locks;
 
 impl Locks<'_> {
-    /// Refuses a line as [`Self::check_wait_queues`] does.
+    /// Refuses a wait queue as [`Self::check_wait_queues`] does.
     ///
     /// # Errors
     ///
-    /// [`Rejection::RequestTooLarge`]; see [`Error`].
+    /// [`Rejection::RequestTooLarge`]: too many keys or too much data; do not propose the command.
+    /// [`Error::Fault`]: the store cannot be read; use another member.
     pub fn check_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
         self.check_wait_queues(identity, once(prefix))
     }
 
-    /// Refuses lines that have more than [`WAIT_QUEUE_KEYS_MAX`](crate::WAIT_QUEUE_KEYS_MAX) keys
-    /// together. Call it before a command that reads all keys with these prefixes. A line that the
-    /// client may not read does not count, because the response would show its size. The command
-    /// refuses that line.
+    /// Refuses wait queues that have more than [`WAIT_QUEUE_KEYS_MAX`](crate::WAIT_QUEUE_KEYS_MAX)
+    /// keys together. Call it before a command that reads all keys with these prefixes. A wait
+    /// queue that the client may not read does not count, because the response would show its size.
+    /// The command refuses that wait queue.
     ///
     /// # Errors
     ///
-    /// [`Rejection::RequestTooLarge`]; see [`Error`].
+    /// [`Rejection::RequestTooLarge`]: too many keys or too much data; do not propose the command.
+    /// [`Error::Fault`]: the store cannot be read; use another member.
     pub fn check_wait_queues<'l>(
         self,
         identity: &Identity,
@@ -70,7 +72,9 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read).
+    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
+    /// authenticate. [`Rejection::PermissionDenied`]: it lacks a right to the claim; refuse the
+    /// request.
     pub fn permit_claim(self, identity: &Identity, claim: &Claim) -> Result<(), Rejection> {
         self.handle
             .auth()
@@ -83,7 +87,9 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn claim_of(
         self,
         identity: &Identity,
@@ -98,7 +104,9 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn known_claim_of(
         self,
         identity: &Identity,
@@ -111,8 +119,8 @@ impl Locks<'_> {
         Ok(found.map(|(claim, _)| claim))
     }
 
-    /// The fencing token that a claim has while it holds, by the local state. It works for lines of
-    /// any length.
+    /// The fencing token that a claim has while it holds, by the local state. It works for wait
+    /// queues of any length.
     pub async fn token_of(
         self,
         identity: &Identity,
@@ -133,7 +141,9 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. An owner that loses its
+    /// rights while it waits can lose the claim too. [`Error::Unavailable`] or [`Error::Fault`]:
+    /// this member cannot serve the read; retry with backoff, or at another member.
     pub async fn wait(
         self,
         identity: &Identity,
@@ -198,7 +208,9 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn wait_until_decided(self, identity: &Identity, claim: &Claim) -> Result<(), Error> {
         // After a channel has closed, the next request returns the reason, if it still applies.
         loop {
@@ -263,11 +275,14 @@ impl Locks<'_> {
                 .unwrap_or(Err(Unavailable::TooManyRequests.into()))
         });
         if let Ok(Err(error)) = given_back.await {
-            tracing::warn!(%error, "a client that has lost the right to a claim keeps it until the session ends");
+            tracing::warn!(
+                %error,
+                "a client that has lost the right to a claim keeps it until the session ends"
+            );
         }
     }
 
-    /// Refuses a client that may not read all keys of a line.
+    /// Refuses a client that may not read all keys of a wait queue.
     fn permit_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
         self.handle
             .auth()
@@ -318,7 +333,8 @@ impl Locks<'_> {
         Ok(Some((claim, watched)))
     }
 
-    /// Reads the keys of a claim, but not its lines. So the status of the result is not valid.
+    /// Reads the keys of a claim, but not its wait queues. So the status of the result is not
+    /// valid.
     async fn read_claim(
         self,
         identity: &Identity,
@@ -342,7 +358,7 @@ impl Locks<'_> {
             return Ok(None);
         };
         let targets = resource.targets(&ClaimRecord::read(&record.value));
-        // A client can have written the record, and the waiters task reads its lines with all
+        // A client can have written the record, and the waiters task reads its wait queues with all
         // rights.
         targets
             .iter()
@@ -389,7 +405,7 @@ impl Locks<'_> {
         )))
     }
 
-    /// Returns the first claim of the line in which a claim waits.
+    /// Returns the first claim of the wait queue in which a claim waits.
     async fn first_in_queue(
         self,
         identity: &Identity,

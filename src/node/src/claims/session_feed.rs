@@ -13,21 +13,21 @@ use recipes::RecordBound;
 use recipes::names::NOTICES;
 use tokio::sync::mpsc;
 
-/// Maximum number of facts in one feed that its reader has not taken.
-const FACTS_MAX: usize = 256;
+/// Maximum number of events in one feed that its reader has not taken.
+const EVENTS_MAX: usize = 256;
 
-/// Maximum memory of the keys of one fact, in bytes. A notice of this size is large.
-const FACT_BYTES_MAX: usize = 4096;
+/// Maximum memory of the keys of one event, in bytes. A notice of this size is large.
+const EVENT_BYTES_MAX: usize = 4096;
 
 /// Memory of a key besides its bytes.
 const KEY_BYTES: usize = 32;
 
-/// Number of facts not taken from which a large notice ends a feed.
-const LARGE_FACTS_MAX: usize = 8;
+/// Number of events not taken from which a large notice ends a feed.
+const LARGE_EVENTS_MAX: usize = 8;
 
 /// An event of a session.
 #[derive(Clone, Debug)]
-pub enum SessionFact {
+pub enum SessionEvent {
     /// A revision that attached keys to its lease or detached them.
     Changed(Arc<SessionChange>),
     /// Its remaining life was shortened until the next renewal, or the leader has saved it in the
@@ -49,7 +49,7 @@ pub enum SessionFact {
 /// their memory with whole requests.
 #[derive(Debug, Default)]
 pub struct SessionChange {
-    /// The changed keys, until they exceed [`FACT_BYTES_MAX`].
+    /// The changed keys, until they exceed [`EVENT_BYTES_MAX`].
     keys: Vec<Bytes>,
     /// Memory of all changed keys.
     bytes: usize,
@@ -62,7 +62,7 @@ impl SessionChange {
     /// true for all prefixes.
     #[must_use]
     pub fn touches(&self, prefix: &[u8]) -> bool {
-        self.bytes > FACT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
+        self.bytes > EVENT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
     }
 
     /// The value of the notice that was written at this key.
@@ -78,14 +78,14 @@ impl SessionChange {
         let key = &event.kv.key;
         let value = &event.kv.value;
         self.bytes += KEY_BYTES + key.len();
-        if self.bytes <= FACT_BYTES_MAX {
+        if self.bytes <= EVENT_BYTES_MAX {
             self.keys.push(Bytes::copy_from_slice(key));
         }
         // Any writer of the namespace can replace a notice with a key that is not on the lease.
         let is_notice = event.kind == EventKind::Put
             && event.kv.lease == lease
             && namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
-            && key.len() <= FACT_BYTES_MAX
+            && key.len() <= EVENT_BYTES_MAX
             && value.len() <= RecordBound::SMALL.bytes;
         if is_notice && self.notice.is_none() {
             self.notice = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
@@ -95,26 +95,26 @@ impl SessionChange {
     fn has_large_notice(&self) -> bool {
         self.notice
             .as_ref()
-            .is_some_and(|(key, value)| key.len() + value.len() >= FACT_BYTES_MAX)
+            .is_some_and(|(key, value)| key.len() + value.len() >= EVENT_BYTES_MAX)
     }
 }
 
-/// Events of one session, in order. It ends after [`SessionFact::Ended`], or because events were
+/// Events of one session, in order. It ends after [`SessionEvent::Ended`], or because events were
 /// missed.
-pub type SessionFeed = mpsc::Receiver<SessionFact>;
+pub type SessionFeed = mpsc::Receiver<SessionEvent>;
 
 /// Feeds of all sessions that clients of this member follow.
 #[derive(Debug, Default)]
 pub(crate) struct SessionFeeds {
-    by_lease: BTreeMap<LeaseId, Vec<mpsc::Sender<SessionFact>>>,
+    by_lease: BTreeMap<LeaseId, Vec<mpsc::Sender<SessionEvent>>>,
 }
 
 impl SessionFeeds {
     /// Opens a feed of the events from now on.
     pub(crate) fn open(&mut self, lease: LeaseId) -> SessionFeed {
-        let (sender, facts) = mpsc::channel(FACTS_MAX);
+        let (sender, apply_events) = mpsc::channel(EVENTS_MAX);
         self.by_lease.entry(lease).or_default().push(sender);
-        facts
+        apply_events
     }
 
     pub(crate) fn follow(&mut self, batch: &AppliedBatch) {
@@ -127,17 +127,17 @@ impl SessionFeeds {
         for change in &batch.leases {
             match *change {
                 LeaseChange::Revoked { id } => {
-                    self.notify(id, &SessionFact::Ended);
+                    self.notify(id, &SessionEvent::Ended);
                     self.by_lease.remove(&id);
                 }
                 LeaseChange::Checkpointed {
                     id,
                     remaining: remaining @ 1..,
                 } => {
-                    self.notify(id, &SessionFact::Shortened { remaining });
+                    self.notify(id, &SessionEvent::Shortened { remaining });
                 }
                 LeaseChange::TtlChanged { id, ttl } => {
-                    self.notify(id, &SessionFact::TtlChanged { ttl })
+                    self.notify(id, &SessionEvent::TtlChanged { ttl })
                 }
                 LeaseChange::Checkpointed { .. } | LeaseChange::Granted { .. } => {}
             }
@@ -159,17 +159,17 @@ impl SessionFeeds {
             }
         }
         for (lease, change) in by_lease {
-            self.notify(lease, &SessionFact::Changed(Arc::new(change)));
+            self.notify(lease, &SessionEvent::Changed(Arc::new(change)));
         }
     }
 
     /// Sends an event to all feeds of a lease. A feed that is full or has no reader ends.
-    fn notify(&mut self, lease: LeaseId, fact: &SessionFact) {
-        let is_large = matches!(fact, SessionFact::Changed(change) if change.has_large_notice());
+    fn notify(&mut self, lease: LeaseId, event: &SessionEvent) {
+        let is_large = matches!(event, SessionEvent::Changed(change) if change.has_large_notice());
         if let Some(feeds) = self.by_lease.get_mut(&lease) {
             feeds.retain(|feed| {
-                let is_full = is_large && FACTS_MAX - feed.capacity() >= LARGE_FACTS_MAX;
-                !is_full && feed.try_send(fact.clone()).is_ok()
+                let is_full = is_large && EVENTS_MAX - feed.capacity() >= LARGE_EVENTS_MAX;
+                !is_full && feed.try_send(event.clone()).is_ok()
             });
         }
     }
@@ -251,19 +251,19 @@ mod tests {
         ));
         feeds.follow(&batch(vec![], vec![LeaseChange::TtlChanged { id, ttl: 5 }]));
         feeds.follow(&batch(vec![], vec![LeaseChange::Revoked { id }]));
-        let Some(SessionFact::Changed(change)) = feed.recv().await else {
+        let Some(SessionEvent::Changed(change)) = feed.recv().await else {
             panic!("a change")
         };
         assert!(change.touches(b"k7") && !change.touches(b"k8"));
         assert!(matches!(
             feed.recv().await,
-            Some(SessionFact::Shortened { remaining: 2 })
+            Some(SessionEvent::Shortened { remaining: 2 })
         ));
         assert!(matches!(
             feed.recv().await,
-            Some(SessionFact::TtlChanged { ttl: 5 })
+            Some(SessionEvent::TtlChanged { ttl: 5 })
         ));
-        assert!(matches!(feed.recv().await, Some(SessionFact::Ended)));
+        assert!(matches!(feed.recv().await, Some(SessionEvent::Ended)));
         assert!(feed.recv().await.is_none());
         assert!(feeds.by_lease.is_empty());
     }
@@ -279,10 +279,10 @@ mod tests {
         let large = batch(events, vec![]);
         feeds.follow(&large);
         assert_eq!(Arc::strong_count(&large.changes[0].events), 1);
-        let Ok(SessionFact::Changed(change)) = feed.try_recv() else {
+        let Ok(SessionEvent::Changed(change)) = feed.try_recv() else {
             panic!("a change")
         };
-        assert!(change.keys.len() <= FACT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
+        assert!(change.keys.len() <= EVENT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
         assert_eq!(change.notice(b"/a/_notices/7").map(<[u8]>::len), Some(3));
         assert_eq!(change.notice(b"/b/_notices/7"), None);
     }
@@ -299,7 +299,7 @@ mod tests {
             }],
             vec![],
         ));
-        let Ok(SessionFact::Changed(change)) = feed.try_recv() else {
+        let Ok(SessionEvent::Changed(change)) = feed.try_recv() else {
             panic!("a change")
         };
         assert_eq!(change.notice(b"/a/_notices/7"), None);
@@ -309,24 +309,24 @@ mod tests {
     fn a_feed_keeps_few_large_notices() {
         let mut feeds = SessionFeeds::default();
         let feed = feeds.open(LeaseId::new(7));
-        for _ in 0..=LARGE_FACTS_MAX {
+        for _ in 0..=LARGE_EVENTS_MAX {
             feeds.follow(&batch(
-                vec![put_at("/a/_notices/7", FACT_BYTES_MAX, 7)],
+                vec![put_at("/a/_notices/7", EVENT_BYTES_MAX, 7)],
                 vec![],
             ));
         }
         assert!(feed.is_closed());
-        assert_eq!(feed.len(), LARGE_FACTS_MAX);
+        assert_eq!(feed.len(), LARGE_EVENTS_MAX);
     }
 
     #[tokio::test]
     async fn a_feed_that_nobody_reads_in_time_ends_instead_of_growing() {
         let mut feeds = SessionFeeds::default();
         let mut feed = feeds.open(LeaseId::new(7));
-        for _ in 0..=FACTS_MAX {
+        for _ in 0..=EVENTS_MAX {
             feeds.follow(&batch(vec![put(7)], vec![]));
         }
-        for _ in 0..FACTS_MAX {
+        for _ in 0..EVENTS_MAX {
             assert!(feed.recv().await.is_some());
         }
         assert!(feed.recv().await.is_none());

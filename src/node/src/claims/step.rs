@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 
 use crate::claims::local_contenders::FollowedClaim;
 
-/// Number of places that the task handles in one step: about 50 ms on a slow machine.
-pub(super) const STEP_PLACES: usize = 4096;
+/// Number of targets that the task handles in one step: about 50 ms on a slow machine.
+pub(super) const STEP_TARGETS: usize = 4096;
 
-/// The places that the task has handled for one batch of changes. Each user has its own limit, so
+/// The targets that the task has handled for one batch of changes. Each user has its own limit, so
 /// no user delays the hand-overs of another.
 #[derive(Debug, Default)]
 pub(super) struct Step(BTreeMap<String, usize>);
 
 impl Step {
-    /// Counts the places of a claim. Returns false if its user has reached [`STEP_PLACES`].
+    /// Counts the targets of a claim. Returns false if its user has reached [`STEP_TARGETS`].
     pub(super) fn admit(&mut self, claim: &FollowedClaim) -> bool {
-        let Some(places) = self.0.get_mut(&claim.user) else {
-            self.0.insert(claim.user.clone(), claim.places.len());
+        let Some(permits) = self.0.get_mut(&claim.user) else {
+            self.0.insert(claim.user.clone(), claim.targets.len());
             return true;
         };
-        let is_admitted = *places < STEP_PLACES;
-        *places += claim.places.len();
+        let is_admitted = *permits < STEP_TARGETS;
+        *permits += claim.targets.len();
         is_admitted
     }
 }

@@ -10,14 +10,14 @@
 //! Invariants: a claim is in the `waiting` of each of its resources while its last notification was
 //! that it waits; a claim that was notified of its loss is no longer followed.
 //!
-//! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims
-//! in the heaviest lines.
+//! The wait queues of one user have a limit. Beyond it, the task closes the channels of the user's
+//! claims in the heaviest wait queues.
 //!
 //! One change can decide or end a hundred thousand claims. The task handles the first ones at once,
 //! and leaves the others to its sweep.
 //!
-//! The task answers the requests of all users in their order, and may read long lines for each. So
-//! the queued requests of one user have a limit too.
+//! The task responds to the requests of all users in their order, and may read long wait queues for
+//! each. So the queued requests of one user have a limit too.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,10 +28,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{beside_other_tasks, in_own_task, send_to_shared};
+use consensus::{block_in_place, in_own_task, send_to_shared};
 use futures::FutureExt;
 use model::{AppliedBatch, Event, EventKind, KeyRange, LeaseId, Revision};
-use recipes::{ClaimStatus, Place};
+use recipes::{ClaimStatus, ClaimTarget};
 use state::{PrefixSearch, Reader};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch as latest};
 use tokio::task::yield_now;
@@ -39,11 +39,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::claims::local_contenders::{FollowedClaim, LocalContenders};
 use crate::claims::session_feed::{SessionFeed, SessionFeeds};
-use crate::claims::step::{STEP_PLACES, Step};
+use crate::claims::step::{STEP_TARGETS, Step};
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::handle::KEYS_AT_ONCE;
-use crate::inbox::{Fact, FactReceiver};
+use crate::inbox::{ApplyEvent, ApplyEventReceiver};
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
@@ -51,15 +51,15 @@ use crate::tasks::Tasks;
 /// Maximum number of queued requests for the task.
 const REQUESTS_MAX: usize = 4096;
 
-/// Maximum weight of the lines in the queued requests of one user, with authentication. One request
-/// always fits.
+/// Maximum weight of the wait queues in the queued requests of one user, with authentication. One
+/// request always fits.
 const QUEUED_WEIGHT_MAX: u32 = if cfg!(test) { 1_000 } else { 20_000 };
 
-/// Weight of each of these lines in addition to its estimate, which lacks the edges.
-const LINE_WEIGHT: i64 = 100;
+/// Weight of each of these wait queues in addition to its estimate, which lacks the edges.
+const WAIT_QUEUE_WEIGHT: i64 = 100;
 
-/// Duration of an answer after which its user pauses for the same time.
-const LONG_ANSWER: Duration = Duration::from_millis(5);
+/// Duration of a response after which its user pauses for the same time.
+const LONG_RESPONSE: Duration = Duration::from_millis(5);
 
 /// Number of waiting claims at the front that are notified of each move at once; the others are
 /// notified once a second.
@@ -81,7 +81,7 @@ pub(crate) struct ClaimWatch {
     /// State of the claim. The channel closes after `None`, and also for [`TOO_MANY_CONTENDERS`]
     /// and when the member stops.
     pub(crate) state: latest::Receiver<ClaimState>,
-    /// Key of the first claim in the line in which it waits.
+    /// Key of the first claim in the wait queue in which it waits.
     pub(crate) head: Option<Bytes>,
 }
 
@@ -114,12 +114,12 @@ pub(crate) enum NotifyOn {
 enum Request {
     Claim {
         claim: ClaimToWatch,
-        answer: oneshot::Sender<Result<ClaimWatch, Error>>,
-        turn: Option<OwnedSemaphorePermit>,
+        reply: oneshot::Sender<Result<ClaimWatch, Error>>,
+        permit: Option<OwnedSemaphorePermit>,
     },
     Session {
         lease: LeaseId,
-        answer: oneshot::Sender<SessionFeed>,
+        reply: oneshot::Sender<SessionFeed>,
     },
 }
 
@@ -128,7 +128,7 @@ enum Request {
 pub(crate) struct WaitersHandle {
     requests: mpsc::Sender<Request>,
     /// The [weight](QUEUED_WEIGHT_MAX) that each user may still add to the requests.
-    turns: Arc<KeyedSemaphore>,
+    permits: Arc<KeyedSemaphore>,
     reader: Reader,
 }
 
@@ -136,59 +136,59 @@ impl WaitersHandle {
     /// Follows a claim.
     pub(crate) async fn watch(&self, claim: ClaimToWatch) -> Result<ClaimWatch, Error> {
         if claim.claim.user.is_empty() {
-            return self.ask(claim, None).await;
+            return self.send_request(claim, None).await;
         }
-        let turns = self.turns.of(claim.claim.user.as_bytes());
+        let permits = self.permits.of(claim.claim.user.as_bytes());
         let weight = self.queued_weight(&claim.claim);
-        if let Ok(turn) = Arc::clone(&turns).try_acquire_many_owned(weight) {
-            return self.ask(claim, Some(turn)).await;
+        if let Ok(permit) = Arc::clone(&permits).try_acquire_many_owned(weight) {
+            return self.send_request(claim, Some(permit)).await;
         }
         let handle = self.clone();
-        let in_turn = async move {
+        let with_permit = async move {
             handle
-                .ask(claim, turns.acquire_many_owned(weight).await.ok())
+                .send_request(claim, permits.acquire_many_owned(weight).await.ok())
                 .await
         };
         // On the heap, because each request has this future.
-        Box::pin(in_own_task(in_turn)).await
+        Box::pin(in_own_task(with_permit)).await
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         claim: ClaimToWatch,
-        turn: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Result<ClaimWatch, Error> {
-        let (answer, answered) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let request = Request::Claim {
             claim,
-            answer,
-            turn,
+            reply,
+            permit,
         };
         send_to_shared(&self.requests, request)
             .await
             .map_err(|_| Unavailable::Stopped)?;
-        answered.await.map_err(|_| Unavailable::Stopped)?
+        response.await.map_err(|_| Unavailable::Stopped)?
     }
 
     /// The part of [`QUEUED_WEIGHT_MAX`] that a request for this claim takes.
     fn queued_weight(&self, claim: &FollowedClaim) -> u32 {
-        let weight_of = |place: &Place| {
-            let line = KeyRange::prefix(place.line().clone());
-            LINE_WEIGHT
-                + self.reader.size_within(&line).weight()
-                + self.reader.garbage_within(&line)
+        let weight_of = |target: &ClaimTarget| {
+            let wait_queue = KeyRange::prefix(target.wait_queue().clone());
+            WAIT_QUEUE_WEIGHT
+                + self.reader.size_within(&wait_queue).weight()
+                + self.reader.garbage_within(&wait_queue)
         };
-        let weight: i64 = claim.places.iter().map(weight_of).sum();
+        let weight: i64 = claim.targets.iter().map(weight_of).sum();
         u32::try_from(weight).map_or(QUEUED_WEIGHT_MAX, |weight| weight.min(QUEUED_WEIGHT_MAX))
     }
 
-    /// Opens a feed of a session. It begins at a revision before the answer.
+    /// Opens a feed of a session. It begins at a revision before the response.
     pub(crate) async fn follow_session(&self, lease: LeaseId) -> Result<SessionFeed, Error> {
-        let (answer, answered) = oneshot::channel();
-        send_to_shared(&self.requests, Request::Session { lease, answer })
+        let (reply, response) = oneshot::channel();
+        send_to_shared(&self.requests, Request::Session { lease, reply })
             .await
             .map_err(|_| Unavailable::Stopped)?;
-        Ok(answered.await.map_err(|_| Unavailable::Stopped)?)
+        Ok(response.await.map_err(|_| Unavailable::Stopped)?)
     }
 }
 
@@ -204,7 +204,7 @@ struct Waiter {
 pub(crate) struct Waiters {
     contenders: LocalContenders,
     waiters: BTreeMap<Arc<FollowedClaim>, Waiter>,
-    /// The same claims, by the keys of their places.
+    /// The same claims, by the keys of their targets.
     by_key: BTreeMap<Bytes, BTreeSet<Arc<FollowedClaim>>>,
     /// Prefixes with moves whose waiting claims the sweep has not yet added to `due`.
     moved: BTreeSet<Bytes>,
@@ -216,24 +216,36 @@ pub(crate) struct Waiters {
     feeds: SessionFeeds,
     reader: Reader,
     metrics: Arc<Metrics>,
-    facts: FactReceiver,
+    apply_events: ApplyEventReceiver,
     requests: mpsc::Receiver<Request>,
 }
 
-/// Spawns the task, which follows `facts`.
-pub(crate) fn spawn(context: &Context, facts: FactReceiver, tasks: &mut Tasks) -> WaitersHandle {
-    let (handle, waiters) = waiters(context.reader.clone(), Arc::clone(&context.metrics), facts);
+/// Spawns the task, which follows `apply_events`.
+pub(crate) fn spawn(
+    context: &Context,
+    apply_events: ApplyEventReceiver,
+    tasks: &mut Tasks,
+) -> WaitersHandle {
+    let (handle, waiters) = waiters(
+        context.reader.clone(),
+        Arc::clone(&context.metrics),
+        apply_events,
+    );
     tasks.spawn("recipe waiters", waiters.run());
     handle
 }
 
 /// The task and its handle.
-fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (WaitersHandle, Waiters) {
+fn waiters(
+    reader: Reader,
+    metrics: Arc<Metrics>,
+    apply_events: ApplyEventReceiver,
+) -> (WaitersHandle, Waiters) {
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
-    let turns = Arc::new(KeyedSemaphore::new(QUEUED_WEIGHT_MAX as usize));
+    let permits = Arc::new(KeyedSemaphore::new(QUEUED_WEIGHT_MAX as usize));
     let handle = WaitersHandle {
         requests: sender,
-        turns,
+        permits,
         reader: reader.clone(),
     };
     let waiters = Waiters {
@@ -246,7 +258,7 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
         feeds: SessionFeeds::default(),
         reader,
         metrics,
-        facts,
+        apply_events,
         requests,
     };
     (handle, waiters)
@@ -260,18 +272,18 @@ impl Waiters {
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut next = None;
         loop {
-            // The apply worker answers a client before this task has the change, so a request can
-            // be ahead of it.
+            // The apply worker responds to a client before this task has the change, so a request
+            // can be ahead of it.
             if let Some(request) = next.take_if(|request| !self.is_behind(request)) {
-                self.answer(request);
+                self.respond(request);
             }
             tokio::select! {
                 biased;
-                fact = self.facts.recv() => match fact {
-                    Some(Fact::Applied(batch)) => self.follow(&batch),
-                    Some(Fact::Missed) => {
-                        beside_other_tasks(|| self.look_at_state());
-                        self.answer_queued(&mut next);
+                event = self.apply_events.recv() => match event {
+                    Some(ApplyEvent::Applied(batch)) => self.follow(&batch),
+                    Some(ApplyEvent::Missed) => {
+                        block_in_place(|| self.resync());
+                        self.respond_to_queued(&mut next);
                     }
                     None => return,
                 },
@@ -287,15 +299,15 @@ impl Waiters {
         }
     }
 
-    /// Answers the queued requests up to one that is ahead of this task. Otherwise they would wait
-    /// as long as the task keeps missing changes.
-    fn answer_queued(&mut self, next: &mut Option<Request>) {
+    /// Responds to the queued requests up to one that is ahead of this task. Otherwise they would
+    /// wait as long as the task keeps missing changes.
+    fn respond_to_queued(&mut self, next: &mut Option<Request>) {
         for _ in 0..REQUESTS_MAX {
             *next = next.take().or_else(|| self.requests.try_recv().ok());
             let Some(request) = next.take_if(|request| !self.is_behind(request)) else {
                 return;
             };
-            self.answer(request);
+            self.respond(request);
         }
     }
 
@@ -304,28 +316,28 @@ impl Waiters {
             Request::Claim {
                 claim: ClaimToWatch { claim, seen_at, .. },
                 ..
-            } => self.contenders.is_behind(&claim.places, *seen_at),
+            } => self.contenders.is_behind(&claim.targets, *seen_at),
             Request::Session { .. } => false,
         }
     }
 
-    /// Answers a request, unless its client has gone.
-    fn answer(&mut self, request: Request) {
+    /// Responds to a request, unless its client has gone.
+    fn respond(&mut self, request: Request) {
         match request {
-            Request::Claim { answer, .. } if answer.is_closed() => {}
+            Request::Claim { reply, .. } if reply.is_closed() => {}
             Request::Claim {
                 claim,
-                answer,
-                turn,
+                reply,
+                permit,
             } => {
                 let begun = Instant::now();
-                drop(answer.send(self.register(claim)));
+                drop(reply.send(self.register(claim)));
                 let duration = begun.elapsed();
-                if let Some(turn) = turn.filter(|_| duration >= LONG_ANSWER) {
-                    tokio::spawn(sleep(duration).map(|()| drop(turn)));
+                if let Some(permit) = permit.filter(|_| duration >= LONG_RESPONSE) {
+                    tokio::spawn(sleep(duration).map(|()| drop(permit)));
                 }
             }
-            Request::Session { lease, answer } => drop(answer.send(self.feeds.open(lease))),
+            Request::Session { lease, reply } => drop(reply.send(self.feeds.open(lease))),
         }
     }
 
@@ -361,15 +373,16 @@ impl Waiters {
             return Ok(watched);
         }
         let claim = Arc::new(claim);
-        for place in &claim.places {
+        for target in &claim.targets {
             self.by_key
-                .entry(place.key(claim.lease))
+                .entry(target.key(claim.lease))
                 .or_default()
                 .insert(Arc::clone(&claim));
-            if let (Some(ClaimStatus::Queued { .. }), Some(line)) =
-                (state, self.contenders.by_prefix.get_mut(place.line()))
-            {
-                line.waiting.insert(Arc::clone(&claim));
+            if let (Some(ClaimStatus::Queued { .. }), Some(wait_queue)) = (
+                state,
+                self.contenders.by_prefix.get_mut(target.wait_queue()),
+            ) {
+                wait_queue.waiting.insert(Arc::clone(&claim));
             }
         }
         let waiter = Waiter {
@@ -387,18 +400,18 @@ impl Waiters {
         }
     }
 
-    /// Stops following the claims in the heaviest lines of each user who is above the limit.
+    /// Stops following the claims in the heaviest wait queues of each user who is above the limit.
     fn keep_limit(&mut self) {
         if !self.contenders.needs_check() {
             return;
         }
-        beside_other_tasks(|| {
+        block_in_place(|| {
             let excess = self.contenders.take_excess();
             let is_excess = |claim: &&Arc<FollowedClaim>| {
-                let mut lines = claim.places.iter().flat_map(Place::lines);
-                excess
-                    .get(&claim.user)
-                    .is_some_and(|excess| lines.any(|line| excess.contains(&line)))
+                let mut wait_queues = claim.targets.iter().flat_map(ClaimTarget::wait_queues);
+                excess.get(&claim.user).is_some_and(|excess| {
+                    wait_queues.any(|wait_queue| excess.contains(&wait_queue))
+                })
             };
             self.leave(self.waiters.keys().filter(is_excess).cloned().collect());
         });
@@ -406,11 +419,16 @@ impl Waiters {
 
     /// The first key of a queue that this claim waits in.
     fn first_before(&self, claim: &FollowedClaim) -> Option<Bytes> {
-        let first = |place: &Place| {
-            let head = self.contenders.by_prefix.get(place.line())?.queue.head()?;
-            Some(head.key.clone()).filter(|head| *head != place.key(claim.lease))
+        let first = |target: &ClaimTarget| {
+            let head = self
+                .contenders
+                .by_prefix
+                .get(target.wait_queue())?
+                .queue
+                .head()?;
+            Some(head.key.clone()).filter(|head| *head != target.key(claim.lease))
         };
-        claim.places.iter().find_map(first)
+        claim.targets.iter().find_map(first)
     }
 
     fn follow(&mut self, batch: &AppliedBatch) {
@@ -421,7 +439,7 @@ impl Waiters {
             .sum::<usize>()
             > KEYS_AT_ONCE
         {
-            beside_other_tasks(|| self.follow_events(batch));
+            block_in_place(|| self.follow_events(batch));
         } else {
             self.follow_events(batch);
         }
@@ -460,8 +478,8 @@ impl Waiters {
         let mut waiting_sets = BTreeSet::new();
         for prefix in touched {
             self.notify_front(&prefix, &mut waiting_sets, &mut step);
-            if let Some(line) = self.contenders.by_prefix.get_mut(&prefix) {
-                line.moved = true;
+            if let Some(wait_queue) = self.contenders.by_prefix.get_mut(&prefix) {
+                wait_queue.moved = true;
             }
         }
     }
@@ -478,10 +496,10 @@ impl Waiters {
         let mut after = Bound::Unbounded;
         let mut still_waiting = 0;
         while still_waiting < NOTIFIED_AT_ONCE {
-            let Some(line) = self.contenders.by_prefix.get(prefix) else {
+            let Some(wait_queue) = self.contenders.by_prefix.get(prefix) else {
                 return;
             };
-            let next = line
+            let next = wait_queue
                 .waiting
                 .range::<Arc<FollowedClaim>, _>((after, Bound::Unbounded))
                 .next()
@@ -494,7 +512,7 @@ impl Waiters {
                 return;
             } else if let Some(ClaimStatus::Queued { .. }) = self.notify_one(&claim) {
                 still_waiting += 1;
-                if claim.places.len() > 1 {
+                if claim.targets.len() > 1 {
                     waiting_sets.insert(Arc::clone(&claim));
                 }
             }
@@ -538,18 +556,18 @@ impl Waiters {
         self.remove_leaving();
     }
 
-    /// Removes the claims of one step from `leaving`. After the last claim, it removes the lines
-    /// that no claim needs.
+    /// Removes the claims of one step from `leaving`. After the last claim, it removes the wait
+    /// queues that no claim needs.
     fn remove_leaving(&mut self) {
-        let mut places = 0;
+        let mut targets = 0;
         while let Some(claim) = self
             .leaving
             .keys()
             .next()
-            .filter(|_| places < STEP_PLACES)
+            .filter(|_| targets < STEP_TARGETS)
             .cloned()
         {
-            places += claim.places.len();
+            targets += claim.targets.len();
             self.remove_if_leaving(&claim);
         }
         if self.leaving.is_empty() {
@@ -568,8 +586,8 @@ impl Waiters {
     fn forget(&mut self, claim: &FollowedClaim) -> Option<Waiter> {
         let waiter = self.waiters.remove(claim)?;
         stop_waiting(&mut self.contenders, claim);
-        for place in &claim.places {
-            if let Entry::Occupied(mut claims) = self.by_key.entry(place.key(claim.lease)) {
+        for target in &claim.targets {
+            if let Entry::Occupied(mut claims) = self.by_key.entry(target.key(claim.lease)) {
                 claims.get_mut().remove(claim);
                 if claims.get().is_empty() {
                     claims.remove();
@@ -581,13 +599,13 @@ impl Waiters {
     }
 
     /// Reads all contenders again and notifies all followers, because changes were missed.
-    fn look_at_state(&mut self) {
-        self.facts
+    fn resync(&mut self) {
+        self.apply_events
             .known(self.reader.applied().map(|applied| applied.index));
         self.feeds.miss();
         self.contenders.estimate_weights(&self.reader);
         self.keep_limit();
-        // The task must not read the lines that exceed the limit.
+        // The task must not read the wait queues that exceed the limit.
         while !self.leaving.is_empty() {
             self.remove_leaving();
         }
@@ -625,10 +643,10 @@ impl Waiters {
             .contenders
             .by_prefix
             .iter_mut()
-            .filter_map(|(prefix, line)| {
-                std::mem::take(&mut line.moved)
+            .filter_map(|(prefix, wait_queue)| {
+                std::mem::take(&mut wait_queue.moved)
                     .then(|| prefix.clone())
-                    .filter(|_| !line.waiting.is_empty())
+                    .filter(|_| !wait_queue.waiting.is_empty())
             });
         self.moved.extend(moved);
     }
@@ -643,16 +661,16 @@ impl Waiters {
         if !self.leaving.is_empty() {
             self.remove_leaving();
         }
-        let mut places = 0;
-        while places < STEP_PLACES {
+        let mut targets = 0;
+        while targets < STEP_TARGETS {
             if let Some(prefix) = self.moved.pop_first() {
-                let Some(line) = self.contenders.by_prefix.get(&prefix) else {
+                let Some(wait_queue) = self.contenders.by_prefix.get(&prefix) else {
                     continue;
                 };
-                places += line.waiting.len();
-                self.due.extend(line.waiting.iter().cloned());
+                targets += wait_queue.waiting.len();
+                self.due.extend(wait_queue.waiting.iter().cloned());
             } else if let Some(claim) = self.due.pop_first() {
-                places += claim.places.len();
+                targets += claim.targets.len();
                 if self.waiters.get(&claim).is_some_and(Waiter::is_queued) {
                     self.notify_one(&claim);
                 }
@@ -668,20 +686,20 @@ fn is_end(event: &Event) -> bool {
     event.kind == EventKind::Delete || recipes::is_ended(&event.kv.value)
 }
 
-/// State of a claim: that of its place with most contenders ahead.
+/// State of a claim: that of its target with most contenders ahead.
 fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> ClaimState {
     let mut state = ClaimStatus::Granted;
     let token = claim.token;
-    for place in &claim.places {
-        let key = place.key(claim.lease);
+    for target in &claim.targets {
+        let key = target.key(claim.lease);
         let is_there = contenders
             .by_prefix
-            .get(place.line())
-            .is_some_and(|line| line.has(token, &key));
+            .get(target.wait_queue())
+            .is_some_and(|wait_queue| wait_queue.has(token, &key));
         if !is_there {
             return None;
         }
-        let Ok(status) = place.status(contenders, token, &key);
+        let Ok(status) = target.status(contenders, token, &key);
         state = state.max(status);
     }
     #[cfg(feature = "seeded-bugs")]
@@ -694,9 +712,9 @@ fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> Claim
 }
 
 fn stop_waiting(contenders: &mut LocalContenders, claim: &FollowedClaim) {
-    for place in &claim.places {
-        if let Some(line) = contenders.by_prefix.get_mut(place.line()) {
-            line.waiting.remove(claim);
+    for target in &claim.targets {
+        if let Some(wait_queue) = contenders.by_prefix.get_mut(target.wait_queue()) {
+            wait_queue.waiting.remove(claim);
         }
     }
 }

@@ -18,11 +18,11 @@ tokio::task_local! {
 
 /// Runs a request, and records its waits for clients. Within the request, [`waited`] returns their
 /// total time.
-pub fn noting_waits<T>(request: impl Future<Output = T>) -> impl Future<Output = T> {
+pub fn recording_waits<T>(request: impl Future<Output = T>) -> impl Future<Output = T> {
     WAITED.scope(Cell::default(), request)
 }
 
-/// Time for which the present request has waited for clients; zero outside of [`noting_waits`].
+/// Time for which the present request has waited for clients; zero outside of [`recording_waits`].
 #[must_use]
 pub fn waited() -> Duration {
     WAITED.try_with(Cell::get).unwrap_or_default()
@@ -74,7 +74,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_waits_are_counted_and_also_those_that_are_given_up() {
         const SECOND: Duration = Duration::from_secs(1);
-        let waited = noting_waits(async {
+        let waited = recording_waits(async {
             sleep(SECOND).await;
             assert_eq!(
                 wait_for_clients(Instant::now() + SECOND, async { 7 })

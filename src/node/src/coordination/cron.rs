@@ -61,13 +61,14 @@ pub struct Cron {
 pub enum CronError {
     /// The expression has neither five fields nor a name such as `@daily`.
     #[error(
-        "cron has five fields: minute, hour, day of month, month and day of week, such as \"0 3 * * *\"; \
-         or it is @hourly, @daily, @weekly, @monthly or @yearly"
+        "cron has five fields: minute, hour, day of month, month and day of week, such as \"0 3 * \
+         * *\"; or it is @hourly, @daily, @weekly, @monthly or @yearly"
     )]
     Fields,
     /// A field is invalid.
     #[error(
-        "cron: {text:?} is wrong as {field}: use numbers from {least} to {most}, 1-5, */15, and lists of these"
+        "cron: {text:?} is wrong as {field}: use numbers from {least} to {most}, 1-5, */15, and \
+         lists of these"
     )]
     Field {
         /// Name of the field.

@@ -1,8 +1,8 @@
 //! Idempotent requests: a request that arrives several times has one effect.
 //!
-//! The client names the request. The replicated state stores the first answer under that name, and
-//! every repetition gets that answer, at any member. The answers of one hour share a few leases.
-//! The log decides their end, as for every lease.
+//! The client names the request. The replicated state stores the first response under that name,
+//! and every repetition gets that response, at any member. The responses of one hour share a few
+//! leases. The log decides their end, as for every lease.
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
@@ -12,13 +12,13 @@ use sha2::{Digest, Sha256};
 use crate::error::Error;
 use crate::handle::Handle;
 
-/// Minimum lifetime of an answer in hours.
+/// Minimum lifetime of a response in hours.
 const KEPT_HOURS: u64 = 24;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// [Weight](state::DataSize::weight) of the answers on a lease at which the member uses the next
-/// lease. One log entry deletes all answers of a lease, and other writes wait for it.
+/// [Weight](state::DataSize::weight) of the responses on a lease at which the member uses the next
+/// lease. One log entry deletes all responses of a lease, and other writes wait for it.
 const LEASE_WEIGHT_MAX: i64 = if cfg!(test) {
     2
 } else {
@@ -32,8 +32,8 @@ const HOUR_BITS: u32 = 20;
 /// Name of a request that may arrive several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestKey {
-    /// Common prefix of the answers that are counted together; ends with a slash.
-    answers: Bytes,
+    /// Common prefix of the responses that are counted together; ends with a slash.
+    responses: Bytes,
     name: String,
     /// Hash of the content of the request.
     fingerprint: [u8; 16],
@@ -41,12 +41,12 @@ pub struct RequestKey {
 
 impl RequestKey {
     /// Creates the key of a request from the client's `name` for it. `fingerprint` is a hash of its
-    /// content, which detects another request with the same name. The answer is stored below
-    /// `answers`, which ends with a slash.
+    /// content, which detects another request with the same name. The response is stored below
+    /// `responses`, which ends with a slash.
     #[must_use]
-    pub const fn new(answers: Bytes, name: String, fingerprint: [u8; 16]) -> Self {
+    pub const fn new(responses: Bytes, name: String, fingerprint: [u8; 16]) -> Self {
         Self {
-            answers,
+            responses,
             name,
             fingerprint,
         }
@@ -63,7 +63,7 @@ impl RequestKey {
     }
 
     /// Returns a command that executes `command` at most once for `identity`. Without a `command`,
-    /// it only returns an earlier answer.
+    /// it only returns an earlier response.
     pub(crate) fn once(
         &self,
         identity: &Identity,
@@ -79,14 +79,19 @@ impl RequestKey {
         })
     }
 
-    /// Returns the key of the answer. Each client has its own folder, because a new answer replaces
-    /// the oldest one in a full folder.
+    /// Returns the key of the response. Each client has its own folder, because a new response
+    /// replaces the oldest one in a full folder.
     fn record(&self, identity: &Identity) -> Bytes {
         let whose = hash(&identity.owner());
         let which = hash(&self.name);
-        [&self.answers[..], whose.as_bytes(), b"/", which.as_bytes()]
-            .concat()
-            .into()
+        [
+            &self.responses[..],
+            whose.as_bytes(),
+            b"/",
+            which.as_bytes(),
+        ]
+        .concat()
+        .into()
     }
 }
 
@@ -99,7 +104,7 @@ fn hash(name: &str) -> String {
         .collect()
 }
 
-/// Returns the leases for the answers of the hour that contains `now_ms`.
+/// Returns the leases for the responses of the hour that contains `now_ms`.
 fn leases_of_hour(now_ms: u64) -> impl Iterator<Item = LeaseId> {
     let hour = u32::try_from(now_ms / HOUR_MS % (1 << HOUR_BITS)).expect("few bits");
     (0..=u32::MAX >> HOUR_BITS)
@@ -107,9 +112,9 @@ fn leases_of_hour(now_ms: u64) -> impl Iterator<Item = LeaseId> {
 }
 
 impl Handle {
-    /// Returns the first lease of this hour with space for an answer, or the first one if all are
+    /// Returns the first lease of this hour with space for a response, or the first one if all are
     /// full.
-    pub(crate) fn lease_for_answer(&self) -> LeaseId {
+    pub(crate) fn lease_for_response(&self) -> LeaseId {
         let now_ms = self.wall_clock_ms();
         let reader = &self.context().reader;
         let with_space = leases_of_hour(now_ms)
@@ -124,30 +129,32 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`Error::KeyReused`]; see [`Error`].
-    pub async fn answered_before(
+    /// [`Error::KeyReused`]: another request had this idempotency key; choose a new one.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
+    pub async fn stored_response(
         &self,
         identity: Identity,
     ) -> Result<Option<(Revision, Outcome)>, Error> {
         let Some(request) = self.request() else {
             return Ok(None);
         };
-        let question = request.once(&identity, self.lease_for_answer(), None);
+        let request = request.once(&identity, self.lease_for_response(), None);
         match self
-            .propose(identity, model::Command::Recipe(question.encode()))
+            .propose(identity, model::Command::Recipe(request.encode()))
             .await?
         {
             (_, state::Outcome::Recipe(Outcome::Idempotent(outcome))) => match *outcome {
                 IdempotentOutcome::Never => Ok(None),
-                outcome => answer(Revision::ZERO, outcome).map(Some),
+                outcome => respond(Revision::ZERO, outcome).map(Some),
             },
-            (_, other) => unreachable!("a question was answered by {other:?}"),
+            (_, other) => unreachable!("a lookup had the outcome {other:?}"),
         }
     }
 
-    /// Deletes the answer of this handle's request, because its effect was given up and the request
-    /// was refused. The request was executed at the revision `executed`. A later answer stays,
-    /// because it can belong to a new user with the same name.
+    /// Deletes the response of this handle's request, because its effect was given up and the
+    /// request was refused. The request was executed at the revision `executed`. A later response
+    /// stays, because it can belong to a new user with the same name.
     pub(crate) async fn forget_request(
         &self,
         identity: &Identity,
@@ -170,7 +177,7 @@ impl Handle {
 }
 
 /// Returns the outcome of a request, from this attempt or an earlier one.
-pub(crate) fn answer(
+pub(crate) fn respond(
     revision: Revision,
     outcome: IdempotentOutcome,
 ) -> Result<(Revision, Outcome), Error> {
@@ -179,7 +186,7 @@ pub(crate) fn answer(
         IdempotentOutcome::First(outcome) => Ok((revision, outcome)),
         IdempotentOutcome::Before { revision, outcome } => Ok((revision, outcome)),
         IdempotentOutcome::Reused => Err(Error::KeyReused),
-        IdempotentOutcome::Never => unreachable!("only a question is answered so"),
+        IdempotentOutcome::Never => unreachable!("only a lookup has this outcome"),
     }
 }
 
@@ -199,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answers_of_an_hour_do_not_all_end_together() {
+    async fn the_responses_of_an_hour_do_not_all_end_together() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
         for name in 0..3 * LEASE_WEIGHT_MAX {
@@ -226,18 +233,18 @@ mod tests {
             .list()
             .into_iter()
             .filter(|lease| lease.is_of_the_cluster());
-        let answers: Vec<_> = leases
+        let responses: Vec<_> = leases
             .map(|lease| node.handle().context().reader.size_on_lease(lease).keys)
             .collect();
         assert_eq!(
-            (answers.iter().max(), answers.iter().sum()),
+            (responses.iter().max(), responses.iter().sum()),
             (Some(&LEASE_WEIGHT_MAX), 3 * LEASE_WEIGHT_MAX)
         );
         node.stop().await.unwrap();
     }
 
     #[tokio::test]
-    async fn a_forged_answer_deletes_no_other_key() {
+    async fn a_forged_response_deletes_no_other_key() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
         let request = RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]);
@@ -276,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_does_not_delete_a_later_answer() {
+    async fn a_request_does_not_delete_a_later_response() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
         let request = RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]);
@@ -305,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_kept_for_its_user_alone_and_for_a_day() {
+    fn a_response_is_kept_for_its_user_alone_and_for_a_day() {
         let one = once("ann", "a", 0);
         assert_eq!(
             one,
@@ -337,7 +344,7 @@ mod tests {
         assert_ne!(
             folder("ann"),
             folder("bob"),
-            "nobody pushes out the answers of others"
+            "nobody pushes out the responses of others"
         );
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::block_in_place;
 use model::{
     Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Revision, Right, Rights,
     namespace_of,
@@ -149,7 +149,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::LimitReached`]:
+    /// the user must end another stream or wait first. [`Error::Unavailable`] or [`Error::Fault`]:
+    /// this member cannot serve the read; retry with backoff, or at another member.
     pub async fn follow_keys(
         &self,
         caller: &Identity,
@@ -162,7 +164,10 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
+    /// [`model::Rejection::Compacted`] or [`model::Rejection::FutureRevision`]: the revision is too
+    /// old or too new; choose another. Report other rejections and [`Error::LimitReached`] to the
+    /// client. [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry
+    /// with backoff, or at another member.
     pub async fn follow_keys_since(
         &self,
         caller: &Identity,
@@ -178,7 +183,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::LimitReached`]:
+    /// the user must end another stream or wait first. [`Error::Unavailable`] or [`Error::Fault`]:
+    /// this member cannot serve the read; retry with backoff, or at another member.
     ///
     /// # Cancel safety
     ///
@@ -198,7 +205,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn keys(&self, caller: &Identity, range: KeyRange) -> Result<Keys, Error> {
         self.read_keys(caller, RangeRequest::new(range)).await
     }
@@ -207,7 +216,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn count(
         &self,
         caller: &Identity,
@@ -236,7 +247,7 @@ impl Handle {
                 .collect()
         };
         let by_name = if is_long {
-            beside_other_tasks(collect)
+            block_in_place(collect)
         } else {
             collect()
         };
@@ -254,13 +265,13 @@ impl Handle {
         since: Option<Revision>,
     ) -> Result<KeyFollower, Error> {
         let followed = &self.inner().followed_keys;
-        let _turn = if self.context().reader.size_within(&range).keys > MANY_KEYS {
-            let turn = timeout(
+        let _permit = if self.context().reader.size_within(&range).keys > MANY_KEYS {
+            let permit = timeout(
                 self.config().request_timeout(),
-                followed.turn(caller.tenant()),
+                followed.acquire_permit(caller.tenant()),
             )
             .await;
-            Some(turn.map_err(|_elapsed| Unavailable::TooManyRequests)?)
+            Some(permit.map_err(|_elapsed| Unavailable::TooManyRequests)?)
         } else {
             None
         };
@@ -368,8 +379,10 @@ impl KeyFollower {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::Stopped`] when the member stops; [`model::Rejection::PermissionDenied`] when
-    /// the client has lost the right to read the keys; see [`Error`].
+    /// [`model::Rejection::PermissionDenied`]: the client has lost the right to read the keys.
+    /// [`Error::LimitReached`]: the user follows too much data. End the request in both cases.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     ///
     /// # Cancel safety
     ///
@@ -422,7 +435,7 @@ impl KeyFollower {
     }
 
     /// Requests a progress notification, which arrives as [`KeysUpdate::Unchanged`].
-    pub async fn ask_for_progress(&self) {
+    pub async fn request_progress(&self) {
         if let Some(stream) = &self.stream {
             stream.request_progress().await;
         }

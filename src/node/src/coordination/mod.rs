@@ -10,7 +10,7 @@ pub(crate) mod idempotency;
 pub(crate) mod key_follower;
 pub(crate) mod large_values;
 pub(crate) mod queues;
+pub(crate) mod round_robin;
 pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;
 pub(crate) mod timer_clock;
-pub(crate) mod turns;

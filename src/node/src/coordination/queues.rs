@@ -1,8 +1,8 @@
 //! Work queues: sending, taking and settling messages.
 //!
-//! Consumers that wait for the same queue on this member take turns: one of them watches the queue,
-//! so a new message causes one attempt per member instead of one per consumer. A consumer that
-//! hangs up before it has its message returns it.
+//! Consumers that wait for the same queue on this member share one permit: one of them watches the
+//! queue, so a new message causes one attempt per member instead of one per consumer. A consumer
+//! that hangs up before it has its message returns it.
 
 use std::time::Duration;
 
@@ -46,7 +46,10 @@ impl Queues<'_> {
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::RequestTooLarge`]: other clients have written more messages or holds than members can follow. For others see [`Error`]. If a request takes a message and its answer is lost, the message returns to the queue when its lease ends.
+    /// [`model::Rejection::RequestTooLarge`]: other clients have written more messages or holds
+    /// than members can follow. Report this and other rejections to the client.
+    /// [`Error::Unavailable`]: retry with backoff. The request may have taken a message, which
+    /// returns to the queue when its lease ends.
     ///
     /// # Cancel safety
     ///
@@ -66,12 +69,16 @@ impl Queues<'_> {
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_take =
             |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
-        let turns = self.handle.inner().turns.of(&take.messages);
-        let turn = wait_for_clients(deadline, permission.during(may_take, turns.acquire())).await;
-        let Ok(turn) = turn else {
+        let take_permits = self.handle.inner().take_permits.of(&take.messages);
+        let permit = wait_for_clients(
+            deadline,
+            permission.during(may_take, take_permits.acquire()),
+        )
+        .await;
+        let Ok(permit) = permit else {
             return Ok((revision, outcome));
         };
-        let _turn = turn?.map_err(|_closed| Unavailable::Stopped)?;
+        let _permit = permit?.map_err(|_closed| Unavailable::Stopped)?;
         // The first attempt needs no change: the consumer before it may have left messages.
         let mut seen = None;
         while matches!(outcome, TakeOutcome::Empty { .. }) {
@@ -79,7 +86,7 @@ impl Queues<'_> {
                 if let Some(seen) = seen {
                     self.something_to_take(&identity, &take, seen).await?;
                 }
-                Ok(self.handle.turn_of_woken(&identity).await)
+                Ok(self.handle.permit_of_woken(&identity).await)
             };
             let _woken =
                 match wait_for_clients(deadline, permission.during(may_take, something)).await {
@@ -101,21 +108,21 @@ impl Queues<'_> {
         take: &Take,
     ) -> Result<(Revision, TakeOutcome), Error> {
         loop {
-            let (answer, answered) = oneshot::channel();
+            let (reply, response) = oneshot::channel();
             let handle = self.handle.clone();
             let identity = identity.clone();
             let take = take.clone();
             tokio::spawn(async move {
                 let outcome = handle.run(identity.clone(), take).await;
-                let unheard = answer
+                let unheard = reply
                     .send(outcome)
                     .err()
                     .filter(|_| handle.request().is_none());
                 if let Some(Ok((_, TakeOutcome::Taken { message, hold, .. }))) = unheard {
-                    handle.queues().give_back(identity, message, hold).await;
+                    handle.queues().requeue(identity, message, hold).await;
                 }
             });
-            match answered.await.map_err(|_stopped| Unavailable::Stopped)?? {
+            match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
                 (_, TakeOutcome::Empty { try_again: true }) => {
                     // Otherwise large dead letters fill the memtables, and all writes wait for the
                     // disk.
@@ -132,7 +139,7 @@ impl Queues<'_> {
 
     /// Returns the message of a consumer that hung up to the queue. If this fails too, the message
     /// returns when its lease ends.
-    async fn give_back(self, identity: Identity, message: KeyValue, hold: KeyValue) {
+    async fn requeue(self, identity: Identity, message: KeyValue, hold: KeyValue) {
         let token = hold.create_revision;
         let settle = Settle {
             message: message.key,
@@ -194,7 +201,7 @@ mod tests {
     use crate::testing;
 
     #[tokio::test]
-    async fn a_woken_consumer_waits_for_the_turn_of_its_user() {
+    async fn a_woken_consumer_waits_for_the_permit_of_its_user() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
         let handle = node.handle();
@@ -216,9 +223,15 @@ mod tests {
             attempts_max,
             session,
         };
-        let turn = handle.turn_of_woken(&eve).await;
+        let permit = handle.permit_of_woken(&eve).await;
         let producer = async {
-            while handle.inner().turns.of(&messages).available_permits() > 0 {
+            while handle
+                .inner()
+                .take_permits
+                .of(&messages)
+                .available_permits()
+                > 0
+            {
                 tokio::task::yield_now().await;
             }
             for number in 0..20 {
@@ -234,20 +247,20 @@ mod tests {
                     .await
                     .unwrap();
             }
-            let loans = handle
+            let deliveries = handle
                 .range(&eve, RangeRequest::new(KeyRange::prefix(holds)))
                 .await
                 .unwrap();
-            drop(turn);
-            loans.count
+            drop(permit);
+            deliveries.count
         };
-        let (taken, loans) = tokio::join!(
+        let (taken, deliveries) = tokio::join!(
             handle
                 .queues()
                 .take(eve.clone(), take, Duration::from_secs(60)),
             producer
         );
-        assert_eq!(loans, 0);
+        assert_eq!(deliveries, 0);
         assert!(
             matches!(taken, Ok((_, TakeOutcome::Taken { .. }))),
             "{taken:?}"

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::block_in_place;
 use futures::FutureExt;
 use model::{Identity, KeyRange, Revision, Right, Rights};
 use tokio::sync::{mpsc, oneshot};
@@ -54,7 +54,7 @@ struct Waiter<S> {
     /// The oldest revision that it accepts.
     since: Revision,
     is_met: Box<dyn Fn(&S) -> bool + Send>,
-    answer: oneshot::Sender<Result<Summary<S>, Error>>,
+    reply: oneshot::Sender<Result<Summary<S>, Error>>,
 }
 
 /// The state of a task.
@@ -73,7 +73,9 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// As [`KeyFollower::next_update`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     ///
     /// # Cancel safety
     ///
@@ -150,17 +152,17 @@ impl<S: Send + Sync> Inbox<S> {
         since: Revision,
         is_met: impl Fn(&S) -> bool + Send + 'static,
     ) -> Result<Summary<S>, Error> {
-        let (answer, answered) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let waiter = Waiter {
             since,
             is_met: Box::new(is_met),
-            answer,
+            reply,
         };
         self.0
             .send(waiter)
             .await
             .map_err(|_ended| Unavailable::Stopped)?;
-        answered.await.map_err(|_ended| Unavailable::Stopped)?
+        response.await.map_err(|_ended| Unavailable::Stopped)?
     }
 }
 
@@ -173,14 +175,14 @@ impl<S: Send + Sync> SharedFollower<S> {
             let keys = self.follower.keys();
             let of_keys = unchanged.take().unwrap_or_else(|| {
                 Arc::new(if keys.len() > KEYS_AT_ONCE {
-                    beside_other_tasks(|| summarise(keys))
+                    block_in_place(|| summarise(keys))
                 } else {
                     summarise(keys)
                 })
             });
             let summary = (keys.revision(), of_keys);
             for (number, waiter) in (1..).zip(std::mem::take(&mut self.waiters)) {
-                self.answer_or_keep(waiter, &summary);
+                self.respond_or_keep(waiter, &summary);
                 if usize::is_multiple_of(number, WAITERS_AT_ONCE) {
                     yield_now().await;
                 }
@@ -209,7 +211,7 @@ impl<S: Send + Sync> SharedFollower<S> {
         &mut self,
         summary: &Summary<S>,
     ) -> Result<Option<KeysUpdate>, Error> {
-        let mut ask_at = Instant::now();
+        let mut request_at = Instant::now();
         // Nothing may interrupt a read of all keys, because it would begin again.
         while !self.follower.must_reload() {
             tokio::select! {
@@ -218,28 +220,28 @@ impl<S: Send + Sync> SharedFollower<S> {
                     let Some(waiter) = arrival else { return Ok(None) };
                     self.needed = self.needed.max(waiter.since);
                     if self.waiters.len() == self.waiters.capacity() {
-                        self.waiters.retain(|waiter| !waiter.answer.is_closed());
+                        self.waiters.retain(|waiter| !waiter.reply.is_closed());
                         self.waiters.reserve(self.waiters.len());
                     }
-                    self.answer_or_keep(waiter, summary);
+                    self.respond_or_keep(waiter, summary);
                 }
                 update = self.follower.next_update() => return update.map(Some),
-                () = sleep_until(ask_at), if self.needed > summary.0 => {
+                () = sleep_until(request_at), if self.needed > summary.0 => {
                     // The task must not wait for the hub here, because the hub can wait for the
                     // task.
-                    self.follower.ask_for_progress().now_or_never();
-                    ask_at = Instant::now() + PROGRESS_INTERVAL;
+                    self.follower.request_progress().now_or_never();
+                    request_at = Instant::now() + PROGRESS_INTERVAL;
                 }
             }
         }
         self.follower.next_update().await.map(Some)
     }
 
-    fn answer_or_keep(&mut self, waiter: Waiter<S>, summary: &Summary<S>) {
+    fn respond_or_keep(&mut self, waiter: Waiter<S>, summary: &Summary<S>) {
         if summary.0 >= waiter.since && (waiter.is_met)(&summary.1) {
             // The request may have ended.
-            let _ = waiter.answer.send(Ok(summary.clone()));
-        } else if !waiter.answer.is_closed() {
+            let _ = waiter.reply.send(Ok(summary.clone()));
+        } else if !waiter.reply.is_closed() {
             self.waiters.push(waiter);
         }
     }
@@ -251,7 +253,7 @@ impl<S: Send + Sync> SharedFollower<S> {
         }
         for waiter in self.waiters {
             // The request may have ended.
-            let _ = waiter.answer.send(Err(error.clone()));
+            let _ = waiter.reply.send(Err(error.clone()));
         }
     }
 }

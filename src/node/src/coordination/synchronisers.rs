@@ -107,7 +107,7 @@ impl Barriers<'_> {
         }
     }
 
-    /// Takes a place at a synchroniser. Returns the outcome, and the guard of the place.
+    /// Takes a position at a synchroniser. Returns the outcome, and the guard of the position.
     async fn join_guarded<R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static>(
         self,
         identity: Identity,
@@ -124,7 +124,8 @@ impl Barriers<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. Repeating the request with the same session is safe.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+    /// the party may have entered, or may still enter. A retry with the same session is safe.
     ///
     /// # Cancel safety
     ///
@@ -213,7 +214,9 @@ impl Barriers<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn round(self, caller: &Identity, record: Bytes) -> Result<Round, Error> {
         let read = self
             .handle
@@ -229,7 +232,8 @@ impl Barriers<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. Leaving twice is safe.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+    /// the party may have left, or may still leave. A retry is safe.
     ///
     /// # Cancel safety
     ///
@@ -284,7 +288,8 @@ impl Barriers<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`]. Repeating the request with the same session and generation is safe.
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+    /// the arrival may still count. A retry with the same session and generation is safe.
     ///
     /// # Cancel safety
     ///

@@ -7,15 +7,15 @@
 //! its monotonic clock, from when it saw the timer. A new leader counts from zero, so a step can
 //! take longer, but never less.
 //!
-//! A new leader reads all timers, and then follows their changes. Namespaces take turns with their
-//! due timers.
+//! A new leader reads all timers, and then follows their changes. Namespaces are served round-robin
+//! with their due timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, beside_other_tasks};
+use consensus::{Leadership, block_in_place};
 use futures::StreamExt;
 use futures::stream;
 use model::{
@@ -29,12 +29,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::context::Context;
 use crate::coordination::cron::{self, Cron};
-use crate::coordination::turns::Turns;
+use crate::coordination::round_robin::RoundRobin;
 use crate::error::Error;
-use crate::inbox::{Fact, FactReceiver};
+use crate::inbox::{ApplyEvent, ApplyEventReceiver};
 
 /// Maximum time until the next check of a time of day, because a wall clock can be set.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(10);
+const RECHECK_AFTER: Duration = Duration::from_secs(10);
 
 /// Time until the end of a wait is proposed again, if it was not applied.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -50,7 +50,7 @@ const PROPOSALS_MAX: usize = 100;
 const LONG_SCHEDULE_BYTES: usize = 16 * 1024;
 
 /// Time after which the clock proposes no more long commands, and checks the other timers again.
-const LONG_TURN: Duration = Duration::from_secs(1);
+const LONG_ROUND: Duration = Duration::from_secs(1);
 
 /// Maximum number of due timers that are taken together. The clock follows changes in between.
 const DUE_MAX: usize = 500;
@@ -70,7 +70,7 @@ fn events(batch: &AppliedBatch) -> impl Iterator<Item = &Event> {
 pub(crate) struct TimerClock {
     pub(crate) context: Context,
     /// The batches that [`concerns`] selects.
-    pub(crate) facts: FactReceiver,
+    pub(crate) apply_events: ApplyEventReceiver,
 }
 
 impl TimerClock {
@@ -85,12 +85,11 @@ impl TimerClock {
             if leadership != known {
                 (known, is_complete) = (leadership, false);
                 // Clients can set millions of timers.
-                beside_other_tasks(|| timers = Timers::default());
+                block_in_place(|| timers = Timers::default());
             }
             let wake = match leadership {
                 Leadership::Leader { term } => {
-                    is_complete =
-                        is_complete || beside_other_tasks(|| self.read_again(&mut timers));
+                    is_complete = is_complete || block_in_place(|| self.read_again(&mut timers));
                     let next = self.end_due(term, &mut timers).await;
                     if is_complete {
                         next
@@ -100,19 +99,21 @@ impl TimerClock {
                 }
                 Leadership::Follower { .. } | Leadership::None => None,
             };
-            let mut fact = tokio::select! {
+            let mut event = tokio::select! {
                 biased;
                 changed = announced.changed() => if changed.is_err() { return } else { None },
-                fact = self.facts.recv() => if fact.is_none() { return } else { fact },
+                event = self.apply_events.recv() => if event.is_none() { return } else { event },
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => None,
             };
-            while let Some(news) = fact {
-                match news {
-                    Fact::Applied(batch) if is_complete => timers.follow(&batch, Instant::now()),
-                    Fact::Applied(_) => {}
-                    Fact::Missed => is_complete = false,
+            while let Some(update) = event {
+                match update {
+                    ApplyEvent::Applied(batch) if is_complete => {
+                        timers.follow(&batch, Instant::now())
+                    }
+                    ApplyEvent::Applied(_) => {}
+                    ApplyEvent::Missed => is_complete = false,
                 }
-                fact = self.facts.try_recv();
+                event = self.apply_events.try_recv();
             }
         }
     }
@@ -121,14 +122,14 @@ impl TimerClock {
     async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
         let now = Instant::now();
         let now_ms = self.context.proposer.wall_clock_ms();
-        let due = beside_other_tasks(|| timers.take_due(now, now_ms));
+        let due = block_in_place(|| timers.take_due(now, now_ms));
         // Before the first proposal: a stream of proposals does not yield as long as they fail at
         // once.
         let commands = map_yielding(due, |due| (due.timer_key(), self.command(due))).await;
         let (long, short): (Vec<_>, Vec<_>) = commands
             .into_iter()
             .partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
-        let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move {
+        let end = |(key, ending): (Bytes, Result<EndCommand, Stuck>)| async move {
             (key, self.end(term, ending).await)
         };
         let mut ended: Vec<_> = stream::iter(short)
@@ -136,7 +137,7 @@ impl TimerClock {
             .buffer_unordered(PROPOSALS_MAX)
             .collect()
             .await;
-        // Those that get no turn are due again later.
+        // Those that are not served are due again later.
         ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
         let mut failed = 0;
         let mut last = None;
@@ -151,7 +152,11 @@ impl TimerClock {
             }
         }
         if let Some(error) = last {
-            tracing::warn!(timers = failed, %error, "rollouts and schedules that are due cannot continue, will try again");
+            tracing::warn!(
+                timers = failed,
+                %error,
+                "rollouts and schedules that are due cannot continue, will try again"
+            );
         }
         timers.next_check(now, now_ms)
     }
@@ -159,7 +164,7 @@ impl TimerClock {
     /// Reads all timers. Known ones that have not changed continue. Returns false if the state
     /// cannot be read.
     fn read_again(&mut self, timers: &mut Timers) -> bool {
-        self.facts
+        self.apply_events
             .known(self.context.reader.applied().map(|applied| applied.index));
         let all = RangeRequest::new(KeyRange::prefix(Bytes::from_static(TIMERS)));
         let read = self.context.reader.range(&all);
@@ -172,9 +177,9 @@ impl TimerClock {
         read.is_ok()
     }
 
-    fn command(&self, due: Due) -> Result<Ending, Stuck> {
+    fn command(&self, due: Due) -> Result<EndCommand, Stuck> {
         match due {
-            Due::Rollout(end) => Ok(Ending {
+            Due::Rollout(end) => Ok(EndCommand {
                 command: Command::EndWait(end),
                 is_long: true,
             }),
@@ -182,7 +187,7 @@ impl TimerClock {
         }
     }
 
-    async fn end(&self, term: Term, ending: Result<Ending, Stuck>) -> Result<(), Stuck> {
+    async fn end(&self, term: Term, ending: Result<EndCommand, Stuck>) -> Result<(), Stuck> {
         let command = model::Command::Recipe(ending?.command.encode());
         self.context
             .proposer
@@ -193,7 +198,7 @@ impl TimerClock {
     }
 
     /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
-    fn tick(&self, key: Bytes, due_ms: u64) -> Result<Ending, Stuck> {
+    fn tick(&self, key: Bytes, due_ms: u64) -> Result<EndCommand, Stuck> {
         let read = self
             .context
             .reader
@@ -221,14 +226,14 @@ impl TimerClock {
             next_ms,
             value: cron::text_of(due_ms).into(),
         });
-        Ok(Ending { command, is_long })
+        Ok(EndCommand { command, is_long })
     }
 }
 
-/// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get
+/// Runs proposals one after the other for a [`LONG_ROUND`], and drops the rest. Other writes get
 /// about half of the time.
 async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
-    let end = Instant::now() + LONG_TURN;
+    let end = Instant::now() + LONG_ROUND;
     let mut results = Vec::new();
     for proposal in proposals {
         let begun = Instant::now();
@@ -236,7 +241,7 @@ async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
             break;
         }
         results.push(proposal.await);
-        sleep(begun.elapsed().min(LONG_TURN)).await;
+        sleep(begun.elapsed().min(LONG_ROUND)).await;
     }
     results
 }
@@ -253,7 +258,7 @@ async fn map_yielding<T, U>(items: Vec<T>, work: impl Fn(T) -> U) -> Vec<U> {
 }
 
 /// The command that ends a timer.
-struct Ending {
+struct EndCommand {
     command: Command,
     /// Whether it can read or write much data. All writes wait meanwhile.
     is_long: bool,
@@ -324,7 +329,7 @@ struct Timers {
     by_wall_clock: BTreeSet<(u64, Bytes)>,
     by_instant: BTreeSet<(Instant, Bytes)>,
     /// Due timers by namespace. They have left the two sets above.
-    waiting: Turns<(End, Bytes)>,
+    waiting: RoundRobin<(End, Bytes)>,
 }
 
 impl Timers {
@@ -343,8 +348,8 @@ impl Timers {
         for timer in timers {
             let is_same = |due: &Due| Due::of(timer).is_some_and(|(now, _)| now == *due);
             match known.by_key.remove_entry(&timer.key) {
-                Some((key, (end, due, pause))) if is_same(&due) => {
-                    self.insert(key, end, due, pause)
+                Some((key, (end, due, backoff))) if is_same(&due) => {
+                    self.insert(key, end, due, backoff)
                 }
                 Some(_) | None => self.set(timer, now),
             }
@@ -369,22 +374,22 @@ impl Timers {
         self.insert(timer.key, end, due, RETRY_AFTER);
     }
 
-    fn insert(&mut self, key: Bytes, end: End, due: Due, pause: Duration) {
+    fn insert(&mut self, key: Bytes, end: End, due: Due, backoff: Duration) {
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.insert((at_ms, key.clone())),
             End::At(at) => self.by_instant.insert((at, key.clone())),
         };
-        self.by_key.insert(key, (end, due, pause));
+        self.by_key.insert(key, (end, due, backoff));
     }
 
     fn remove(&mut self, key: &Bytes) -> Option<(Due, Duration)> {
-        let (end, due, pause) = self.by_key.remove(key)?;
+        let (end, due, backoff) = self.by_key.remove(key)?;
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.remove(&(at_ms, key.clone())),
             End::At(at) => self.by_instant.remove(&(at, key.clone())),
         };
         self.waiting.remove(namespace(key), &(end, key.clone()));
-        Some((due, pause))
+        Some((due, backoff))
     }
 
     /// Doubles the time until the next attempt if the end of a timer was refused. A full store is
@@ -392,15 +397,15 @@ impl Timers {
     fn back_off(&mut self, key: Bytes, error: &Error, now: Instant) {
         let is_refused =
             matches!(error, Error::Rejected(rejection) if *rejection != Rejection::NoSpace);
-        if is_refused && let Some((due, pause)) = self.remove(&key) {
-            let pause = (2 * pause).min(RETRY_AFTER_MAX);
-            self.insert(key, End::At(now + pause), due, pause);
+        if is_refused && let Some((due, backoff)) = self.remove(&key) {
+            let backoff = (2 * backoff).min(RETRY_AFTER_MAX);
+            self.insert(key, End::At(now + backoff), due, backoff);
         }
     }
 
     /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their
-    /// namespaces take turns. Without a change they are due again after [`RETRY_AFTER`], or later
-    /// if they were refused.
+    /// namespaces are served round-robin. Without a change they are due again after
+    /// [`RETRY_AFTER`], or later if they were refused.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
         let by_wall_clock =
             take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
@@ -413,8 +418,8 @@ impl Timers {
             .map(|(_, key)| key)
             .collect();
         let take = |key| {
-            let (due, pause) = self.remove(&key)?;
-            self.insert(key, End::At(now + pause), due.clone(), pause);
+            let (due, backoff) = self.remove(&key)?;
+            self.insert(key, End::At(now + backoff), due.clone(), backoff);
             Some(due)
         };
         keys.into_iter().filter_map(take).collect()
@@ -425,7 +430,7 @@ impl Timers {
             return Some(now);
         }
         let left =
-            |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now_ms)).min(LOOK_AGAIN_AFTER);
+            |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now_ms)).min(RECHECK_AFTER);
         let by_wall_clock = self
             .by_wall_clock
             .first()
@@ -474,7 +479,7 @@ mod tests {
     }
 
     /// Returns the timers that are due, and the milliseconds until the next check.
-    fn look(timers: &mut Timers, now: Instant, now_ms: u64) -> (Vec<String>, Option<u128>) {
+    fn check(timers: &mut Timers, now: Instant, now_ms: u64) -> (Vec<String>, Option<u128>) {
         let owners = timers
             .take_due(now, now_ms)
             .into_iter()
@@ -498,32 +503,32 @@ mod tests {
         let baking = |written| timer("/a/", written, r#"{"version":2,"step":0,"for_ms":1000}"#);
         let at = |ms| start + Duration::from_millis(ms);
         timers.set(&baking(5), at(0));
-        assert_eq!(look(&mut timers, at(0), 0), (vec![], Some(1000)));
-        assert_eq!(look(&mut timers, at(999), 0), (vec![], Some(1)));
+        assert_eq!(check(&mut timers, at(0), 0), (vec![], Some(1000)));
+        assert_eq!(check(&mut timers, at(999), 0), (vec![], Some(1)));
         timers.set(&baking(6), at(999));
         assert_eq!(
-            look(&mut timers, at(999), 0),
+            check(&mut timers, at(999), 0),
             (vec![], Some(1000)),
             "it was set again"
         );
         assert_eq!(
-            look(&mut timers, at(1999), 0),
+            check(&mut timers, at(1999), 0),
             (vec!["/a/".to_owned()], Some(3000))
         );
-        assert_eq!(look(&mut timers, at(4998), 0), (vec![], Some(1)));
+        assert_eq!(check(&mut timers, at(4998), 0), (vec![], Some(1)));
         assert_eq!(
-            look(&mut timers, at(4999), 0),
+            check(&mut timers, at(4999), 0),
             (vec!["/a/".to_owned()], Some(3000)),
             "its end was not applied"
         );
         timers.replace(&[baking(6)], at(5999));
         assert_eq!(
-            look(&mut timers, at(5999), 0),
+            check(&mut timers, at(5999), 0),
             (vec![], Some(2000)),
             "it continues"
         );
         timers.replace(&[], at(6000));
-        assert_eq!(look(&mut timers, at(9999), 0), (vec![], None));
+        assert_eq!(check(&mut timers, at(9999), 0), (vec![], None));
     }
 
     #[test]
@@ -541,17 +546,17 @@ mod tests {
             timers.set(&timer, now);
         }
         assert_eq!(
-            look(&mut timers, now, 10_000),
+            check(&mut timers, now, 10_000),
             (vec![], Some(10_000)),
             "the clock may be set meanwhile"
         );
-        assert_eq!(look(&mut timers, now, 49_999), (vec![], Some(1)));
+        assert_eq!(check(&mut timers, now, 49_999), (vec![], Some(1)));
         assert_eq!(
-            look(&mut timers, now, 50_000),
+            check(&mut timers, now, 50_000),
             (vec!["/a/".to_owned()], Some(1))
         );
         assert_eq!(
-            look(&mut timers, now, 50_001),
+            check(&mut timers, now, 50_001),
             (vec!["/ns/schedules/e".to_owned()], Some(3000))
         );
     }
@@ -564,9 +569,9 @@ mod tests {
         let mut fail = |timers: &mut Timers, error: Error| {
             let key = timers.take_due(now, 7)[0].timer_key();
             timers.back_off(key, &error, now);
-            let pause = timers.next_check(now, 7).unwrap() - now;
-            now += pause;
-            pause.as_secs()
+            let backoff = timers.next_check(now, 7).unwrap() - now;
+            now += backoff;
+            backoff.as_secs()
         };
         timers.set(&schedule, Instant::now());
         assert_eq!(
@@ -621,9 +626,9 @@ mod tests {
         assert_eq!(timers.take_due(now, 7).len(), DUE_MAX);
         timers.set(&due_at("/b/schedules/late", 9), now);
         timers.set(&due_at("/b/schedules/soon", 8), now);
-        // It waits for its turn, and gets a later time.
+        // It waits in the round-robin queue, and gets a later time.
         timers.set(&due_at("/a/schedules/0500", 99), now);
-        let (taken, _) = look(&mut timers, now, 9);
+        let (taken, _) = check(&mut timers, now, 9);
         assert_eq!(
             taken[..4],
             [

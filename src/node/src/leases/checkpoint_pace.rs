@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// Divisor of a short leadership's duration: the next leader waits for the result until its first
 /// checkpoints.
-const HASTE: u32 = 4;
+const SHORT_TERM_DIVISOR: u32 = 4;
 
 /// Minimum time until the first checkpoints of a leader.
 const FIRST_AFTER_MIN: Duration = Duration::from_millis(500);
@@ -43,9 +43,9 @@ impl CheckpointPace {
             .map(|began| now.saturating_duration_since(began));
     }
 
-    /// Time after a renewal or a grant until a lease with this `life` counts as abandoned.
-    pub(crate) fn healthy_after(life: Duration) -> Duration {
-        (life * 3 / 8).min(AFTER_MAX)
+    /// Time after a renewal or a grant until a lease with this `lifetime` counts as abandoned.
+    pub(crate) fn healthy_after(lifetime: Duration) -> Duration {
+        (lifetime * 3 / 8).min(AFTER_MAX)
     }
 
     /// Time from the start of this leadership until a lease without a renewal gets its first
@@ -56,7 +56,7 @@ impl CheckpointPace {
             // The bound is half the life and the time of an election, because the measured duration
             // includes the election.
             Some(last) if last < left / 2 + 2 * grace => {
-                healthy.min((last / HASTE).max(FIRST_AFTER_MIN))
+                healthy.min((last / SHORT_TERM_DIVISOR).max(FIRST_AFTER_MIN))
             }
             Some(_) | None => healthy,
         }

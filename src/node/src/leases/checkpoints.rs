@@ -1,9 +1,9 @@
 //! Proposals of lease checkpoints: at most one log entry at a time, for all leases that are due.
 //!
 //! One entry at a time keeps checkpoints in the order of their decisions, so the last decision
-//! about a lease is the last in the log. A renewal that has to void a checkpoint is answered after
-//! the entry was applied *and* the keeper has followed it: until then the next leader could give
-//! the lease less than was promised. The keeper reports the applied entries; this file has the
+//! about a lease is the last in the log. A renewal that has to void a checkpoint gets its response
+//! after the entry was applied *and* the keeper has followed it: until then the next leader could
+//! give the lease less than was promised. The keeper reports the applied entries; this file has the
 //! requests that wait for them.
 
 use std::collections::BTreeMap;
@@ -21,39 +21,40 @@ use crate::leases::table::LeaseTable;
 pub(crate) const CHECKPOINTS_PER_ENTRY: usize = 4096;
 
 /// Time between two entries without waiting renewals, so that more leases share one.
-const PAUSE: Duration = Duration::from_secs(1);
+const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The same while more leases are due than fit into an entry.
-const PAUSE_WHEN_FULL: Duration = Duration::from_millis(100);
+const INTERVAL_WHEN_FULL: Duration = Duration::from_millis(100);
 
 /// Time until failed checkpoints are proposed again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Answer to a keepalive: the TTL in seconds, or `None` when there is no such lease.
-pub(crate) type KeepAliveAnswer = Result<Option<i64>, Unavailable>;
+/// Response to a keepalive: the TTL in seconds, or `None` when there is no such lease.
+pub(crate) type KeepAliveResponse = Result<Option<i64>, Unavailable>;
 
 /// Index of an applied entry, or the error.
 pub(crate) type Proposed = Result<LogIndex, Error>;
 
-/// Keepalives that wait until the checkpoint of their lease is void, and the TTL for their answer.
+/// Keepalives that wait until the checkpoint of their lease is void, and the TTL for their
+/// response.
 #[derive(Default)]
 struct Waiting {
     ttl: i64,
-    answers: Vec<oneshot::Sender<KeepAliveAnswer>>,
+    responses: Vec<oneshot::Sender<KeepAliveResponse>>,
 }
 
 impl Waiting {
-    fn tell(self, answer: KeepAliveAnswer) {
-        for waiting in self.answers {
-            // The answer is dropped if the client has gone.
-            let _ = waiting.send(answer);
+    fn respond(self, reply: KeepAliveResponse) {
+        for waiting in self.responses {
+            // The response is dropped if the client has gone.
+            let _ = waiting.send(reply);
         }
     }
 }
 
 /// Entry that was proposed and that the keeper has not followed yet.
 struct Entry {
-    lives: Vec<LeaseId>,
+    lifetimes: Vec<LeaseId>,
     voided: BTreeMap<LeaseId, Waiting>,
     stage: Stage,
 }
@@ -73,19 +74,24 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Adds a keepalive. It is answered with `ttl` after the log has voided the checkpoint of the
+    /// Adds a keepalive. It gets the response `ttl` after the log has voided the checkpoint of the
     /// lease.
-    pub(crate) fn void(&mut self, id: LeaseId, ttl: i64, answer: oneshot::Sender<KeepAliveAnswer>) {
-        let under_way = self
+    pub(crate) fn void(
+        &mut self,
+        id: LeaseId,
+        ttl: i64,
+        reply: oneshot::Sender<KeepAliveResponse>,
+    ) {
+        let in_progress = self
             .entry
             .as_mut()
             .and_then(|entry| entry.voided.get_mut(&id));
-        let waiting = match under_way {
+        let waiting = match in_progress {
             Some(waiting) => waiting,
             None => self.to_void.entry(id).or_default(),
         };
         waiting.ttl = ttl;
-        waiting.answers.push(answer);
+        waiting.responses.push(reply);
     }
 
     /// Time of the next proposal; `None` while an entry is in progress.
@@ -118,31 +124,31 @@ impl Checkpoints {
                 .expect("there are more");
             self.to_void = voided.split_off(&last);
         }
-        let room = CHECKPOINTS_PER_ENTRY - voided.len();
-        let mut lives = if is_due {
-            table.take_checkpoints(now, room)
+        let capacity = CHECKPOINTS_PER_ENTRY - voided.len();
+        let mut lifetimes = if is_due {
+            table.take_checkpoints(now, capacity)
         } else {
             Vec::new()
         };
-        let pause = if lives.len() < room {
-            PAUSE
+        let pause = if lifetimes.len() < capacity {
+            BATCH_INTERVAL
         } else {
-            PAUSE_WHEN_FULL
+            INTERVAL_WHEN_FULL
         };
         if is_due {
             self.not_before = Some(now + pause);
         }
-        lives.retain(|(id, _)| !voided.contains_key(id));
+        lifetimes.retain(|(id, _)| !voided.contains_key(id));
         let checkpoint = |(id, remaining)| LeaseCheckpoint { id, remaining };
-        let entry = lives
+        let entry = lifetimes
             .iter()
             .copied()
             .chain(voided.keys().map(|id| (*id, 0)))
             .map(checkpoint)
             .collect();
-        let lives = lives.into_iter().map(|(id, _)| id).collect();
+        let lifetimes = lifetimes.into_iter().map(|(id, _)| id).collect();
         self.entry = Some(Entry {
-            lives,
+            lifetimes,
             voided,
             stage: Stage::Proposed(propose(entry)),
         });
@@ -167,13 +173,13 @@ impl Checkpoints {
         }
     }
 
-    /// Handles the outcome from [`Self::proposed`]. `told` is the index up to which the keeper has
-    /// followed the log.
-    pub(crate) fn answered(
+    /// Handles the outcome from [`Self::proposed`]. `on_applied` is the index up to which the
+    /// keeper has followed the log.
+    pub(crate) fn on_response(
         &mut self,
         table: &mut LeaseTable,
         proposed: Proposed,
-        told: LogIndex,
+        applied_index: LogIndex,
         now: Instant,
     ) {
         match proposed {
@@ -181,14 +187,17 @@ impl Checkpoints {
                 if let Some(entry) = &mut self.entry {
                     entry.stage = Stage::Applied(index);
                 }
-                self.told(table, told);
+                self.on_applied(table, applied_index);
             }
             Err(error) => {
                 tracing::debug!(%error, "could not save the remaining lives of leases");
                 let Some(entry) = self.entry.take() else {
                     return;
                 };
-                let is_unknown = matches!(&error, Error::Unavailable(unavailable) if unavailable.outcome_unknown());
+                let is_unknown = matches!(
+                    &error,
+                    Error::Unavailable(unavailable) if unavailable.outcome_unknown()
+                );
                 let unavailable = match error {
                     // Asking the next leader is safe.
                     Error::Unavailable(Unavailable::LeaderChanged | Unavailable::NoLeader)
@@ -206,54 +215,59 @@ impl Checkpoints {
                     ) => other,
                 };
                 if !is_unknown {
-                    table.checkpoint_settled(entry.lives.iter().copied());
+                    table.checkpoint_settled(entry.lifetimes.iter().copied());
                 }
-                table.checkpoint_again_at(entry.lives.into_iter(), now + RETRY_AFTER);
+                table.checkpoint_again_at(entry.lifetimes.into_iter(), now + RETRY_AFTER);
                 entry
                     .voided
                     .into_values()
-                    .for_each(|waiting| waiting.tell(Err(unavailable)));
+                    .for_each(|waiting| waiting.respond(Err(unavailable)));
             }
         }
     }
 
     /// Handles the progress of the keeper, which has followed the log up to `index`.
-    pub(crate) fn told(&mut self, table: &mut LeaseTable, index: LogIndex) {
-        // An entry about leases that are all gone changes nothing, so no fact about it arrives.
-        let is_told = |entry: &mut Entry| match entry.stage {
+    pub(crate) fn on_applied(&mut self, table: &mut LeaseTable, index: LogIndex) {
+        // An entry about leases that are all gone changes nothing, so no event about it arrives.
+        let is_reported = |entry: &mut Entry| match entry.stage {
             Stage::Applied(at) => {
                 at <= index
                     || !entry
-                        .lives
+                        .lifetimes
                         .iter()
                         .chain(entry.voided.keys())
                         .any(|id| table.contains(*id))
             }
             Stage::Proposed(_) => false,
         };
-        let Some(entry) = self.entry.take_if(is_told) else {
+        let Some(entry) = self.entry.take_if(is_reported) else {
             return;
         };
-        table.checkpoint_settled(entry.lives.into_iter().chain(entry.voided.keys().copied()));
+        table.checkpoint_settled(
+            entry
+                .lifetimes
+                .into_iter()
+                .chain(entry.voided.keys().copied()),
+        );
         for (id, waiting) in entry.voided {
             let ttl = table.contains(id).then_some(waiting.ttl);
-            waiting.tell(Ok(ttl));
+            waiting.respond(Ok(ttl));
         }
     }
 
     /// Refuses all waiting keepalives, because the leadership is over. Their clients have to ask
     /// the next leader.
     pub(crate) fn abandon(&mut self) {
-        let under_way = self
+        let in_progress = self
             .entry
             .take()
             .map(|entry| entry.voided)
             .unwrap_or_default();
-        for waiting in under_way
+        for waiting in in_progress
             .into_values()
             .chain(std::mem::take(&mut self.to_void).into_values())
         {
-            waiting.tell(Err(Unavailable::NoLeader));
+            waiting.respond(Err(Unavailable::NoLeader));
         }
         self.not_before = None;
     }

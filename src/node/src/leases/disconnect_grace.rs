@@ -97,7 +97,7 @@ impl Sessions<'_> {
                 is_same.then(|| self.handle.auth().permit_renewal(identity, lease))
             };
             leases
-                .look_at(lease, check)
+                .with_lease(lease, check)
                 .ok_or(Rejection::LeaseNotFound)??;
         }
         let command = if seconds > 0 {
@@ -122,7 +122,7 @@ impl Sessions<'_> {
 
 impl DisconnectGrace {
     /// Renews the session. Returns false if the client may no longer do that, or if no leader
-    /// answers.
+    /// responds.
     pub async fn renew(&self) -> bool {
         self.is_permitted(&self.identity)
             && matches!(
@@ -186,10 +186,14 @@ impl Drop for DisconnectGrace {
             };
             // If this fails the session ends with its TTL.
             if let Some(Err(error)) = handle
-                .give_up_in_turn(identity.tenant().to_owned(), lease, end)
+                .give_up_with_permit(identity.tenant().to_owned(), lease, end)
                 .await
             {
-                tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
+                tracing::debug!(
+                    %error,
+                    lease = lease.get(),
+                    "could not shorten a session whose stream closed"
+                );
             }
         });
     }

@@ -1,15 +1,15 @@
-//! The lease keeper: the task that keeps the clocks of leases, answers keepalives, and proposes to
-//! revoke expired leases.
+//! The lease keeper: the task that keeps the clocks of leases, responds to keepalives, and proposes
+//! to revoke expired leases.
 //!
-//! It owns the [`LeaseTable`] and follows the replicated facts. Its clocks run only while this
+//! It owns the [`LeaseTable`] and follows the apply events. Its clocks run only while this
 //! member leads. Revocations and checkpoints are *proposed*, only to this member's own log, and
 //! only in the term in which they were decided. So a keeper that was deposed without noticing
 //! cannot end a lease that the next keeper has renewed.
 //!
-//! A keepalive is answered from memory and costs no log entry. First a quorum confirms that this
+//! A keepalive is served from memory and costs no log entry. First a quorum confirms that this
 //! member leads, as for a linearizable read, because the next keeper does not get the renewals of a
 //! deposed one. Many keepalives share one confirmation. If a checkpoint in the log gives the lease
-//! less time, the answer waits until the log has voided it.
+//! less time, the response waits until the log has voided it.
 //!
 //! No decision depends on the wall clock. Deadlines, graces and paces use the leader's monotonic
 //! clock, remaining lives travel as durations, and the time of day in a proposal is for records.
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{
-    KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared,
+    KeepaliveResult, Leadership, LeaseLifetime, LeaseSource, NotLeading, send_to_shared,
 };
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, Identity, LeaseChange, LeaseId, LogIndex, Rejection, Term};
@@ -33,8 +33,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
-use crate::inbox::{Fact, FactReceiver};
-use crate::leases::checkpoints::{Checkpoints, KeepAliveAnswer};
+use crate::inbox::{ApplyEvent, ApplyEventReceiver};
+use crate::leases::checkpoints::{Checkpoints, KeepAliveResponse};
 use crate::leases::revocations::Revocations;
 use crate::leases::table::{LeaseTable, Renewal};
 use crate::long_requests::wait_for_flush;
@@ -51,16 +51,16 @@ enum Request {
     KeepAlive {
         id: LeaseId,
         checked_at: Option<LogIndex>,
-        answer: oneshot::Sender<KeepAliveAnswer>,
+        reply: oneshot::Sender<KeepAliveResponse>,
     },
-    Lives {
+    Lifetimes {
         ids: Vec<LeaseId>,
         checked_at: Option<LogIndex>,
-        answer: oneshot::Sender<Result<Vec<Option<LeaseLife>>, Unavailable>>,
+        reply: oneshot::Sender<Result<Vec<Option<LeaseLifetime>>, Unavailable>>,
     },
 }
 
-/// Handle of the keeper. For `checked_at` see [`LeaseAuthority`].
+/// Handle of the keeper. For `checked_at` see [`LeaseSource`].
 #[derive(Clone, Debug)]
 pub(crate) struct KeeperHandle {
     requests: mpsc::Sender<Request>,
@@ -78,11 +78,11 @@ impl KeeperHandle {
         &self,
         id: LeaseId,
         checked_at: Option<LogIndex>,
-    ) -> KeepAliveAnswer {
-        self.ask(|answer| Request::KeepAlive {
+    ) -> KeepAliveResponse {
+        self.send_request(|reply| Request::KeepAlive {
             id,
             checked_at,
-            answer,
+            reply,
         })
         .await
     }
@@ -92,15 +92,15 @@ impl KeeperHandle {
     /// # Errors
     ///
     /// [`Unavailable::NoLeader`] when this member does not lead.
-    pub(crate) async fn lives(
+    pub(crate) async fn lifetimes(
         &self,
         ids: Vec<LeaseId>,
         checked_at: Option<LogIndex>,
-    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
-        self.ask(|answer| Request::Lives {
+    ) -> Result<Vec<Option<LeaseLifetime>>, Unavailable> {
+        self.send_request(|reply| Request::Lifetimes {
             ids,
             checked_at,
-            answer,
+            reply,
         })
         .await
     }
@@ -110,19 +110,19 @@ impl KeeperHandle {
         self.leading.clone()
     }
 
-    async fn ask<T>(
+    async fn send_request<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, Unavailable>>) -> Request,
     ) -> Result<T, Unavailable> {
-        let (answer, answered) = oneshot::channel();
-        send_to_shared(&self.requests, request(answer))
+        let (reply, response) = oneshot::channel();
+        send_to_shared(&self.requests, request(reply))
             .await
             .map_err(|_| Unavailable::Stopped)?;
-        answered.await.unwrap_or(Err(Unavailable::Stopped))
+        response.await.unwrap_or(Err(Unavailable::Stopped))
     }
 }
 
-impl LeaseAuthority for KeeperHandle {
+impl LeaseSource for KeeperHandle {
     fn renew(
         &self,
         leases: Vec<(LeaseId, Option<LogIndex>)>,
@@ -140,14 +140,14 @@ impl LeaseAuthority for KeeperHandle {
         })
     }
 
-    fn lives(
+    fn lifetimes(
         &self,
         ids: Vec<LeaseId>,
         checked_at: Option<LogIndex>,
-    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLifetime>>, NotLeading>> {
         let keeper = self.clone();
         Box::pin(async move {
-            KeeperHandle::lives(&keeper, ids, checked_at)
+            KeeperHandle::lifetimes(&keeper, ids, checked_at)
                 .await
                 .map_err(|_unavailable| NotLeading)
         })
@@ -160,9 +160,9 @@ pub(crate) struct Keeper {
     revocations: Revocations,
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
-    told: LogIndex,
-    /// Grants after `told` that the table already has. A further request must not start their
-    /// clocks again.
+    applied_index: LogIndex,
+    /// Grants after `applied_index` that the table already has. A further request must not start
+    /// their clocks again.
     early_grants: BTreeSet<(LogIndex, LeaseId)>,
     /// The last known leader, and its term.
     known: Option<(Leadership, Term)>,
@@ -172,16 +172,16 @@ pub(crate) struct Keeper {
     led: Option<Term>,
     grace: Duration,
     context: Context,
-    facts: FactReceiver,
+    apply_events: ApplyEventReceiver,
     requests: mpsc::Receiver<Request>,
     leadership: latest::Receiver<Leadership>,
 }
 
-/// Spawns a keeper with the present leases, which follows `facts`. A new leader gives each lease
-/// `grace` on top of its TTL.
+/// Spawns a keeper with the present leases, which follows `apply_events`. A new leader gives each
+/// lease `grace` on top of its TTL.
 pub(crate) fn spawn(
     context: &Context,
-    facts: FactReceiver,
+    apply_events: ApplyEventReceiver,
     grace: Duration,
     tasks: &mut Tasks,
 ) -> KeeperHandle {
@@ -191,18 +191,18 @@ pub(crate) fn spawn(
         table: LeaseTable::default(),
         revocations: Revocations::new(),
         checkpoints: Checkpoints::default(),
-        told: LogIndex::default(),
+        applied_index: LogIndex::default(),
         early_grants: BTreeSet::new(),
         known: None,
         leading,
         led: None,
         grace,
         context: context.clone(),
-        facts,
+        apply_events,
         requests,
         leadership: context.consensus.leadership(),
     };
-    keeper.look_at_state();
+    keeper.resync();
     tasks.spawn("lease keeper", keeper.run());
     let handle = KeeperHandle {
         requests: sender,
@@ -225,8 +225,8 @@ impl Keeper {
             let wake = wake.into_iter().flatten().min();
             tokio::select! {
                 biased;
-                fact = self.facts.recv() => match fact {
-                    Some(fact) => self.take_in(fact),
+                event = self.apply_events.recv() => match event {
+                    Some(event) => self.take_in(event),
                     None => return,
                 },
                 changed = self.leadership.changed() => match changed {
@@ -234,9 +234,14 @@ impl Keeper {
                     Err(_) => return,
                 },
                 Some((id, result)) = self.revocations.ended() => self.revoked(id, result),
-                Some(request) = self.requests.recv() => self.answer(request),
+                Some(request) = self.requests.recv() => self.respond(request),
                 proposed = self.checkpoints.proposed() => {
-                    self.checkpoints.answered(&mut self.table, proposed, self.told, Instant::now());
+                    self.checkpoints.on_response(
+                        &mut self.table,
+                        proposed,
+                        self.applied_index,
+                        Instant::now()
+                    );
                 }
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
             }
@@ -245,13 +250,14 @@ impl Keeper {
         }
     }
 
-    fn take_in(&mut self, fact: Fact) {
-        match fact {
-            Fact::Applied(batch) => self.follow(&batch),
-            Fact::Missed => self.look_at_state(),
+    fn take_in(&mut self, event: ApplyEvent) {
+        match event {
+            ApplyEvent::Applied(batch) => self.follow(&batch),
+            ApplyEvent::Missed => self.resync(),
         }
         self.early_grants.clear();
-        self.checkpoints.told(&mut self.table, self.told);
+        self.checkpoints
+            .on_applied(&mut self.table, self.applied_index);
     }
 
     fn follow(&mut self, batch: &AppliedBatch) {
@@ -268,28 +274,28 @@ impl Keeper {
                 LeaseChange::Revoked { id } => self.forget(id),
             }
         }
-        self.told = batch.applied.index;
+        self.applied_index = batch.applied.index;
     }
 
-    fn look_at_state(&mut self) {
+    fn resync(&mut self) {
         let applied = self.context.reader.applied().map(|applied| applied.index);
-        self.facts.known(applied);
-        let facts: Vec<_> = self.context.reader.leases();
+        self.apply_events.known(applied);
+        let apply_events: Vec<_> = self.context.reader.leases();
         // A missed batch may have granted a new lease with the id of an earlier one.
-        for (id, ..) in &facts {
+        for (id, ..) in &apply_events {
             if self
                 .context
                 .reader
                 .lease_granted_at(*id)
-                .is_some_and(|at| at > self.told)
+                .is_some_and(|at| at > self.applied_index)
             {
                 self.forget(*id);
             }
         }
-        for id in self.table.reconcile(&facts, Instant::now()) {
+        for id in self.table.reconcile(&apply_events, Instant::now()) {
             self.forget(id);
         }
-        self.told = applied.unwrap_or_default().max(self.told);
+        self.applied_index = applied.unwrap_or_default().max(self.applied_index);
     }
 
     fn forget(&mut self, id: LeaseId) {
@@ -327,7 +333,7 @@ impl Keeper {
         self.revocations = Revocations::new();
         self.checkpoints.abandon();
         if term.is_some() {
-            // These facts are older than the change of leadership.
+            // These events are older than the change of leadership.
             self.catch_up();
             if std::mem::replace(&mut self.led, term) == term {
                 self.table
@@ -343,16 +349,16 @@ impl Keeper {
         }
     }
 
-    /// Follows the facts that are in the inbox.
+    /// Follows the events that are in the inbox.
     fn catch_up(&mut self) {
-        while let Some(fact) = self.facts.try_recv() {
-            self.take_in(fact);
+        while let Some(event) = self.apply_events.try_recv() {
+            self.take_in(event);
         }
     }
 
     /// Returns the term in which this keeper decides about leases. Its clocks then run, and those
     /// of no other member do.
-    fn authority(&self) -> Option<Term> {
+    fn leading_term(&self) -> Option<Term> {
         let term = (*self.leading.borrow())?;
         self.context
             .consensus
@@ -360,36 +366,36 @@ impl Keeper {
             .then_some(term)
     }
 
-    /// Answers a request. A failure to send the answer is ignored, because the client has then
-    /// gone.
-    fn answer(&mut self, request: Request) {
+    /// Responds to a request. A failure to send the response is ignored, because the client has
+    /// then gone.
+    fn respond(&mut self, request: Request) {
         match request {
             Request::KeepAlive {
                 id,
                 checked_at,
-                answer,
-            } => self.renew(id, checked_at, answer),
-            Request::Lives {
+                reply,
+            } => self.renew(id, checked_at, reply),
+            Request::Lifetimes {
                 ids,
                 checked_at,
-                answer,
+                reply,
             } => {
-                let _ = answer.send(self.lives(&ids, checked_at));
+                let _ = reply.send(self.lifetimes(&ids, checked_at));
             }
         }
     }
 
-    fn lives(
+    fn lifetimes(
         &mut self,
         ids: &[LeaseId],
         checked_at: Option<LogIndex>,
-    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
-        self.authority().ok_or(Unavailable::NoLeader)?;
+    ) -> Result<Vec<Option<LeaseLifetime>>, Unavailable> {
+        self.leading_term().ok_or(Unavailable::NoLeader)?;
         Ok(ids
             .iter()
             .map(|id| {
                 if self.find(*id, checked_at) {
-                    self.table.life(*id, Instant::now())
+                    self.table.lifetime(*id, Instant::now())
                 } else {
                     None
                 }
@@ -400,12 +406,12 @@ impl Keeper {
     /// Returns whether a lease exists that was granted at or before `checked_at`. The table then
     /// has it.
     ///
-    /// A client can have the answer to a grant or a revocation before the keeper has its batch. The
-    /// keeper then reads the lease from the state. It reads no other lease, because clients can
+    /// A client can have the response to a grant or a revocation before the keeper has its batch.
+    /// The keeper then reads the lease from the state. It reads no other lease, because clients can
     /// cause this at will.
     fn find(&mut self, id: LeaseId, checked_at: Option<LogIndex>) -> bool {
         let mut granted_at = self.context.reader.lease_granted_at(id);
-        if granted_at.is_some_and(|at| at > self.told) {
+        if granted_at.is_some_and(|at| at > self.applied_index) {
             // Batches in the inbox are older than the state.
             self.catch_up();
             granted_at = self.context.reader.lease_granted_at(id);
@@ -415,7 +421,7 @@ impl Keeper {
         else {
             return false;
         };
-        let is_early = at > self.told && self.early_grants.insert((at, id));
+        let is_early = at > self.applied_index && self.early_grants.insert((at, id));
         if is_early || !self.table.contains(id) {
             let reader = &self.context.reader;
             let Some(lease) = reader
@@ -430,15 +436,15 @@ impl Keeper {
         true
     }
 
-    /// Answers a keepalive: at once, or after the log has voided a checkpoint.
+    /// Responds to a keepalive: at once, or after the log has voided a checkpoint.
     fn renew(
         &mut self,
         id: LeaseId,
         checked_at: Option<LogIndex>,
-        answer: oneshot::Sender<KeepAliveAnswer>,
+        reply: oneshot::Sender<KeepAliveResponse>,
     ) {
-        if self.authority().is_none() {
-            let _ = answer.send(Err(Unavailable::NoLeader));
+        if self.leading_term().is_none() {
+            let _ = reply.send(Err(Unavailable::NoLeader));
             return;
         }
         let renewal = if self.find(id, checked_at) {
@@ -447,18 +453,18 @@ impl Keeper {
             Renewal::Unknown
         };
         match renewal {
-            Renewal::Unknown => drop(answer.send(Ok(None))),
+            Renewal::Unknown => drop(reply.send(Ok(None))),
             Renewal::Renewed { ttl } => {
                 self.context
                     .metrics
                     .leases_renewed
                     .fetch_add(1, Ordering::Relaxed);
-                let _ = answer.send(Ok(Some(ttl)));
+                let _ = reply.send(Ok(Some(ttl)));
             }
-            Renewal::Checkpointed { ttl } => self.checkpoints.void(id, ttl, answer),
+            Renewal::Checkpointed { ttl } => self.checkpoints.void(id, ttl, reply),
             // The revocation can wait for minutes. A keepalive that waited here would block all
             // others in the call of its follower.
-            Renewal::Ending => drop(answer.send(Err(Unavailable::NoLeader))),
+            Renewal::EndCommand => drop(reply.send(Err(Unavailable::NoLeader))),
         }
     }
 
@@ -469,7 +475,7 @@ impl Keeper {
         self.table
             .queue_due(Instant::now(), tenants(&self.context.reader));
         self.revocations.resume(Instant::now());
-        while self.revocations.has_room() {
+        while self.revocations.has_capacity() {
             let Some(id) = self.table.next_expired() else {
                 return;
             };
@@ -477,7 +483,7 @@ impl Keeper {
         }
     }
 
-    /// Adds the revocation of an expired lease to the line for its `weight`.
+    /// Adds the revocation of an expired lease to the wait queue for its `weight`.
     fn revoke(&mut self, id: LeaseId, weight: i64) {
         let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else {
             return;
@@ -488,11 +494,14 @@ impl Keeper {
             .unwrap_or_default();
         // The state may be ahead of the table, and have a new lease with this id. Its batch then
         // replaces the expired lease.
-        if reader.lease_granted_at(id).is_some_and(|at| at > self.told) {
+        if reader
+            .lease_granted_at(id)
+            .is_some_and(|at| at > self.applied_index)
+        {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
         let proposer = Arc::clone(&self.context.proposer);
-        let line = Bytes::from(Identity::tenant_in(&owner).to_owned());
+        let wait_queue = Bytes::from(Identity::tenant_in(&owner).to_owned());
         let expire = Command::LeaseExpire {
             id,
             stay: proposer.ids().lease(),
@@ -506,9 +515,9 @@ impl Keeper {
         };
         if weight >= LONG {
             self.revocations
-                .add_long(&line, id, revoke, wait_for_flush(reader.clone()));
+                .add_long(&wait_queue, id, revoke, wait_for_flush(reader.clone()));
         } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
-            self.revocations.add_medium(&line, id, weight, revoke);
+            self.revocations.add_medium(&wait_queue, id, weight, revoke);
         } else {
             self.revocations.add_short(id, revoke);
         }
@@ -533,7 +542,11 @@ impl Keeper {
             }
             Err(Error::Rejected(Rejection::LeaseNotFound)) => self.forget(id),
             Err(error) => {
-                tracing::warn!(lease = id.get(), %error, "could not revoke an expired lease, will try again");
+                tracing::warn!(
+                    lease = id.get(),
+                    %error,
+                    "could not revoke an expired lease, will try again"
+                );
                 self.table.retry_at(id, Instant::now() + RETRY_AFTER);
             }
         }

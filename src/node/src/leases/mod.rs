@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, LeaseLife, NotLeading, in_own_task, uncancelled};
+use consensus::{Leadership, LeaseLifetime, NotLeading, in_own_task, uncancelled};
 use model::{
     Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right,
     namespace_of,
@@ -37,9 +37,9 @@ const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
 /// Maximum number of concurrent calls of one tenant that ask the leader for the lives of leases.
 /// Each takes one of the streams that votes need too.
-pub(crate) const LIFE_CALLS_MAX: usize = 128;
+pub(crate) const LIFETIME_CALLS_MAX: usize = 128;
 
-/// Time after which a leader that could not answer is asked again.
+/// Time after which a leader that could not respond is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Leases<'_> {
@@ -48,7 +48,10 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::LeaseTtlTooLarge`], [`Rejection::LeaseExists`]; see [`Error`].
+    /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL. [`Rejection::LeaseExists`]:
+    /// choose another id. A rejection grants nothing. [`Error::Unavailable`]: retry with backoff,
+    /// but if `outcome_unknown()` is true, the write may still commit. It may also commit after
+    /// [`Error::Fault`].
     pub async fn grant(
         self,
         identity: Identity,
@@ -64,7 +67,7 @@ impl Leases<'_> {
             .await?
         {
             (revision, Outcome::LeaseGranted { id, ttl }) => Ok((revision, id, ttl)),
-            (_, other) => unreachable!("a lease grant was answered by {other:?}"),
+            (_, other) => unreachable!("a lease grant had the outcome {other:?}"),
         }
     }
 
@@ -73,7 +76,9 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::LeaseTtlTooLarge`]; see [`Error`].
+    /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL. After any rejection, the key
+    /// is unchanged. [`Error::Unavailable`]: retry with backoff, but if `outcome_unknown()` is
+    /// true, the write may still commit. It may also commit after [`Error::Fault`].
     pub async fn put_expiring(
         self,
         identity: Identity,
@@ -117,7 +122,9 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::LeaseNotFound`]; see [`Error`].
+    /// [`Rejection::LeaseNotFound`]: the lease has ended, or never existed. A rejection revokes
+    /// nothing. [`Error::Unavailable`]: retry with backoff, but if `outcome_unknown()` is true, the
+    /// write may still commit. It may also commit after [`Error::Fault`].
     pub async fn revoke(self, identity: Identity, id: LeaseId) -> Result<Revision, Error> {
         Ok(self
             .handle
@@ -131,9 +138,10 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`]
-    /// when no leader answers in time. [`Rejection::TooManyLeases`] if the lease belongs to another
-    /// client, and the client has reached its own limit.
+    /// [`Rejection::PermissionDenied`]: the client may not renew the lease.
+    /// [`Rejection::TooManyLeases`]: the lease belongs to another client, and this client has
+    /// reached its own limit. [`Unavailable`]: no leader responded in time; retry, and do not count
+    /// the lease as renewed.
     pub async fn keep_alive_for(
         self,
         identity: &Identity,
@@ -177,7 +185,7 @@ impl Leases<'_> {
                 refused => Ok(refused.map(|_| None)),
             }
         };
-        Ok(self.ask_authority(here, there).await??)
+        Ok(self.query_lease_source(here, there).await??)
     }
 
     /// Whether a client other than root would renew another client's lease that does not count
@@ -216,7 +224,7 @@ impl Leases<'_> {
     }
 
     /// The index that this member has applied. Read it before the check of the rights, and pass it
-    /// as [`checked_at`](consensus::LeaseAuthority).
+    /// as [`checked_at`](consensus::LeaseSource).
     fn applied(self) -> LogIndex {
         self.handle
             .context()
@@ -226,13 +234,13 @@ impl Leases<'_> {
             .unwrap_or_default()
     }
 
-    /// Calls `look` if the local state has a lease. Calls it again if another lease took the id
+    /// Calls `inspect` if the local state has a lease. Calls it again if another lease took the id
     /// meanwhile, because its reads may have seen both.
-    pub(crate) fn look_at<T>(self, id: LeaseId, look: impl Fn() -> Option<T>) -> Option<T> {
+    pub(crate) fn with_lease<T>(self, id: LeaseId, inspect: impl Fn() -> Option<T>) -> Option<T> {
         let reader = &self.handle.context().reader;
         loop {
             let granted_at = reader.lease_granted_at(id)?;
-            let seen = look();
+            let seen = inspect();
             if reader.lease_granted_at(id) == Some(granted_at) {
                 return seen;
             }
@@ -273,7 +281,10 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::LeaseTtlTooLarge`], [`Rejection::LeaseNotFound`]; see [`Error`].
+    /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL. [`Rejection::LeaseNotFound`]:
+    /// the lease has ended; grant a new one. [`Error::Unavailable`]: retry with backoff, but if
+    /// `outcome_unknown()` is true, the write may still commit. It may also commit after
+    /// [`Error::Fault`].
     pub async fn change_ttl(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(), Error> {
         let ttl = self.granted_ttl(ttl)?;
         self.handle
@@ -295,7 +306,7 @@ impl Leases<'_> {
         self.handle
             .context()
             .reader
-            .look_at_lease_keys(id, copied)
+            .with_lease_keys(id, copied)
             .unwrap_or_default()
     }
 
@@ -310,7 +321,7 @@ impl Leases<'_> {
         self.handle
             .context()
             .reader
-            .look_at_lease_keys(id, is_below)
+            .with_lease_keys(id, is_below)
             .unwrap_or_default()
     }
 
@@ -323,7 +334,7 @@ impl Leases<'_> {
     /// Returns the TTL of a lease in seconds from the local state, if the client may read it.
     #[must_use]
     pub fn ttl_for(self, identity: &Identity, id: LeaseId) -> Option<i64> {
-        self.look_at(id, || {
+        self.with_lease(id, || {
             self.permit_ttl(identity, id)
                 .ok()
                 .and(self.handle.context().reader.lease_ttl(id))
@@ -335,7 +346,7 @@ impl Leases<'_> {
     #[must_use]
     pub fn ttl_of_key(self, kv: &KeyValue) -> Option<i64> {
         let reader = &self.handle.context().reader;
-        self.look_at(kv.lease, || {
+        self.with_lease(kv.lease, || {
             reader
                 .lease_ttl(kv.lease)
                 .filter(|_| reader.is_attached(kv.lease, &kv.key))
@@ -347,15 +358,18 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Unavailable`] when no leader answers in time.
-    pub async fn life_of_key(self, kv: &KeyValue) -> Result<Option<LeaseLife>, Unavailable> {
+    /// [`Unavailable`]: no leader responded in time. Retry with backoff.
+    pub async fn lifetime_of_key(
+        self,
+        kv: &KeyValue,
+    ) -> Result<Option<LeaseLifetime>, Unavailable> {
         let checked_at = self.applied();
         if !self.handle.context().reader.is_attached(kv.lease, &kv.key) {
             return Ok(None);
         }
         let (namespace, _) = namespace_of(&kv.key).unwrap_or_default();
         Ok(self
-            .lives(namespace, &[kv.lease], checked_at)
+            .lifetimes(namespace, &[kv.lease], checked_at)
             .await?
             .pop()
             .flatten())
@@ -366,12 +380,12 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Unavailable`] when no leader answers in time.
-    pub async fn lives_for(
+    /// [`Unavailable`]: no leader responded in time. Retry with backoff.
+    pub async fn lifetimes_for(
         self,
         identity: &Identity,
         ids: &[LeaseId],
-    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    ) -> Result<Vec<Option<LeaseLifetime>>, Unavailable> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
         let permitted = |id: &LeaseId| {
@@ -381,7 +395,7 @@ impl Leases<'_> {
                 LeaseId::NONE
             }
         };
-        self.lives(
+        self.lifetimes(
             identity.tenant().as_bytes(),
             &ids.iter().map(permitted).collect::<Vec<_>>(),
             checked_at,
@@ -391,21 +405,21 @@ impl Leases<'_> {
 
     /// Asks for the remaining lives of leases by the leader's clock. The call counts for a
     /// `tenant`, or for the namespace of a key.
-    async fn lives(
+    async fn lifetimes(
         self,
         tenant: &[u8],
         ids: &[LeaseId],
         checked_at: LogIndex,
-    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    ) -> Result<Vec<Option<LeaseLifetime>>, Unavailable> {
         let consensus = &self.handle.context().consensus;
         let here = |keeper: KeeperHandle| async move {
-            keeper.lives(ids.to_vec(), Some(checked_at)).await
+            keeper.lifetimes(ids.to_vec(), Some(checked_at)).await
         };
         let there = |leader| {
             let inner = self.handle.inner();
             let consensus = consensus.clone();
             let ids = ids.to_vec();
-            let calls = inner.life_calls.of(tenant);
+            let calls = inner.lifetime_calls.of(tenant);
             let timeout = inner.config.election_timeout;
             in_own_task(async move {
                 let permit = calls.acquire_owned().await;
@@ -414,13 +428,13 @@ impl Leases<'_> {
                 uncancelled(async move {
                     let _permit = permit;
                     consensus
-                        .lease_lives(leader, ids, checked_at, Instant::now() + timeout)
+                        .lease_lifetimes(leader, ids, checked_at, Instant::now() + timeout)
                         .await
                 })
                 .await
             })
         };
-        self.ask_authority(here, there).await
+        self.query_lease_source(here, there).await
     }
 
     /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is
@@ -428,26 +442,27 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks
-    /// for keys and may not read all of them. [`Rejection::PermissionDenied`] for another client
-    /// that may neither renew the lease nor read one of its keys. See [`Error`].
+    /// [`Rejection::PermissionDenied`]: the client requests the keys and may not read all of them,
+    /// or may neither renew the lease nor read one of its keys. [`Error::Unavailable`] or
+    /// [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn time_to_live(
         self,
         identity: &Identity,
         id: LeaseId,
         with_keys: bool,
-    ) -> Result<Option<(LeaseLife, Vec<Bytes>)>, Error> {
+    ) -> Result<Option<(LeaseLifetime, Vec<Bytes>)>, Error> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
         let Some(keys) = self.keys_for(identity, id, with_keys)? else {
             return Ok(None);
         };
         Ok(self
-            .lives(identity.tenant().as_bytes(), &[id], checked_at)
+            .lifetimes(identity.tenant().as_bytes(), &[id], checked_at)
             .await?
             .pop()
             .flatten()
-            .map(|life| (life, keys)))
+            .map(|lifetime| (lifetime, keys)))
     }
 
     /// The local part of [`Self::time_to_live`]: the check, and the keys.
@@ -458,7 +473,7 @@ impl Leases<'_> {
         with_keys: bool,
     ) -> Result<Option<Vec<Bytes>>, Rejection> {
         let reader = &self.handle.context().reader;
-        let Some(is_empty) = reader.look_at_lease_keys(id, BTreeSet::is_empty) else {
+        let Some(is_empty) = reader.with_lease_keys(id, BTreeSet::is_empty) else {
             return Ok(None);
         };
         // Clients of etcd read a key and then the TTL of its lease. If the key is gone by then,
@@ -472,7 +487,7 @@ impl Leases<'_> {
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
         let keys = reader
-            .look_at_lease_keys(id, |keys| {
+            .with_lease_keys(id, |keys| {
                 may_list_keys(rights, id, keys).map(|()| copied(keys))
             })
             .transpose()?;
@@ -499,7 +514,7 @@ impl Leases<'_> {
                 .handle
                 .context()
                 .reader
-                .look_at_lease_keys(id, is_hidden)
+                .with_lease_keys(id, is_hidden)
                 .unwrap_or_default()
             && self.info(id).is_some_and(|lease| !lease.owner.is_empty());
         if needs_renewal {
@@ -523,7 +538,7 @@ impl Leases<'_> {
 
     /// Asks the leader's keeper: this member's own, or another one over the network. `there` waits
     /// for the leader for at most an election timeout.
-    async fn ask_authority<T, Here, There>(
+    async fn query_lease_source<T, Here, There>(
         self,
         here: impl Fn(KeeperHandle) -> Here,
         there: impl Fn(MemberId) -> There,
@@ -538,7 +553,7 @@ impl Leases<'_> {
         loop {
             let known = *leadership.borrow_and_update();
             leading.mark_unchanged();
-            let asked = async {
+            let request = async {
                 match known {
                     Leadership::Follower { leader } => {
                         there(leader).await.map_err(Unavailable::from)
@@ -547,18 +562,18 @@ impl Leases<'_> {
                         self.handle
                             .context()
                             .consensus
-                            .ask_as_leader(|| here(self.handle.inner().keeper.clone()))
+                            .query_as_leader(|| here(self.handle.inner().keeper.clone()))
                             .await
                     }
                     Leadership::None => Err(Unavailable::NoLeader),
                 }
             };
-            match timeout_at(deadline, asked)
+            match timeout_at(deadline, request)
                 .await
                 .map_err(|_elapsed| Unavailable::Timeout)?
             {
                 Err(Unavailable::NoLeader) if Instant::now() < deadline => {}
-                answer => return answer,
+                reply => return reply,
             }
             // The keeper follows a change of leadership shortly after the consensus. A quorum can
             // also return without such a change.
@@ -571,12 +586,12 @@ impl Leases<'_> {
         }
     }
 
-    /// Returns a new lease for one loan or one delay, with a TTL of `ttl` seconds, raised to the
-    /// minimum that outlives an election.
+    /// Returns a new lease for one delivery or one delay, with a TTL of `ttl` seconds, raised to
+    /// the minimum that outlives an election.
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::LeaseTtlTooLarge`].
+    /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL.
     pub fn plain(self, ttl: i64) -> Result<OpenSession, Error> {
         Ok(OpenSession {
             lease: self.new_id(),

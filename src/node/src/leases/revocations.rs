@@ -1,14 +1,14 @@
 //! The revocations of expired leases that are in progress.
 //!
 //! All writes wait while a lease with much data ends. So such *long* revocations run one after the
-//! other, with a pause between two. They wait in a line of their own, and delay no short one: the
-//! lock of another client may depend on it.
+//! other, with a pause between two. They are in a wait queue of their own, and delay no short one:
+//! the lock of another client may depend on it.
 //!
-//! Many *medium* revocations in a row would delay writes as much. They have a third line, in which
-//! several run together, also with pauses.
+//! Many *medium* revocations in a row would delay writes as much. They have a third wait queue, in
+//! which several run together, also with pauses.
 //!
-//! A tenant enters each of these two lines with only as many leases as can run together. So the
-//! tenants take turns.
+//! A tenant enters each of these two wait queues with only as many leases as can run together. So
+//! the tenants are served round-robin.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::keyed_semaphore::KeyedSemaphore;
-use crate::long_requests::pause_after;
+use crate::long_requests::backoff_after;
 
 /// Maximum number of concurrent short revocations (etcd's figure). More would delay the requests of
 /// clients after an election.
@@ -49,9 +49,9 @@ pub(crate) struct Revocations {
     short: FuturesUnordered<BoxFuture<'static, Revoked>>,
     /// The medium and the long ones.
     paced: FuturesUnordered<BoxFuture<'static, Revoked>>,
-    medium: Line,
-    long: Line,
-    /// Dropping one of these ends the wait of a revocation for its turn.
+    medium: PermitPool,
+    long: PermitPool,
+    /// Dropping one of these ends the wait of a revocation for its permit.
     waits: BTreeMap<LeaseId, oneshot::Sender<()>>,
     /// Weight of the medium leases since the last pause. A long lease counts as the largest medium
     /// one.
@@ -59,22 +59,22 @@ pub(crate) struct Revocations {
     pause_end: Option<Instant>,
 }
 
-/// The permits of a line: those of each tenant, and those of all tenants together.
-struct Line {
+/// The permits of a wait queue: those of each tenant, and those of all tenants together.
+struct PermitPool {
     tenants: KeyedSemaphore,
     all: Arc<Semaphore>,
 }
 
-/// The permits of one revocation, from both semaphores of its line.
-type Turn = Result<[OwnedSemaphorePermit; 2], AcquireError>;
+/// The permits of one revocation, from both semaphores of its wait queue.
+type Permits = Result<[OwnedSemaphorePermit; 2], AcquireError>;
 
 impl Revocations {
     pub(crate) fn new() -> Self {
         Self {
             short: FuturesUnordered::new(),
             paced: FuturesUnordered::new(),
-            medium: Line::new(MEDIUM_WEIGHT_MAX as usize),
-            long: Line::new(1),
+            medium: PermitPool::new(MEDIUM_WEIGHT_MAX as usize),
+            long: PermitPool::new(1),
             waits: BTreeMap::new(),
             weighed: 0,
             pause_end: None,
@@ -82,11 +82,11 @@ impl Revocations {
     }
 
     /// Whether another revocation may be added.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.short.len() < SHORT_MAX && self.pause_end.is_none()
     }
 
-    /// Time at which the keeper must call [`Self::resume`]. Until then, there is no room.
+    /// Time at which the keeper must call [`Self::resume`]. Until then, there is no capacity.
     pub(crate) const fn pause_end(&self) -> Option<Instant> {
         self.pause_end
     }
@@ -96,8 +96,8 @@ impl Revocations {
         self.pause_end = self.pause_end.filter(|end| now < *end);
     }
 
-    /// Counts a lease that the keeper has weighed. The lines take any number of leases, so only a
-    /// pause interrupts this work.
+    /// Counts a lease that the keeper has weighed. The wait queues take any number of leases, so
+    /// only a pause interrupts this work.
     fn count_weighed(&mut self, weight: u32) {
         self.weighed += weight;
         if self.weighed >= WEIGHED_MAX {
@@ -125,8 +125,8 @@ impl Revocations {
             .unwrap_or(u32::MAX)
             .min(MEDIUM_WEIGHT_MAX);
         self.count_weighed(weight);
-        let turn = self.medium.turn(tenant, weight);
-        self.add_paced(id, turn, revoke, ready(()));
+        let permit = self.medium.acquire(tenant, weight);
+        self.add_paced(id, permit, revoke, ready(()));
     }
 
     /// Adds a long revocation. The next one waits for `flushed`: if it filled a memtable during a
@@ -139,36 +139,36 @@ impl Revocations {
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
         self.count_weighed(MEDIUM_WEIGHT_MAX);
-        let turn = self.long.turn(tenant, 1);
-        self.add_paced(id, turn, revoke, flushed);
+        let permit = self.long.acquire(tenant, 1);
+        self.add_paced(id, permit, revoke, flushed);
     }
 
     fn add_paced(
         &mut self,
         id: LeaseId,
-        turn: impl Future<Output = Turn> + Send + 'static,
+        permit: impl Future<Output = Permits> + Send + 'static,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
         let (wait, cancelled) = oneshot::channel();
         self.waits.insert(id, wait);
         self.paced.push(Box::pin(async move {
-            let _turn = tokio::select! {
+            let _permit = tokio::select! {
                 biased;
                 _ = cancelled => return (id, Err(Rejection::LeaseNotFound.into())),
-                turn = turn => turn,
+                permit = permit => permit,
             };
             let begun = Instant::now();
             let result = revoke.await;
             if result.is_ok() {
-                pause_after(begun, flushed).await;
+                backoff_after(begun, flushed).await;
             }
             (id, result)
         }));
     }
 
-    /// Cancels the revocation of a lease that has ended, if it waits for its turn. A new lease can
-    /// get the same id.
+    /// Cancels the revocation of a lease that has ended, if it waits for its permit. A new lease
+    /// can get the same id.
     pub(crate) fn cancel(&mut self, id: LeaseId) {
         self.waits.remove(&id);
     }
@@ -179,7 +179,7 @@ impl Revocations {
     }
 }
 
-impl Line {
+impl PermitPool {
     fn new(permits: usize) -> Self {
         Self {
             tenants: KeyedSemaphore::new(permits),
@@ -187,8 +187,8 @@ impl Line {
         }
     }
 
-    /// Waits for the permits of a tenant, and then for those of the line.
-    fn turn(&self, tenant: &Bytes, permits: u32) -> impl Future<Output = Turn> + use<> {
+    /// Waits for the permits of a tenant, and then for those of the wait queue.
+    fn acquire(&self, tenant: &Bytes, permits: u32) -> impl Future<Output = Permits> + use<> {
         let own = self.tenants.of(tenant);
         let all = Arc::clone(&self.all);
         async move {
@@ -217,7 +217,7 @@ mod tests {
             revocations.add_long(&Bytes::new(), LeaseId::new(id), pending(), ready(()));
         }
         revocations.resume(Instant::now() + WEIGHING_PAUSE);
-        assert!(revocations.has_room());
+        assert!(revocations.has_capacity());
         let short = LeaseId::new(101);
         revocations.add_short(short, ready(Ok(())));
         assert_eq!(
@@ -239,7 +239,7 @@ mod tests {
             timeout(STORE_WAIT_MAX, revocations.ended()).await.is_err(),
             "it waits for its turn"
         );
-        assert!(revocations.has_room());
+        assert!(revocations.has_capacity());
     }
 
     #[tokio::test(start_paused = true)]
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_revocation_that_waits_for_its_turn_ends_with_its_lease() {
+    async fn a_revocation_that_waits_for_its_permit_ends_with_its_lease() {
         let mut revocations = Revocations::new();
         let ended = LeaseId::new(2);
         revocations.add_long(&Bytes::new(), LeaseId::new(1), pending(), ready(()));
@@ -295,12 +295,12 @@ mod tests {
     async fn the_keeper_pauses_between_many_large_leases() {
         let mut revocations = Revocations::new();
         for id in 1..=10 {
-            assert!(revocations.has_room());
+            assert!(revocations.has_capacity());
             revocations.add_medium(&Bytes::new(), LeaseId::new(id), 500, pending());
         }
         revocations.resume(Instant::now());
-        assert!(!revocations.has_room());
+        assert!(!revocations.has_capacity());
         revocations.resume(revocations.pause_end().unwrap());
-        assert!(revocations.has_room() && revocations.pause_end().is_none());
+        assert!(revocations.has_capacity() && revocations.pause_end().is_none());
     }
 }

@@ -14,7 +14,7 @@ use crate::sub_handles::Sessions;
 /// otherwise each hand-over of a busy lock would cost a renewal.
 const FIRST_AFTER: Duration = Duration::from_millis(200);
 
-/// Duration after which a wait renews the session once more before the answer, so that the client
+/// Duration after which a wait renews the session once more before the response, so that the client
 /// gets it with its full TTL.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
@@ -41,9 +41,9 @@ impl Sessions<'_> {
             return wait.await;
         }
         let begun = Instant::now();
-        let answer = tokio::select! {
+        let reply = tokio::select! {
             biased;
-            answer = wait => answer,
+            reply = wait => reply,
             never = self.keep_renewing(identity, lease) => match never {},
         };
         if begun.elapsed() >= LONG_WAIT {
@@ -54,15 +54,15 @@ impl Sessions<'_> {
             )
             .await;
         }
-        answer
+        reply
     }
 
     async fn keep_renewing(self, identity: &Identity, lease: LeaseId) -> Infallible {
-        let mut pause = FIRST_AFTER;
+        let mut backoff = FIRST_AFTER;
         loop {
-            sleep(pause).await;
+            sleep(backoff).await;
             // On the heap, and only during the renewal, because many requests wait.
-            pause = match Box::pin(self.handle.leases().keep_alive_for(identity, lease)).await {
+            backoff = match Box::pin(self.handle.leases().keep_alive_for(identity, lease)).await {
                 Ok(Some(ttl)) => {
                     Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL
                 }

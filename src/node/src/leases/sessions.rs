@@ -17,7 +17,9 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn open(
         self,
         identity: Identity,
@@ -94,7 +96,8 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::find_to_close`].
+    /// A rejection: the client may not renew the session, or has no rights there any more; refuse
+    /// the request. [`Error::Unavailable`]: no quorum confirmed the read; retry with backoff.
     pub async fn find_own(
         self,
         identity: &Identity,
@@ -109,8 +112,8 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal), also for the
-    /// subject of an access token that no longer allows anything there; see [`Error`].
+    /// A rejection: the client may not renew the session, or has no rights there any more; refuse
+    /// the request. [`Error::Unavailable`]: no quorum confirmed the read; retry with backoff.
     pub async fn find_to_close(
         self,
         identity: &Identity,
@@ -120,10 +123,11 @@ impl Sessions<'_> {
         let is_open = self.is_open(lease, record).await?;
         let auth = self.handle.auth();
         let find = || {
-            // Also for a missing session, so that the answer does not show the namespace of an id.
+            // Also for a missing session, so that the response does not show the namespace of an
+            // id.
             auth.current()
                 .present_rights(identity)?
-                .may_take_part(record)?;
+                .may_participate(record)?;
             // The session may have ended while this member caught up.
             let leases = self.handle.leases();
             let check = || {
@@ -132,7 +136,7 @@ impl Sessions<'_> {
                 })?;
                 Some(auth.permit_renewal(identity, lease).map(|()| info))
             };
-            leases.look_at(lease, check).transpose()
+            leases.with_lease(lease, check).transpose()
         };
         Ok(auth.with_catch_up(identity, find).await?)
     }
@@ -142,7 +146,9 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+    /// member.
     pub async fn record(
         self,
         identity: &Identity,
@@ -156,7 +162,7 @@ impl Sessions<'_> {
                 let reader = &self.handle.context().reader;
                 auth.current()
                     .present_rights(identity)?
-                    .may_take_part(&key)?;
+                    .may_participate(&key)?;
                 let read = reader.range(&request)?;
                 let Some(info) = reader
                     .lease(lease)
@@ -176,11 +182,12 @@ impl Sessions<'_> {
         Ok(read.kvs.pop().filter(|kv| kv.lease == lease))
     }
 
-    /// Opens a feed of a session. It begins at a revision before the answer.
+    /// Opens a feed of a session. It begins at a revision before the response.
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn follow(self, lease: LeaseId) -> Result<SessionFeed, Error> {
         self.handle.inner().waiters.follow_session(lease).await
     }
@@ -189,7 +196,7 @@ impl Sessions<'_> {
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::LeaseTtlTooLarge`].
+    /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL.
     pub fn of_request(self, session: SessionRequest) -> Result<recipes::Session, Error> {
         Ok(match session {
             SessionRequest::Existing(lease) => recipes::Session::Existing(lease),

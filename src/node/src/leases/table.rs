@@ -3,8 +3,8 @@
 //! Invariants: a lease is in `deadlines` if and only if its clock runs, which is while this member
 //! leads and no revocation is under way. A lease can live too long, but never too short.
 //!
-//! The tenants of expired leases take turns, so the leases of one tenant do not delay the failover
-//! of another.
+//! The tenants of expired leases are served round-robin, so the leases of one tenant do not delay
+//! the failover of another.
 //!
 //! Renewals are not in the log, so a new leader gives every lease its full life and a grace. That
 //! alone would make an abandoned lease immortal. So the leader notes the remaining life of such a
@@ -12,16 +12,16 @@
 //! by that member's clock too, whichever member leads, until a renewal has voided the checkpoint in
 //! the log. `checkpoint_pace` decides when a lease gets one.
 //!
-//! The existence of a lease is a replicated fact of `state`; this table follows it.
+//! The existence of a lease is a replicated part of `state`; this table follows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use consensus::LeaseLife;
+use consensus::LeaseLifetime;
 use model::LeaseId;
 use tokio::time::Instant;
 
-use crate::coordination::turns::Turns;
+use crate::coordination::round_robin::RoundRobin;
 use crate::leases::checkpoint_pace::{CheckpointPace, again_after};
 
 /// Number of leases above which a leader spreads their ends when it starts their clocks, so that
@@ -31,19 +31,20 @@ const SPREAD_ABOVE: usize = 1000;
 /// Number of leases of one tenant that may end in each second after such a start (etcd's figure).
 const SPREAD_PER_SECOND: usize = 750;
 
-/// Maximum number of expired leases that one call queues. The keeper answers keepalives in between.
+/// Maximum number of expired leases that one call queues. The keeper responds to keepalives in
+/// between.
 const QUEUED_AT_ONCE: usize = 128;
 
-/// Answer to a keepalive.
+/// Response to a keepalive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
     /// The lease lives for this many seconds from now.
     Renewed { ttl: i64 },
     /// The lease lives for this many seconds by this table, but the log has, or may have, a
-    /// checkpoint with less time. Answer after the log has voided that checkpoint.
+    /// checkpoint with less time. Respond after the log has voided that checkpoint.
     Checkpointed { ttl: i64 },
     /// The lease has expired and its revocation is in progress. Ask again until that was applied.
-    Ending,
+    EndCommand,
     /// There is no such lease.
     Unknown,
 }
@@ -72,8 +73,9 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     deadlines: BTreeSet<(Instant, LeaseId)>,
     checkpoint_times: BTreeSet<(Instant, LeaseId)>,
-    /// Expired leases that wait for the turn of their tenant. Some may have been removed since.
-    expired: Turns<(Instant, LeaseId)>,
+    /// Expired leases that wait in the round-robin queue of tenants. Some may have been removed
+    /// since.
+    expired: RoundRobin<(Instant, LeaseId)>,
     pace: CheckpointPace,
     leading: bool,
 }
@@ -93,7 +95,7 @@ impl LeaseTable {
         };
         self.leases.insert(id, lease);
         if self.leading {
-            self.start_full_life(id, now);
+            self.start_full_lifetime(id, now);
         }
     }
 
@@ -104,7 +106,7 @@ impl LeaseTable {
         };
         (lease.ttl, lease.checkpoint, lease.left) = (ttl, None, None);
         if self.leading && !lease.ending {
-            self.start_full_life(id, now);
+            self.start_full_lifetime(id, now);
         }
     }
 
@@ -218,7 +220,7 @@ impl LeaseTable {
         self.leading = false;
         self.deadlines.clear();
         self.checkpoint_times.clear();
-        self.expired = Turns::default();
+        self.expired = RoundRobin::default();
         for lease in self.leases.values_mut() {
             let left = lease
                 .deadline
@@ -241,11 +243,11 @@ impl LeaseTable {
             return Renewal::Unknown;
         };
         if lease.ending || lease.deadline.is_none_or(|deadline| deadline <= now) {
-            return Renewal::Ending;
+            return Renewal::EndCommand;
         }
         let ttl = lease.ttl;
         let is_checkpointed = lease.checkpoint.is_some() || lease.in_flight;
-        self.start_full_life(id, now);
+        self.start_full_lifetime(id, now);
         if is_checkpointed {
             Renewal::Checkpointed { ttl }
         } else {
@@ -254,13 +256,13 @@ impl LeaseTable {
     }
 
     /// Remaining life of a lease; zero if it has expired.
-    pub(crate) fn life(&self, id: LeaseId, now: Instant) -> Option<LeaseLife> {
+    pub(crate) fn lifetime(&self, id: LeaseId, now: Instant) -> Option<LeaseLifetime> {
         let lease = self.leases.get(&id)?;
         let running = lease.deadline.filter(|_| !lease.ending);
         let left = running.map_or(Duration::ZERO, |deadline| {
             deadline.saturating_duration_since(now)
         });
-        Some(LeaseLife {
+        Some(LeaseLifetime {
             remaining: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
             granted_ttl: lease.ttl,
         })
@@ -364,14 +366,14 @@ impl LeaseTable {
         }
     }
 
-    /// Makes the table equal to `facts` (id, TTL, checkpoint), after changes were missed. The time
-    /// of a checkpoint's proposal is then unknown, so it counts from now.
+    /// Makes the table equal to `apply_events` (id, TTL, checkpoint), after changes were missed.
+    /// The time of a checkpoint's proposal is then unknown, so it counts from now.
     pub(crate) fn reconcile(
         &mut self,
-        facts: &[(LeaseId, i64, i64)],
+        apply_events: &[(LeaseId, i64, i64)],
         now: Instant,
     ) -> Vec<LeaseId> {
-        let alive: BTreeSet<LeaseId> = facts.iter().map(|(id, ..)| *id).collect();
+        let alive: BTreeSet<LeaseId> = apply_events.iter().map(|(id, ..)| *id).collect();
         let gone: Vec<LeaseId> = self
             .leases
             .keys()
@@ -381,7 +383,7 @@ impl LeaseTable {
         for id in &gone {
             self.remove(*id);
         }
-        for (id, ttl, remaining) in facts {
+        for (id, ttl, remaining) in apply_events {
             // With another TTL it is another lease, to which the same id was given.
             if self.leases.get(id).is_none_or(|known| known.ttl != *ttl) {
                 self.grant(*id, *ttl, now);
@@ -391,15 +393,15 @@ impl LeaseTable {
         gone
     }
 
-    fn start_full_life(&mut self, id: LeaseId, now: Instant) {
-        let life = seconds(
+    fn start_full_lifetime(&mut self, id: LeaseId, now: Instant) {
+        let lifetime = seconds(
             self.leases
                 .get(&id)
                 .expect("only clocks of known leases are started")
                 .ttl,
         );
-        self.set_deadline(id, Some(now + life));
-        self.set_checkpoint_at(id, Some(now + CheckpointPace::healthy_after(life)));
+        self.set_deadline(id, Some(now + lifetime));
+        self.set_checkpoint_at(id, Some(now + CheckpointPace::healthy_after(lifetime)));
     }
 
     fn set_deadline(&mut self, id: LeaseId, deadline: Option<Instant>) {

@@ -1,12 +1,12 @@
-//! Announcement of a member: writes its name, its client URLs and the newest level of its build
-//! into the replicated membership.
+//! Announcement of a member: writes its name, its client URLs and the maximum cluster version of
+//! its build into the replicated membership.
 //!
 //! If an operator removed a member of this name before, the announcement ends that removal.
 
 use std::time::Duration;
 
 use consensus::{Member, MemberChange, MemberInfo};
-use model::{ClusterNote, Command, Level};
+use model::{ClusterRecord, ClusterVersion, Command};
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, sleep};
 
@@ -14,20 +14,20 @@ use crate::handle::Handle;
 use crate::lifecycle::bootstrap::sorted;
 use crate::tasks::Tasks;
 
-/// Pause after a request to the cluster that failed, or whose effect is not applied here yet.
+/// Backoff after a request to the cluster that failed, or whose effect is not applied here yet.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Spawns the announcement. The receiver turns true once the membership contains it.
 pub(crate) fn spawn(handle: &Handle, tasks: &mut Tasks) -> latest::Receiver<bool> {
-    let (said, is_said) = latest::channel(false);
+    let (announced, is_announced) = latest::channel(false);
     let announcement = Announcement(handle.clone());
     tasks.spawn("announcement", async move {
-        announcement.say().await;
-        said.send_replace(true);
+        announcement.announce().await;
+        announced.send_replace(true);
         // The end of a task would count as a failure.
         std::future::pending().await
     });
-    is_said
+    is_announced
 }
 
 /// The task.
@@ -35,27 +35,27 @@ struct Announcement(Handle);
 
 impl Announcement {
     /// Tries until the membership contains the announcement.
-    async fn say(&self) {
+    async fn announce(&self) {
         self.compare_peer_urls();
         let context = self.0.context();
         let config = self.0.config();
         let id = context.identity.member;
-        while !self.is_said() {
+        while !self.is_announced() {
             let name = config.name.clone();
             let client_urls = config.client_urls.clone();
             let change = MemberChange::Describe {
                 id,
                 name,
                 client_urls,
-                newest_level: Level::NEWEST,
+                max_cluster_version: ClusterVersion::NEWEST,
             };
             match context
                 .consensus
                 .change_members(change, Instant::now() + config.request_timeout())
                 .await
             {
-                Ok(_) if self.is_noted_as_removed() => {
-                    let back = ClusterNote::Removal {
+                Ok(_) if self.is_recorded_as_removed() => {
+                    let back = ClusterRecord::Removal {
                         name: config.name.clone(),
                         member: None,
                     };
@@ -69,7 +69,7 @@ impl Announcement {
                 Err(error) => tracing::debug!(%error, "could not announce this member yet"),
             }
             // The loop also waits until this member has applied the change.
-            if !self.is_said() {
+            if !self.is_announced() {
                 sleep(RETRY_AFTER).await;
             }
         }
@@ -97,26 +97,26 @@ impl Announcement {
         let advertised = sorted(&self.0.config().peer_urls).join(",");
         if known != advertised {
             tracing::warn!(
-                "the cluster calls this member at {known}, but it advertises {advertised}. If it has moved: etcdctl member update {:x} \
-                 --peer-urls={advertised}",
+                "the cluster calls this member at {known}, but it advertises {advertised}. If it \
+                 has moved: etcdctl member update {:x} --peer-urls={advertised}",
                 own.id.get()
             );
         }
     }
 
-    fn is_said(&self) -> bool {
+    fn is_announced(&self) -> bool {
         let config = self.0.config();
         let is_current = |info: &MemberInfo| {
             info.name == config.name
                 && info.client_urls == config.client_urls
-                && info.newest_level == Level::NEWEST
+                && info.max_cluster_version == ClusterVersion::NEWEST
         };
-        self.known().is_some_and(|own| is_current(&own.info)) && !self.is_noted_as_removed()
+        self.known().is_some_and(|own| is_current(&own.info)) && !self.is_recorded_as_removed()
     }
 
     /// Whether the cluster still has a note that a former member of this name was removed. A note
     /// about this member itself stays: its removal follows.
-    fn is_noted_as_removed(&self) -> bool {
+    fn is_recorded_as_removed(&self) -> bool {
         let context = self.0.context();
         let removed = context.reader.removed_member(&self.0.config().name);
         removed.is_some_and(|removed| removed != context.identity.member)

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Bootstrap, MemberInfo, NewMember, OpenedLog, Serve, VotingRole, find_cluster};
-use model::Level;
-use state::{Machine, StorePlace};
+use model::ClusterVersion;
+use state::{Machine, StoreLocation};
 use transport::Dialer;
 
 use crate::config::{ClusterState, Config, InitialCluster};
@@ -28,22 +28,22 @@ const LISTENS_FOR_HEARTBEATS: u32 = 5;
 
 /// Opens the state of a log, and finds the identity of this member: the one in its log, unless its
 /// cluster has continued as a new one meanwhile, or the one that a cluster assigns.
-pub(crate) async fn find_place(
+pub(crate) async fn find_identity(
     config: &mut Config,
     log: OpenedLog,
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     dialer: &dyn Dialer,
     serve: &Serve,
 ) -> Result<(OpenedLog, Machine, Bootstrap), Failure> {
     if let Some((identity, last)) = log.owner()?.zip(log.last()) {
         config.try_discover().await;
         let others: Vec<_> = config.others().map(|(_, urls)| urls.clone()).collect();
-        let opened = open_store(&config.data_dir, log, place, dialer);
-        let (given_way, opened) = tokio::join!(
-            consensus::give_way(identity.cluster, last, &others, dialer),
+        let opened = open_store(&config.data_dir, log, location, dialer);
+        let (yielded, opened) = tokio::join!(
+            consensus::yield_to_successor(identity.cluster, last, &others, dialer),
             opened
         );
-        given_way?;
+        yielded?;
         let (log, machine) = opened?;
         return Ok((
             log,
@@ -54,7 +54,7 @@ pub(crate) async fn find_place(
             },
         ));
     }
-    let (log, machine) = open_store(&config.data_dir, log, place, dialer).await?;
+    let (log, machine) = open_store(&config.data_dir, log, location, dialer).await?;
     if let Some(applied) = machine.applied().0 {
         return Err(consensus::Error::StateAheadOfLog {
             applied,
@@ -63,8 +63,8 @@ pub(crate) async fn find_place(
         .into());
     }
     config.discover().await?;
-    let founding = found(config, &log, dialer, serve).await?;
-    Ok((log, machine, founding))
+    let bootstrap = found(config, &log, dialer, serve).await?;
+    Ok((log, machine, bootstrap))
 }
 
 /// Waits until a member without data belongs to a cluster, or founds one.
@@ -84,10 +84,10 @@ async fn found(
 async fn open_store(
     data_dir: &Path,
     log: OpenedLog,
-    place: Arc<dyn StorePlace>,
+    location: Arc<dyn StoreLocation>,
     dialer: &dyn Dialer,
 ) -> Result<(OpenedLog, Machine), Failure> {
-    let opened = consensus::open_state(log, place, dialer, state::Options::default()).await;
+    let opened = consensus::open_state(log, location, dialer, state::Options::default()).await;
     opened.map_err(|error| match error {
         consensus::Error::State(source) => Failure::Store {
             path: data_dir.join("state"),
@@ -114,7 +114,7 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         .map(|(name, urls)| (name.clone(), urls.clone()))
         .collect();
     if others.is_empty() && joins_only.is_some() {
-        return Err(BootstrapError::NobodyToAsk(config.name.clone()));
+        return Err(BootstrapError::NoPeers(config.name.clone()));
     }
     let info = MemberInfo {
         name: config.name.clone(),
@@ -125,7 +125,7 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         } else {
             VotingRole::Learner
         },
-        newest_level: Level::NEWEST,
+        max_cluster_version: ClusterVersion::NEWEST,
     };
     let listens_for = if config.listens_for_cluster {
         LISTENS_FOR_MIN.max(config.heartbeat_interval * LISTENS_FOR_HEARTBEATS)

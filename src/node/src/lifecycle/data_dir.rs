@@ -83,7 +83,7 @@ impl DataDir<'_> {
     /// Marks log and state as useless. The next start sets them aside.
     pub(crate) fn leave(self) -> io::Result<()> {
         self.forget()?;
-        note(&self.at(LEFT))
+        record(&self.at(LEFT))
     }
 
     /// Whether data were set aside.
@@ -111,8 +111,8 @@ impl DataDir<'_> {
     }
 
     /// Requests that the next start continues alone.
-    pub(crate) fn ask_to_recover(self) -> io::Result<()> {
-        note(&self.at(RECOVER))
+    pub(crate) fn request_recovery(self) -> io::Result<()> {
+        record(&self.at(RECOVER))
     }
 
     /// Withdraws that request.
@@ -142,7 +142,7 @@ impl DataDir<'_> {
         self.forget()?;
         File::open(self.at(NEXT))?.sync_all()?;
         sync_folder_of(&self.at(NEXT))?;
-        note(&self.at(NEXT).join(COMPLETE))?;
+        record(&self.at(NEXT).join(COMPLETE))?;
         self.settle()
     }
 
@@ -170,7 +170,7 @@ impl DataDir<'_> {
 }
 
 /// Creates an empty file, durably.
-fn note(path: &Path) -> io::Result<()> {
+fn record(path: &Path) -> io::Result<()> {
     File::create(path)?.sync_all()?;
     sync_folder_of(path)
 }
@@ -234,10 +234,10 @@ mod tests {
         for broken_off_after in 0..4 {
             let folder = tempfile::tempdir().unwrap();
             let data = DataDir(folder.path());
-            data.ask_to_recover().unwrap();
+            data.request_recovery().unwrap();
             fill(folder.path(), "former");
             fill(&data.at(NEXT), "new");
-            note(&data.at(NEXT).join(COMPLETE)).unwrap();
+            record(&data.at(NEXT).join(COMPLETE)).unwrap();
             let steps: [&dyn Fn() -> io::Result<()>; 3] = [
                 &|| data.set_aside(LOG),
                 &|| move_dir(&data.at(NEXT).join(LOG), &data.at(LOG), CURRENT),
@@ -272,7 +272,7 @@ mod tests {
                 link_dir(&log, &disk, name).unwrap();
                 fs::write(log.join("file"), name).unwrap();
             }
-            note(&data.at(NEXT).join(COMPLETE)).unwrap();
+            record(&data.at(NEXT).join(COMPLETE)).unwrap();
             let steps: [&dyn Fn() -> io::Result<()>; 3] = [
                 &|| data.set_aside(LOG),
                 &|| fs::rename(disk.join(NEXT), disk.join(CURRENT)),

@@ -1,6 +1,6 @@
 //! Discovery of the other members by a service, for settings that do not name them. A member
 //! without a log needs it. A member with a log checks whether another member has continued its
-//! cluster without it, and starts even if the service does not answer.
+//! cluster without it, and starts even if the service does not respond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,8 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// [`BootstrapError::NotFound`].
+    /// [`BootstrapError::NotFound`]: discovery did not find the members. Show the reason to the
+    /// operator.
     pub(crate) async fn discover(&mut self) -> Result<(), BootstrapError> {
         if let Some(discovery) = &self.discovery {
             let members = discovery
@@ -42,14 +43,17 @@ impl Config {
         Ok(())
     }
 
-    /// Does the same if the service answers soon. Otherwise, the settings do not change.
+    /// Does the same if the service responds soon. Otherwise, the settings do not change.
     pub(crate) async fn try_discover(&mut self) {
         let failure = match timeout(OPTIONAL_FOR, self.discover()).await {
             Ok(Ok(())) => return,
             Ok(Err(failure)) => failure.to_string(),
-            Err(_elapsed) => "no answer".to_owned(),
+            Err(_elapsed) => "no response".to_owned(),
         };
-        tracing::warn!(%failure, "the members are not found by DNS: this member starts with the addresses in its log");
+        tracing::warn!(
+            %failure,
+            "the members are not found by DNS: this member starts with the addresses in its log"
+        );
     }
 }
 
@@ -73,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn the_first_start_needs_the_founders_and_later_ones_use_what_they_find() {
+    async fn the_first_start_needs_the_initial_members_and_later_ones_use_what_they_find() {
         let folder = tempfile::tempdir().unwrap();
         let started = async |known| {
             let discovery: Option<Arc<dyn Discovery>> = Some(Arc::new(Known(known)));
@@ -88,8 +92,8 @@ mod tests {
             matches!(refused, Failure::Bootstrap(BootstrapError::NotFound(_))),
             "{refused}"
         );
-        let founders = BTreeMap::from([("a".to_owned(), vec![FOUND.to_owned()])]);
-        for known in [Ok(founders), Err("nobody knows any more".to_owned())] {
+        let initial_members = BTreeMap::from([("a".to_owned(), vec![FOUND.to_owned()])]);
+        for known in [Ok(initial_members), Err("nobody knows any more".to_owned())] {
             let node = leading(started(known).await.unwrap()).await;
             assert_eq!(node.handle().cluster().members()[0].info.peer_urls, [FOUND]);
             node.stop().await.unwrap();

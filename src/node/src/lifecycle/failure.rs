@@ -27,13 +27,20 @@ pub enum Failure {
         source: io::Error,
     },
     /// The data directory belongs to etcd.
-    #[error("data directory {path} belongs to etcd; name another with --data-dir", path = path.display())]
+    #[error(
+        "data directory {path} belongs to etcd; name another with --data-dir",
+        path = path.display()
+    )]
     EtcdData {
         /// Its path.
         path: PathBuf,
     },
     /// Another process uses the data directory.
-    #[error("data directory {path} is in use by another process: end that, or name another with --data-dir", path = path.display())]
+    #[error(
+        "data directory {path} is in use by another process: end that, or name another with \
+         --data-dir",
+        path = path.display()
+    )]
     InUse {
         /// Its path.
         path: PathBuf,
@@ -67,7 +74,8 @@ pub enum Failure {
     AuthToken(#[from] JwtKeyError),
     /// An operator has removed this member.
     #[error(
-        "this member was removed from the cluster. To let it in again: etcdctl member add {name} --peer-urls={urls}"
+        "this member was removed from the cluster. To let it in again: etcdctl member add {name} \
+         --peer-urls={urls}"
     )]
     Dismissed {
         /// Its name.
@@ -91,7 +99,8 @@ pub enum BootstrapError {
     NotListed(String),
     /// The list has other URLs for this member than it advertises.
     #[error(
-        "--initial-cluster has {listed} for {name:?}, but --initial-advertise-peer-urls has {advertised}"
+        "--initial-cluster has {listed} for {name:?}, but --initial-advertise-peer-urls has \
+         {advertised}"
     )]
     OtherUrls {
         /// This member.
@@ -106,17 +115,19 @@ pub enum BootstrapError {
     SharedUrls(String),
     /// This member has to join, and the list names no other member that could admit it.
     #[error(
-        "--initial-cluster names no other member: name at least one of the cluster that {0:?} is to join"
+        "--initial-cluster names no other member: name at least one of the cluster that {0:?} is \
+         to join"
     )]
-    NobodyToAsk(String),
-    /// The member was told to continue alone, but a majority answers, or a member that has a
+    NoPeers(String),
+    /// The member was told to continue alone, but a majority responds, or a member that has a
     /// leader.
     #[error(
-        "--force-new-cluster: {present} of the {others} other voters answer, which is enough for a majority, or one of them has a leader: the \
-         cluster is not lost. Start without the flag, or end the other members first"
+        "--force-new-cluster: {present} of the {others} other voters respond, which is enough for \
+         a majority, or one of them has a leader: the cluster is not lost. Start without the \
+         flag, or end the other members first"
     )]
     NotLost {
-        /// Voters that answer.
+        /// Voters that respond.
         present: usize,
         /// Voters besides this one.
         others: usize,
@@ -126,7 +137,7 @@ pub enum BootstrapError {
 impl Failure {
     /// Whether a restart is useless until an operator has acted.
     #[must_use]
-    pub const fn is_for_good(&self) -> bool {
+    pub const fn is_permanent(&self) -> bool {
         matches!(
             self,
             Self::Dismissed { .. } | Self::Consensus(consensus::Error::FormerClusterAlive(_))

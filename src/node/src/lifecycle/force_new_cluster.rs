@@ -1,4 +1,4 @@
-//! Start of a new cluster from one member after the majority was lost for good
+//! Start of a new cluster from one member after the majority was lost permanently
 //! (`--force-new-cluster`, `quorate recover`).
 //!
 //! It loses the changes that the other members have committed without this one. So it happens only
@@ -9,10 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Execution, LogPlace, MemberInfo, OpenedLog, OtherVoters, Owner, RecoveredState};
+use consensus::{
+    Execution, LogLocation, MemberInfo, OpenedLog, OtherVoters, Owner, RecoveredState,
+};
 use futures::future::join_all;
-use model::{ClusterId, Level, MemberId};
-use state::{FjallPlace, StorePlace};
+use model::{ClusterId, ClusterVersion, MemberId};
+use state::{FjallLocation, StoreLocation};
 use tokio::time::{Instant, sleep};
 use transport::Dialer;
 
@@ -25,7 +27,7 @@ use crate::lifecycle::log_dir;
 /// Time for which the others are searched.
 const SEARCH_TIME: Duration = Duration::from_secs(15);
 
-/// Pause before they are asked again.
+/// Backoff before they are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Timeout of one request.
@@ -49,8 +51,12 @@ pub(crate) async fn force_new_cluster(config: &Config, dialer: &dyn Dialer) -> R
     {
         return Ok(());
     }
-    let place = LogPlace::on_disk(config.data_dir.join(LOG));
-    let open = move || place.open().and_then(|log| Ok((log.other_voters()?, log)));
+    let location = LogLocation::on_disk(config.data_dir.join(LOG));
+    let open = move || {
+        location
+            .open()
+            .and_then(|log| Ok((log.other_voters()?, log)))
+    };
     let (others, log) = Execution::Threads.blocking(open).await??;
     // A member without other voters is already alone. A member without data is about to found a
     // cluster, or to join one.
@@ -68,7 +74,8 @@ pub(crate) async fn force_new_cluster(config: &Config, dialer: &dyn Dialer) -> R
         .await??;
     data.begin_next().map_err(failed)?;
     tracing::warn!(
-        "this member has begun a new cluster with all its data, and the others can join it without theirs"
+        "this member has begun a new cluster with all its data, and the others can join it \
+         without theirs"
     );
     Ok(())
 }
@@ -84,27 +91,28 @@ fn begin_next(config: &Config, log: &OpenedLog) -> Result<(), Failure> {
     if let Some(disk) = &config.wal_dir {
         log_dir::link_dir(&next.join(LOG), disk, NEXT).map_err(failed)?;
     }
-    let place = |folder: &Path| -> Result<Arc<dyn StorePlace>, Failure> {
+    let location = |folder: &Path| -> Result<Arc<dyn StoreLocation>, Failure> {
         let path = folder.join(STATE);
         Ok(Arc::new(
-            FjallPlace::at(&path).map_err(|source| Failure::Store { path, source })?,
+            FjallLocation::at(&path).map_err(|source| Failure::Store { path, source })?,
         ))
     };
-    let state = place(&config.data_dir)?;
+    let state = location(&config.data_dir)?;
     let bytes = state.open().map_err(consensus::Error::State)?.disk_bytes();
     if !disk::has_free_space(&next, bytes) {
         let full = format!(
-            "there is no space for a copy of the state, which takes {bytes} bytes: nothing has changed"
+            "there is no space for a copy of the state, which takes {bytes} bytes: nothing has \
+             changed"
         );
         return Err(failed(io::Error::new(io::ErrorKind::StorageFull, full)));
     }
-    let salvaged = RecoveredState::of(log, state, place(&next)?)?;
+    let salvaged = RecoveredState::of(log, state, location(&next)?)?;
     let member = MemberId::new(consensus::secret()[0].max(1));
     let info = MemberInfo {
         name: config.name.clone(),
         peer_urls: config.peer_urls.clone(),
         client_urls: config.client_urls.clone(),
-        newest_level: Level::NEWEST,
+        max_cluster_version: ClusterVersion::NEWEST,
         ..MemberInfo::default()
     };
     let identity = Owner {
@@ -112,15 +120,15 @@ fn begin_next(config: &Config, log: &OpenedLog) -> Result<(), Failure> {
         member,
     };
     Ok(salvaged.succeed(
-        LogPlace::on_disk(next.join(LOG)),
+        LogLocation::on_disk(next.join(LOG)),
         identity,
         info,
         wall_clock_ms(),
     )?)
 }
 
-/// Searches for the other members. Fails if enough of them for a majority answer, or one that has a
-/// leader.
+/// Searches for the other members. Fails if enough of them for a majority respond, or one that has
+/// a leader.
 async fn confirm_loss(
     cluster: ClusterId,
     others: &OtherVoters,
@@ -138,22 +146,22 @@ async fn confirm_loss(
     );
     let deadline = Instant::now() + SEARCH_TIME;
     loop {
-        let answers = join_all(peers.iter().map(|peer| peer.probe(PROBE_TIMEOUT))).await;
-        let answers: Vec<_> = answers.into_iter().filter_map(Result::ok).collect();
-        let present: Vec<_> = answers
+        let responses = join_all(peers.iter().map(|peer| peer.probe(PROBE_TIMEOUT))).await;
+        let responses: Vec<_> = responses.into_iter().filter_map(Result::ok).collect();
+        let present: Vec<_> = responses
             .iter()
-            .filter(|answer| answer.cluster_id == cluster.get())
+            .filter(|reply| reply.cluster_id == cluster.get())
             .collect();
-        if present.len() >= others.majority || present.iter().any(|answer| answer.leader_id != 0) {
+        if present.len() >= others.majority || present.iter().any(|reply| reply.leader_id != 0) {
             return Err(BootstrapError::NotLost {
                 present: present.len(),
                 others: count,
             });
         }
-        // An empty directory answers at that address, so no member will.
-        let lost = answers
+        // An empty directory responds at that address, so no member will.
+        let lost = responses
             .iter()
-            .filter(|answer| answer.cluster_id == 0)
+            .filter(|reply| reply.cluster_id == 0)
             .count();
         if lost == count || Instant::now() >= deadline {
             return Ok(());

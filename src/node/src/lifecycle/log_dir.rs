@@ -52,7 +52,8 @@ pub(crate) fn check(link: &Path) -> io::Result<()> {
         return Ok(());
     };
     let missing = format!(
-        "the log is in {}, which is not there: mount its disk. If that is lost, start on an empty data directory",
+        "the log is in {}, which is not there: mount its disk. If that is lost, start on an empty \
+         data directory",
         folder.display()
     );
     Err(io::Error::new(io::ErrorKind::NotFound, missing))
@@ -131,14 +132,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let link = folder.path().join("wal");
         let disk = folder.path().join("disk");
-        let aside = folder.path().join("aside");
-        move_dir(&link, &aside, "gone").unwrap();
-        assert!(!aside.exists(), "there is none");
+        let staging = folder.path().join("aside");
+        move_dir(&link, &staging, "gone").unwrap();
+        assert!(!staging.exists(), "there is none");
         link_dir(&link, &disk, CURRENT).unwrap();
         fs::write(link.join("segment"), "content").unwrap();
-        move_dir(&link, &aside, "gone").unwrap();
+        move_dir(&link, &staging, "gone").unwrap();
         assert_eq!(
-            fs::read_to_string(aside.join("segment")).unwrap(),
+            fs::read_to_string(staging.join("segment")).unwrap(),
             "content"
         );
         assert!(disk.join("gone/segment").exists() && link.symlink_metadata().is_err());

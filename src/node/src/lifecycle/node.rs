@@ -37,12 +37,12 @@ impl Node {
         let handle = self.handle();
         async move {
             announced.await;
-            let patience = handle.config().request_timeout();
+            let timeout = handle.config().request_timeout();
             // A restarted member is announced at once, without a quorum.
             while handle
                 .context()
                 .consensus
-                .read_index(Instant::now() + patience)
+                .read_index(Instant::now() + timeout)
                 .await
                 .is_err()
             {
@@ -56,7 +56,7 @@ impl Node {
     pub fn announced(&self) -> impl Future<Output = ()> + use<> {
         let mut announced = self.announced.clone();
         async move {
-            if announced.wait_for(|said| *said).await.is_err() {
+            if announced.wait_for(|announced| *announced).await.is_err() {
                 // The member stops without an announcement.
                 std::future::pending().await
             }
@@ -79,24 +79,28 @@ impl Node {
 
     /// Records durably how the next start has to treat the data: a member with useless data joins
     /// again without them.
-    pub fn note_end(&self, end: &Failure) {
+    pub fn record_end(&self, end: &Failure) {
         let config = self.handle.config();
         if end.is_departure()
             && config.expects_others()
             && let Err(error) = DataDir(&config.data_dir).leave()
         {
-            tracing::warn!(%error, "the reason of this end cannot be recorded: the next start of this member has to find it again");
+            tracing::warn!(
+                %error,
+                "the reason of this end cannot be recorded: the next start of this member has to \
+                 find it again"
+            );
         }
     }
 
     /// Begins the shutdown: streams end, and new requests are refused. Call [`Node::stop`] after
     /// the streams have ended.
-    pub fn begin_to_stop(&self) {
+    pub fn begin_shutdown(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Stops the member: proposals under way are answered, the state is flushed, all tasks are
-    /// awaited. Takes at most about three seconds.
+    /// Stops the member: proposals under way get their responses, the state is flushed, all tasks
+    /// are awaited. Takes at most about three seconds.
     ///
     /// # Errors
     ///
@@ -106,7 +110,7 @@ impl Node {
     }
 
     async fn end(mut self) -> Result<(), Failure> {
-        self.begin_to_stop();
+        self.begin_shutdown();
         let stopped = self.consensus.shutdown().await;
         if let Some(peer_port) = self.peer_port {
             peer_port.close().await;

@@ -30,7 +30,10 @@ impl PeerPort {
             (Ok(listener), _) => Ok(Some(Self::begin(listener))),
             (Err(error), PeerListen::At(_)) => Err(error.into()),
             (Err(error), PeerListen::IfFree(_)) => {
-                tracing::warn!(%error, "no peers are served: set --listen-peer-urls before this cluster is to grow");
+                tracing::warn!(
+                    %error,
+                    "no peers are served: set --listen-peer-urls before this cluster is to grow"
+                );
                 Ok(None)
             }
         }
@@ -50,7 +53,7 @@ impl PeerPort {
         }
     }
 
-    /// Sets the peer that answers on this port.
+    /// Sets the peer that responds on this port.
     pub(crate) fn serve(&self) -> Serve {
         let served = self.peer.clone();
         Arc::new(move |peer| drop(served.send_replace(peer)))
@@ -64,7 +67,7 @@ impl PeerPort {
 }
 
 /// Whether a process on another machine can act as a member.
-pub(crate) fn is_open_to_strangers(config: &Config) -> bool {
+pub(crate) fn is_open_to_non_members(config: &Config) -> bool {
     let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
     let checks_callers = config
         .peer_tls
@@ -72,12 +75,12 @@ pub(crate) fn is_open_to_strangers(config: &Config) -> bool {
         .is_some_and(|tls| tls.checks_callers());
     !urls
         .iter()
-        .all(|url| is_closed_to_strangers(url, checks_callers))
+        .all(|url| is_closed_to_non_members(url, checks_callers))
 }
 
 /// Whether only members and local processes can connect to a peer URL. Certificates are checked
 /// only with TLS.
-fn is_closed_to_strangers(url: &str, checks_callers: bool) -> bool {
+fn is_closed_to_non_members(url: &str, checks_callers: bool) -> bool {
     let is_local = ["://127.", "://localhost:", "://[::1]:"]
         .iter()
         .any(|local| url.contains(local));
@@ -86,10 +89,10 @@ fn is_closed_to_strangers(url: &str, checks_callers: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_closed_to_strangers;
+    use super::is_closed_to_non_members;
 
     #[test]
-    fn certificates_keep_strangers_out_only_where_tls_is_spoken() {
+    fn certificates_keep_non_members_out_only_where_tls_is_spoken() {
         for (url, checks_callers, is_closed) in [
             ("https://0.0.0.0:2380", true, true),
             ("https://0.0.0.0:2380", false, false),
@@ -98,7 +101,7 @@ mod tests {
             ("unix:///run/peers", false, true),
         ] {
             assert_eq!(
-                is_closed_to_strangers(url, checks_callers),
+                is_closed_to_non_members(url, checks_callers),
                 is_closed,
                 "{url}, {checks_callers}"
             );

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use consensus::{Bootstrap, Execution, JoinPolicy, LogPlace, Reconfiguration, Serve};
+use consensus::{Bootstrap, Execution, JoinPolicy, LogLocation, Reconfiguration, Serve};
 use futures::future::BoxFuture;
-use state::{FjallPlace, StorePlace};
+use state::{FjallLocation, StoreLocation};
 use tokio::sync::{mpsc, watch as latest};
 use transport::{Dialer, Network};
 use watch::{Hub, HubHandle};
@@ -27,12 +27,12 @@ use crate::ids::{IdSource, WallClock, wall_clock_ms};
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper;
 use crate::leases::session_streams::OpenStreams;
-use crate::lifecycle::bootstrap::find_place;
+use crate::lifecycle::bootstrap::find_identity;
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::force_new_cluster::force_new_cluster;
 use crate::lifecycle::node::Node;
-use crate::lifecycle::peer_port::{PeerPort, is_open_to_strangers};
+use crate::lifecycle::peer_port::{PeerPort, is_open_to_non_members};
 use crate::lifecycle::{announcement, log_dir};
 use crate::long_requests::{LongRequests, UserReads, WokenWrites};
 use crate::maintenance::{self, corruption, store_health};
@@ -43,15 +43,15 @@ use crate::tasks::Tasks;
 /// Machine and network of a member, or their simulation.
 pub struct Environment {
     /// Location of the log.
-    pub log: LogPlace,
+    pub log: LogLocation,
     /// Location of the store.
-    pub place: Arc<dyn StorePlace>,
+    pub location: Arc<dyn StoreLocation>,
     /// Opens connections to the other members.
     pub dialer: Arc<dyn Dialer>,
     /// Sets the service for the other members: first that of a member that waits for its cluster,
     /// then that of the running member.
     pub serve: Serve,
-    /// Wall clock, for identities and records.
+    /// Wall clock, for ids, records, token expiry and schedules.
     pub wall_clock: WallClock,
     /// A path on each disk that may fill up.
     pub disks: Vec<PathBuf>,
@@ -63,7 +63,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`Failure`]; nothing runs then, and a directory that was refused was not written to.
+    /// The member cannot start with these settings or data: show the [`Failure`] to the operator.
+    /// Nothing runs then, and a directory that was refused was not written to.
     pub fn start(config: Config) -> BoxFuture<'static, Result<Self, Failure>> {
         Box::pin(Self::start_on_disk(config))
     }
@@ -95,17 +96,21 @@ impl Node {
         };
         let started = match Self::start_on(config.clone(), network.clone(), serve.clone()).await {
             Err(failure) if failure.is_departure() && has_others => {
-                tracing::warn!(reason = %failure, "this member sets its data aside, and joins its cluster again");
+                tracing::warn!(
+                    reason = %failure,
+                    "this member sets its data aside, and joins its cluster again"
+                );
                 data.leave().and_then(|()| data.settle()).map_err(failed)?;
                 Self::start_on(config.clone(), network, serve).await
             }
             started => started,
         };
         let mut node = started?;
-        if node.handle.auth().is_enabled() && is_open_to_strangers(node.handle.config()) {
+        if node.handle.auth().is_enabled() && is_open_to_non_members(node.handle.config()) {
             tracing::warn!(
-                "authentication is on, but every process that reaches the peer port can read and change everything: start \
-                 all members with the same --cluster-secret-file, or with certificates and --peer-trusted-ca-file"
+                "authentication is on, but every process that reaches the peer port can read and \
+                 change everything: start all members with the same --cluster-secret-file, or \
+                 with certificates and --peer-trusted-ca-file"
             );
         }
         node.peer_port = peer_port;
@@ -113,7 +118,7 @@ impl Node {
             node.stop().await?;
             return Err(Failure::NoPeerPort);
         }
-        if node.handle.config().upkeep.checks_at_start
+        if node.handle.config().maintenance.checks_at_start
             && node.handle.inner().comparison.finds_difference().await
         {
             node.stop().await?;
@@ -133,7 +138,7 @@ impl Node {
             log_dir::link_dir(&log_dir, wal_dir, log_dir::CURRENT).map_err(failed)?;
         }
         let path = config.data_dir.join(STATE);
-        let place = FjallPlace::at(&path).map_err(|fault| match fault {
+        let location = FjallLocation::at(&path).map_err(|fault| match fault {
             state::Fault::Locked(_) => Failure::InUse {
                 path: config.data_dir.clone(),
             },
@@ -141,8 +146,8 @@ impl Node {
         })?;
         let environment = Environment {
             disks: vec![config.data_dir.clone(), log_dir.clone()],
-            log: LogPlace::on_disk(log_dir),
-            place: Arc::new(place),
+            log: LogLocation::on_disk(log_dir),
+            location: Arc::new(location),
             dialer: Arc::new(network),
             serve,
             wall_clock: Arc::new(wall_clock_ms),
@@ -155,7 +160,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`Failure`]; nothing runs then.
+    /// The member cannot start with these settings or data: show the [`Failure`] to the operator.
+    /// Nothing runs then.
     pub fn start_in(
         config: Config,
         environment: Environment,
@@ -166,7 +172,7 @@ impl Node {
     async fn start_parts(mut config: Config, environment: Environment) -> Result<Self, Failure> {
         let Environment {
             log,
-            place,
+            location,
             dialer,
             serve,
             wall_clock,
@@ -176,9 +182,9 @@ impl Node {
         let metrics = Arc::new(Metrics::default());
         let log = log.observed_by(Arc::clone(&metrics) as _);
         let log = execution.blocking(move || log.open()).await??;
-        let (log, machine, founding) =
-            find_place(&mut config, log, Arc::clone(&place), &*dialer, &serve).await?;
-        let identity = founding.identity;
+        let (log, machine, bootstrap) =
+            find_identity(&mut config, log, Arc::clone(&location), &*dialer, &serve).await?;
+        let identity = bootstrap.identity;
         let reader = machine.reader();
         let history = StateHistory(reader.clone());
         let (hub, watch_hub) = Hub::new(history, config.watch_progress_interval, reads(&execution));
@@ -196,13 +202,13 @@ impl Node {
         let reports = report.clone();
         let parts = consensus::Parts {
             machine,
-            place,
+            location,
             log,
             dialer,
             sink: Box::new(sink),
             on_fault: Arc::new(move |fault| drop(reports.try_send(fault))),
         };
-        let started = consensus::start(consensus_config(&config, founding), parts).await?;
+        let started = consensus::start(consensus_config(&config, bootstrap), parts).await?;
         let consensus = started.handle;
         // The log was applied again, with tokens that may have expired since.
         simple_tokens.forget();
@@ -254,7 +260,7 @@ impl Node {
     }
 }
 
-/// Spawns the tasks that answer requests.
+/// Spawns the tasks that respond to requests.
 fn spawn_services(
     config: Config,
     context: Context,
@@ -269,7 +275,7 @@ fn spawn_services(
     let comparison = corruption::serve(&context);
     let timer_clock = TimerClock {
         context: context.clone(),
-        facts: followers.timers,
+        apply_events: followers.timers,
     };
     tasks.spawn("clock of timers", timer_clock.run());
     Handle::new(Inner {
@@ -280,13 +286,13 @@ fn spawn_services(
         health: HealthCache::default(),
         keeper,
         waiters,
-        turns: KeyedSemaphore::new(1),
+        take_permits: KeyedSemaphore::new(1),
         give_ups: GiveUps::default(),
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
         user_reads: UserReads::new(std::thread::available_parallelism().map_or(1, usize::from)),
         large_reads: LongRequests::large_reads(),
-        life_calls: KeyedSemaphore::new(crate::leases::LIFE_CALLS_MAX),
+        lifetime_calls: KeyedSemaphore::new(crate::leases::LIFETIME_CALLS_MAX),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
         woken_writes: WokenWrites::default(),
         large_values: LargeValues::default(),
@@ -304,13 +310,13 @@ fn reads(execution: &Execution) -> watch::Reads {
     }
 }
 
-fn consensus_config(config: &Config, founding: Bootstrap) -> consensus::Config {
-    let Bootstrap { identity, members } = founding;
+fn consensus_config(config: &Config, bootstrap: Bootstrap) -> consensus::Config {
+    let Bootstrap { identity, members } = bootstrap;
     consensus::Config {
         others: config.others().map(|(_, urls)| urls.clone()).collect(),
         join_policy: JoinPolicy {
             token: config.initial_cluster.token.clone(),
-            is_authenticated: !is_open_to_strangers(config),
+            is_authenticated: !is_open_to_non_members(config),
         },
         heartbeat: config.heartbeat_interval,
         election_timeout: config.election_timeout,

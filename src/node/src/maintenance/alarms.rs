@@ -11,7 +11,7 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::Fault`].
+    /// [`Error::Fault`]: the store cannot be read. Use another member.
     pub fn alarms(self) -> Result<Vec<Alarm>, Error> {
         Ok(self
             .handle
@@ -26,7 +26,9 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn change_alarm(
         self,
         identity: Identity,
@@ -38,7 +40,7 @@ impl Maintenance<'_> {
             .await?
         {
             (revision, Outcome::Alarm(alarm)) => Ok((revision, alarm)),
-            (_, other) => unreachable!("a change of an alarm was answered by {other:?}"),
+            (_, other) => unreachable!("a change of an alarm had the outcome {other:?}"),
         }
     }
 }

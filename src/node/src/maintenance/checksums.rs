@@ -12,7 +12,9 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
+    /// [`model::Rejection::Compacted`] or [`model::Rejection::FutureRevision`]: the revision is too
+    /// old or too new; choose another. [`Error::Unavailable`] or [`Error::Fault`]: this member
+    /// cannot serve the read; retry with backoff, or at another member.
     pub async fn hash_kv(self, revision: Revision) -> Result<state::HashKv, Error> {
         let begun = Instant::now();
         let hash = self
@@ -32,7 +34,8 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn hash(self) -> Result<u32, Error> {
         let begun = Instant::now();
         let hash = self

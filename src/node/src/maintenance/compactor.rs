@@ -27,7 +27,10 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
+    /// [`model::Rejection::Compacted`] or [`model::Rejection::FutureRevision`]: the revision is too
+    /// old or too new; choose another. [`Error::Unavailable`]: retry with backoff, but if
+    /// `outcome_unknown()` is true, the write may still commit. It may also commit after
+    /// [`Error::Fault`].
     pub async fn compact(
         self,
         identity: Identity,

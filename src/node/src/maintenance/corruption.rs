@@ -23,7 +23,7 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(60);
 const START_COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval at which a member that is behind checks whether it has caught up.
-const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// This member's checksums, for itself and for others.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ impl HashSource for KeyHashes {
                 if Instant::now() >= deadline {
                     return None;
                 }
-                tokio::time::sleep(CATCH_UP_LOOK).await;
+                tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
             }
             hashes.at(revision).await
         }
@@ -73,7 +73,7 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// The checksums of all members that answer, this one's among them, at this one's revision.
+    /// The checksums of all members that respond, this one's among them, at this one's revision.
     pub(crate) async fn collect(&self, timeout: Duration) -> BTreeMap<MemberId, KeysHash> {
         let revision = self.hashes.reader.revision();
         let Some(own) = self.hashes.at(revision).await else {
@@ -86,17 +86,17 @@ impl Comparison {
             .map(|member| member.id)
             .filter(|id| *id != self.member);
         let deadline = Instant::now() + timeout;
-        let asked = others
+        let request = others
             .map(|id| async move { (id, self.consensus.hash_of(id, revision, deadline).await) });
-        let answers = join_all(asked)
+        let responses = join_all(request)
             .await
             .into_iter()
             .filter_map(|(id, hash)| Some((id, hash?)));
-        answers.chain([(self.member, own)]).collect()
+        responses.chain([(self.member, own)]).collect()
     }
 
     /// Whether the members have different data at this one's revision. A member that does not
-    /// answer is not compared, because members start one after the other.
+    /// respond is not compared, because members start one after the other.
     pub(crate) async fn finds_difference(&self) -> bool {
         let hashes = self.collect(START_COMPARISON_TIMEOUT).await;
         let differs = !differing(&hashes).is_empty();
@@ -107,7 +107,7 @@ impl Comparison {
     }
 }
 
-/// Answers the other members' requests for checksums, and returns the comparison with theirs.
+/// Responds to the other members' requests for checksums, and returns the comparison with theirs.
 pub(crate) fn serve(context: &Context) -> Comparison {
     let hashes = KeyHashes {
         reader: context.reader.clone(),

@@ -66,7 +66,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
         let started = Instant::now();
         context
             .metrics
-            .defragmentations_under_way
+            .defragmentations_in_progress
             .fetch_add(1, Ordering::Relaxed);
         // The memory is flushed first, so that the versions that it supersedes on disk can be
         // removed.
@@ -78,7 +78,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
             .await;
         context
             .metrics
-            .defragmentations_under_way
+            .defragmentations_in_progress
             .fetch_sub(1, Ordering::Relaxed);
         context.metrics.defragmentations.observe(started.elapsed());
         match (flushed, rewritten) {

@@ -11,7 +11,7 @@ use tokio::sync::watch as latest;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Interval of the checks. A busy member writes some tens of megabytes in that time.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Percentage of a disk that has to stay free.
 const KEPT_PERCENT: u64 = 5;
@@ -28,49 +28,50 @@ pub(crate) struct DiskSpaceWatch {
     /// A path on each disk.
     pub(crate) disks: Vec<PathBuf>,
     /// Whether all disks have enough free space.
-    pub(crate) has_room: latest::Sender<bool>,
+    pub(crate) has_capacity: latest::Sender<bool>,
 }
 
 impl DiskSpaceWatch {
     pub(crate) async fn run(self) {
-        let mut ticks = interval(LOOK_INTERVAL);
+        let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.look();
+            self.check();
         }
     }
 
-    fn look(&self) {
-        let had_room = *self.has_room.borrow();
-        let full = self.disks.iter().find_map(|disk| full(disk, had_room));
-        if full.is_none() == had_room {
+    fn check(&self) {
+        let had_capacity = *self.has_capacity.borrow();
+        let full = self.disks.iter().find_map(|disk| full(disk, had_capacity));
+        if full.is_none() == had_capacity {
             return;
         }
         match full {
             Some((disk, space)) => tracing::warn!(
                 disk = %disk.display(), free = space.free, total = space.total,
-                "the disk is nearly full: writes that take space are refused unless enough other members have free space"
+                "the disk is nearly full: writes that take space are refused unless enough other \
+                 members have free space"
             ),
-            None => tracing::warn!("the disks have room again"),
+            None => tracing::warn!("the disks have free space again"),
         }
-        self.has_room.send_replace(full.is_none());
+        self.has_capacity.send_replace(full.is_none());
     }
 }
 
-fn full(disk: &Path, had_room: bool) -> Option<(&Path, Space)> {
+fn full(disk: &Path, had_capacity: bool) -> Option<(&Path, Space)> {
     let space = disk::space(disk)?;
-    is_full(space, had_room).then_some((disk, space))
+    is_full(space, had_capacity).then_some((disk, space))
 }
 
 /// Whether a disk counts as full. A disk that was full needs half as much free space again, or it
 /// would be full again at once.
-fn is_full(space: Space, had_room: bool) -> bool {
+fn is_full(space: Space, had_capacity: bool) -> bool {
     let (least, most) = KEPT_BYTES;
     let kept = (space.total / 100 * KEPT_PERCENT)
         .clamp(least, most)
         .min(space.total / KEPT_OF_SMALL);
-    space.free < if had_room { kept } else { kept + kept / 2 }
+    space.free < if had_capacity { kept } else { kept + kept / 2 }
 }
 
 #[cfg(test)]
@@ -79,13 +80,13 @@ mod tests {
 
     #[test]
     fn a_disk_is_full_before_its_last_bytes() {
-        let is_full = |free: u64, total: u64, had_room| {
+        let is_full = |free: u64, total: u64, had_capacity| {
             is_full(
                 Space {
                     free: free << 20,
                     total: total << 20,
                 },
-                had_room,
+                had_capacity,
             )
         };
         assert!(
@@ -107,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_looked_at_has_room() {
-        let (has_room, seen) = latest::channel(true);
+    fn what_cannot_be_looked_at_has_capacity() {
+        let (has_capacity, seen) = latest::channel(true);
         let watch = DiskSpaceWatch {
             disks: vec!["/no/such/disk".into()],
-            has_room,
+            has_capacity,
         };
-        watch.look();
+        watch.check();
         assert!(!seen.has_changed().unwrap());
     }
 }

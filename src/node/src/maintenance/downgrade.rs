@@ -24,7 +24,9 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Error`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+    /// also commit after [`Error::Fault`].
     pub async fn set_downgrade_target(
         self,
         identity: Identity,
@@ -37,7 +39,7 @@ impl Maintenance<'_> {
             .await?
         {
             (_, Outcome::Downgrade { before }) => Ok(before.is_some()),
-            (_, other) => unreachable!("a downgrade was answered by {other:?}"),
+            (_, other) => unreachable!("a downgrade had the outcome {other:?}"),
         }
     }
 }

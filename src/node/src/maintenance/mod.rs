@@ -6,12 +6,12 @@
 
 pub(crate) mod alarms;
 pub(crate) mod checksums;
+pub(crate) mod cluster_version_raise;
 pub(crate) mod compactor;
 pub(crate) mod corruption;
 pub(crate) mod defragmenter;
 pub(crate) mod disk_space;
 pub(crate) mod downgrade;
-pub(crate) mod level_raise;
 pub(crate) mod namespaces;
 pub(crate) mod store_health;
 pub(crate) mod store_quota;
@@ -27,7 +27,7 @@ use crate::handle::Handle;
 use crate::maintenance::disk_space::DiskSpaceWatch;
 use crate::maintenance::store_quota::QuotaWatch;
 use crate::tasks::Tasks;
-use crate::traffic::note_steps;
+use crate::traffic::record_steps;
 
 /// Spawns the tasks that the settings ask for. `disks` are paths, one on each disk that the member
 /// writes to.
@@ -36,7 +36,10 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
     let config = handle.config();
     let wanted = Arc::clone(&handle.inner().defragment);
     tasks.spawn("defragmenter", defragmenter::run(context.clone(), wanted));
-    tasks.spawn("raise of the level", level_raise::run(context.clone()));
+    tasks.spawn(
+        "raise of the cluster version",
+        cluster_version_raise::run(context.clone()),
+    );
     context.consensus.serve_reports(Arc::new(Reporter {
         started_at_ms: context.proposer.wall_clock_ms(),
         reader: context.reader.clone(),
@@ -45,16 +48,16 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
     }));
     tasks.spawn(
         "notes of the traffic",
-        note_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
+        record_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
     );
-    let upkeep = config.upkeep;
-    let (room, has_room) = latest::channel(true);
+    let maintenance = config.maintenance;
+    let (capacity, has_capacity) = latest::channel(true);
     if !disks.is_empty() {
         tasks.spawn(
             "watch of the disks",
             DiskSpaceWatch {
                 disks,
-                has_room: room,
+                has_capacity: capacity,
             }
             .run(),
         );
@@ -63,12 +66,12 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         "watch of the space",
         QuotaWatch {
             context: context.clone(),
-            upkeep,
-            has_room,
+            maintenance,
+            has_capacity,
         }
         .run(),
     );
-    if let Some(every) = upkeep.corrupt_check_interval {
+    if let Some(every) = maintenance.corrupt_check_interval {
         let comparison = handle.inner().comparison.clone();
         tasks.spawn(
             "watch against corruption",

@@ -34,8 +34,10 @@ impl Namespaces<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root);
-    /// [`model::Rejection::Compacted`]; see [`Error`].
+    /// [`model::Rejection::Compacted`]: the revision is gone; start the list again. Other
+    /// rejections refuse the request, for example of a client that is not root.
+    /// [`Error::Unavailable`] or [`Error::Fault`]: this member cannot serve the read; retry with
+    /// backoff, or at another member.
     pub async fn list(
         self,
         identity: &Identity,
@@ -62,7 +64,9 @@ impl Namespaces<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_root`](crate::AccessControl::permit_root); see [`Error`].
+    /// A rejection, for example of a client that is not root: nothing was written.
+    /// [`Error::Unavailable`]: retry with backoff, but if `outcome_unknown()` is true, the write
+    /// may still commit. It may also commit after [`Error::Fault`].
     pub async fn set_quota(self, identity: Identity, change: SetQuota) -> Result<Revision, Error> {
         match self
             .handle
@@ -70,7 +74,7 @@ impl Namespaces<'_> {
             .await?
         {
             (revision, Outcome::QuotaSet) => Ok(revision),
-            (_, other) => unreachable!("a quota was answered by {other:?}"),
+            (_, other) => unreachable!("a quota had the outcome {other:?}"),
         }
     }
 }

@@ -14,12 +14,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::context::Context;
 
 /// Interval of the checks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the store. A fault that it sends to `report` ends the process.
 pub(crate) async fn run(context: Context, report: mpsc::Sender<consensus::Error>) {
     let mut is_known = context.reader.has_failed();
-    let mut ticks = interval(LOOK_INTERVAL);
+    let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -32,7 +32,8 @@ pub(crate) async fn run(context: Context, report: mpsc::Sender<consensus::Error>
             let _ = report.try_send(consensus::Error::State(Fault::Unread));
         } else {
             tracing::error!(
-                "the store has failed: check the disk, and restart this member, which then checks the whole store"
+                "the store has failed: check the disk, and restart this member, which then checks \
+                 the whole store"
             );
         }
     }

@@ -20,13 +20,13 @@ use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::config::Upkeep;
+use crate::config::MaintenanceConfig;
 use crate::context::Context;
 use crate::error::Error;
 use crate::sub_handles::Maintenance;
 
 /// Interval of the checks. The disks of this member are checked more often.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a leader whose disk is nearly full tries to transfer its leadership before the
 /// next check.
@@ -53,7 +53,7 @@ impl Maintenance<'_> {
     /// Refuses a command that exceeds the quota, and raises the alarm on all members.
     pub(crate) async fn admit_space(self, command: &Command) -> Result<(), Rejection> {
         let cost = command.cost();
-        let Some(quota) = self.handle.inner().config.upkeep.quota_bytes else {
+        let Some(quota) = self.handle.inner().config.maintenance.quota_bytes else {
             return Ok(());
         };
         if cost == 0 || used(&self.handle.context().reader).saturating_add(cost) < quota {
@@ -73,7 +73,11 @@ impl Maintenance<'_> {
                     "the quota is used up: writes that take space are refused"
                 ),
                 Err(error) => {
-                    tracing::warn!(%error, "the quota is used up, and the alarm could not be raised on the other members")
+                    tracing::warn!(
+                        %error,
+                        "the quota is used up, and the alarm could not be raised on the other \
+                         members"
+                    )
                 }
             }
         }
@@ -96,34 +100,38 @@ impl Maintenance<'_> {
 }
 
 /// Whether the members with free disk space are no majority.
-fn is_short(voters: &[MemberId], has_room: impl Fn(MemberId) -> bool) -> bool {
-    voters.iter().filter(|member| has_room(**member)).count() <= voters.len() / 2
+fn is_short(voters: &[MemberId], has_capacity: impl Fn(MemberId) -> bool) -> bool {
+    voters
+        .iter()
+        .filter(|member| has_capacity(**member))
+        .count()
+        <= voters.len() / 2
 }
 
 /// Task of every member that checks quota and disk space.
 pub(crate) struct QuotaWatch {
     pub(crate) context: Context,
-    pub(crate) upkeep: Upkeep,
+    pub(crate) maintenance: MaintenanceConfig,
     /// Whether this member's disks have enough free space.
-    pub(crate) has_room: latest::Receiver<bool>,
+    pub(crate) has_capacity: latest::Receiver<bool>,
 }
 
 impl QuotaWatch {
     pub(crate) async fn run(mut self) {
-        let mut ticks = interval(LOOK_INTERVAL);
+        let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut has_warned = false;
         loop {
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {}
-                Ok(()) = self.has_room.changed() => {}
+                Ok(()) = self.has_capacity.changed() => {}
             }
-            self.look(&mut has_warned).await;
+            self.check(&mut has_warned).await;
         }
     }
 
-    async fn look(&mut self, has_warned: &mut bool) {
+    async fn check(&mut self, has_warned: &mut bool) {
         let Context {
             identity,
             consensus,
@@ -136,7 +144,7 @@ impl QuotaWatch {
             Ok(alarms) => alarms,
             Err(fault) => return tracing::error!(%fault, "the alarms cannot be read"),
         };
-        let has_room = *self.has_room.borrow_and_update() && !consensus.lacks_room();
+        let has_capacity = *self.has_capacity.borrow_and_update() && !consensus.lacks_capacity();
         let members = consensus.members();
         let voters = members
             .iter()
@@ -145,23 +153,23 @@ impl QuotaWatch {
         let voters: Vec<MemberId> = voters.collect();
         let fit = |id| {
             if id == member {
-                has_room
+                has_capacity
             } else {
                 !is_raised(&alarms, pressure(id))
             }
         };
         let is_short = is_short(&voters, fit);
         // First, because a member that cannot write its state soon applies nothing, and its
-        // proposals stay unanswered.
-        if !has_room && !is_short {
+        // proposals get no response.
+        if !has_capacity && !is_short {
             consensus.hand_over(fit, Instant::now() + HAND_OVER).await;
         }
-        self.tell_of_own_disk(&alarms, has_room).await;
+        self.report_own_disk(&alarms, has_capacity).await;
         let Leadership::Leader { term } = *consensus.leadership().borrow() else {
             return;
         };
         let used = used(reader);
-        if let Some(quota) = self.upkeep.quota_bytes {
+        if let Some(quota) = self.maintenance.quota_bytes {
             let is_tight = is_above(used, quota, WARN_PERCENT);
             if is_tight && !*has_warned {
                 tracing::warn!(used, quota, "the quota is nearly used up");
@@ -169,7 +177,7 @@ impl QuotaWatch {
             *has_warned = is_tight;
         }
         let is_member = |id| members.iter().any(|member| member.id == id);
-        for change in due(&alarms, member, used, is_short, self.upkeep)
+        for change in due(&alarms, member, used, is_short, self.maintenance)
             .into_iter()
             .chain(left(&alarms, is_member))
         {
@@ -187,9 +195,9 @@ impl QuotaWatch {
     }
 
     /// Reports this member's disk to the others. Every member does, not only the leader.
-    async fn tell_of_own_disk(&self, alarms: &[Alarm], has_room: bool) {
+    async fn report_own_disk(&self, alarms: &[Alarm], has_capacity: bool) {
         let own = pressure(self.context.identity.member);
-        let change = match (has_room, is_raised(alarms, own)) {
+        let change = match (has_capacity, is_raised(alarms, own)) {
             (false, false) => raise(own),
             (true, true) => Command::Alarm(AlarmChange::End {
                 kind: own.kind,
@@ -203,7 +211,10 @@ impl QuotaWatch {
             .propose(Identity::cluster(), change, None)
             .await
         {
-            tracing::warn!(%error, "could not report the state of this member's disk, will try again");
+            tracing::warn!(
+                %error,
+                "could not report the state of this member's disk, will try again"
+            );
         }
     }
 }
@@ -215,22 +226,22 @@ fn due(
     member: MemberId,
     used: u64,
     is_short: bool,
-    upkeep: Upkeep,
+    maintenance: MaintenanceConfig,
 ) -> Vec<AlarmChange> {
     let own = no_space(member);
     let is_above = |percent| {
-        upkeep
+        maintenance
             .quota_bytes
             .is_some_and(|quota| is_above(used, quota, percent))
     };
-    if is_short || upkeep.quota_bytes.is_some_and(|quota| used >= quota) {
+    if is_short || maintenance.quota_bytes.is_some_and(|quota| used >= quota) {
         return if is_raised(alarms, own) {
             Vec::new()
         } else {
             vec![AlarmChange::Raise(own)]
         };
     }
-    if !upkeep.frees_quota_alarm || is_above(FREE_PERCENT) {
+    if !maintenance.frees_quota_alarm || is_above(FREE_PERCENT) {
         return Vec::new();
     }
     let over = alarms
@@ -300,7 +311,7 @@ mod tests {
 
     const ME: MemberId = MemberId::new(1);
     const OTHER: MemberId = MemberId::new(2);
-    const UPKEEP: Upkeep = Upkeep {
+    const MAINTENANCE: MaintenanceConfig = MaintenanceConfig {
         quota_bytes: Some(1000),
         frees_quota_alarm: true,
         corrupt_check_interval: None,
@@ -318,34 +329,43 @@ mod tests {
     #[test]
     fn a_full_store_raises_the_alarm_once() {
         assert_eq!(
-            due(&[], ME, 1000, false, UPKEEP),
+            due(&[], ME, 1000, false, MAINTENANCE),
             [AlarmChange::Raise(no_space(ME))]
         );
         assert_eq!(
-            due(&[alarm(ME, AlarmCause::Request)], ME, 1000, false, UPKEEP),
+            due(
+                &[alarm(ME, AlarmCause::Request)],
+                ME,
+                1000,
+                false,
+                MAINTENANCE
+            ),
             []
         );
-        assert_eq!(due(&[], ME, 999, false, UPKEEP), []);
+        assert_eq!(due(&[], ME, 999, false, MAINTENANCE), []);
     }
 
     #[test]
-    fn so_does_a_majority_of_full_disks_until_there_is_room() {
-        let without_quota = Upkeep {
+    fn so_does_a_majority_of_full_disks_until_there_is_capacity() {
+        let without_quota = MaintenanceConfig {
             quota_bytes: None,
-            ..UPKEEP
+            ..MAINTENANCE
         };
-        for upkeep in [UPKEEP, without_quota] {
+        for maintenance in [MAINTENANCE, without_quota] {
             let raised = alarm(ME, AlarmCause::Watch);
             assert_eq!(
-                due(&[pressure(ME)], ME, 0, true, upkeep),
+                due(&[pressure(ME)], ME, 0, true, maintenance),
                 [AlarmChange::Raise(raised)]
             );
-            assert_eq!(due(&[raised, pressure(ME)], ME, 0, true, upkeep), []);
+            assert_eq!(due(&[raised, pressure(ME)], ME, 0, true, maintenance), []);
             let end = AlarmChange::End {
                 kind: AlarmKind::NoSpace,
                 member: ME,
             };
-            assert_eq!(due(&[raised, pressure(OTHER)], ME, 0, false, upkeep), [end]);
+            assert_eq!(
+                due(&[raised, pressure(OTHER)], ME, 0, false, maintenance),
+                [end]
+            );
         }
     }
 
@@ -379,9 +399,9 @@ mod tests {
             kind: AlarmKind::NoSpace,
             member: OTHER,
         };
-        assert_eq!(due(&alarms, ME, 950, false, UPKEEP), [end]);
+        assert_eq!(due(&alarms, ME, 950, false, MAINTENANCE), [end]);
         assert_eq!(
-            due(&alarms, ME, 951, false, UPKEEP),
+            due(&alarms, ME, 951, false, MAINTENANCE),
             [],
             "it would be back at once"
         );
@@ -391,9 +411,9 @@ mod tests {
                 ME,
                 0,
                 false,
-                Upkeep {
+                MaintenanceConfig {
                     frees_quota_alarm: false,
-                    ..UPKEEP
+                    ..MAINTENANCE
                 }
             ),
             []

@@ -37,9 +37,9 @@ const REASON_BYTES_MAX: usize = 1024;
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"meta": {"pod": "billing-8"}}))]
 pub(crate) struct ClaimPatch {
-    /// Mode of a read-write lock. `shared` admits readers, and keeps place and token. `exclusive`
-    /// is possible only for the single holder, and for a reader only while no claim waits; the
-    /// claim then gets a new token.
+    /// Mode of a read-write lock. `shared` admits readers, and keeps position and token.
+    /// `exclusive` is possible only for the single holder, and for a reader only while no claim
+    /// waits; the claim then gets a new token.
     pub(crate) mode: Option<Mode>,
     /// New `meta`: an object of at most 4096 bytes that other clients see beside the claim.
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
@@ -97,7 +97,7 @@ pub(crate) async fn amend(
         }
     };
     if patch.mode.is_some() {
-        rest.check_lines(&caller, once(&resource.prefix()))?;
+        rest.check_wait_queues(&caller, once(&resource.prefix()))?;
     }
     let token = token_in(&headers)?;
     let record = resource.claimable().record_key(session.lease());
@@ -296,8 +296,8 @@ pub(crate) async fn request_revocation(
         token: Some(claim.token),
         notice: stored,
     };
-    let told = rest.handle.run(caller.identity(), notify).await;
-    let (revision, outcome) = told.map_err(Problem::of_write)?;
+    let notified = rest.handle.run(caller.identity(), notify).await;
+    let (revision, outcome) = notified.map_err(Problem::of_write)?;
     match outcome {
         NotifyOutcome::Notified { .. } => {
             let resource = resource.url();

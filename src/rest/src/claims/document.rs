@@ -18,8 +18,16 @@ use crate::state::Rest;
 /// A session's position in the queue of a lock.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Claim, example = json!({
-    "lock": "nightly", "state": "held", "token": 18420, "session": "694d805f7877a227", "ttl": "60s", "keepalive_interval": "20s",
-    "client_deadline": "40s", "etcd_key": "/default/locks/nightly/694d805f7877a227", "resource": "/v1/locks/nightly", "revision": 18420
+    "lock": "nightly",
+    "state": "held",
+    "token": 18420,
+    "session": "694d805f7877a227",
+    "ttl": "60s",
+    "keepalive_interval": "20s",
+    "client_deadline": "40s",
+    "etcd_key": "/default/locks/nightly/694d805f7877a227",
+    "resource": "/v1/locks/nightly",
+    "revision": 18420
 }))]
 pub(crate) struct ClaimDocument {
     /// Name of the lock; absent for a semaphore or a set.
@@ -42,7 +50,7 @@ pub(crate) struct ClaimDocument {
     /// holds, for the user who opened its session, and from members with a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_jws: Option<String>,
-    /// Place in the queue, while the claim waits. 1 is the next holder of a lock.
+    /// Position in the queue, while the claim waits. 1 is the next holder of a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) position: Option<usize>,
     /// Holder of the lock, while the claim waits.

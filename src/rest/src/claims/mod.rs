@@ -1,8 +1,8 @@
 //! Claims on locks of every kind: acquire, wait, look up, release.
 //!
-//! A session has at most one claim on a lock, so a repeated request finds the same place and the
+//! A session has at most one claim on a lock, so a repeated request finds the same position and the
 //! same token. If a client disconnects while its request waits, the claim is withdrawn, unless an
-//! earlier answer has confirmed it. `routes` declares the routes.
+//! earlier response has confirmed it. `routes` declares the routes.
 
 pub(crate) mod changes;
 pub(crate) mod document;
@@ -17,14 +17,14 @@ use axum::response::{IntoResponse, Response};
 use model::{Identity, Revision};
 use node::{Claim, ClaimOutcome, SessionRequest};
 use recipes::names::SessionId;
-use recipes::{GiveUp, GiveUpExtent, GiveUpOutcome, Place};
+use recipes::{ClaimTarget, GiveUp, GiveUpExtent, GiveUpOutcome};
 use serde::Serialize;
 
 use crate::claims::document::ClaimDocument;
 use crate::claims::request::ClaimRequest;
 use crate::locks::shared::NO_LIMIT;
 use crate::problem::documents::Holder;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::path::MemberPath;
@@ -50,16 +50,16 @@ pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Respon
     } = request;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let request = body.check(&resource, session)?;
-    rest.check_lines(&caller, request.places.iter().map(Place::line))?;
+    rest.check_wait_queues(&caller, request.targets.iter().map(ClaimTarget::wait_queue))?;
     let outcome = rest
         .unless_stopping(rest.handle.locks().claim(caller.identity(), request))
         .await?;
-    let (status, claim) = match made(outcome.map_err(Problem::of_write)?, opens_session) {
+    let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,
         Err(refused) => return Err(refusal(&rest, &caller, &resource, refused).await),
     };
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
-    Ok(placed(
+    Ok(claim_response(
         status,
         &claim,
         format!("{}/claims", resource.url()),
@@ -67,14 +67,14 @@ pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Respon
     ))
 }
 
-/// The status of the answer to a request for a claim or a candidacy, and the claim. If the request
-/// opens a session, a repetition gets the status of the first arrival.
+/// The status of the response to a request for a claim or a candidacy, and the claim. If the
+/// request opens a session, a repetition gets the status of the first arrival.
 ///
 /// # Errors
 ///
-/// The outcome, if there is no claim.
+/// The request got no claim. The caller converts the returned outcome into a problem.
 #[expect(clippy::result_large_err, reason = "both results are as large")]
-pub(crate) fn made(
+pub(crate) fn claim_status(
     outcome: ClaimOutcome,
     opens_session: bool,
 ) -> Result<(StatusCode, Claim), ClaimOutcome> {
@@ -90,8 +90,8 @@ pub(crate) fn made(
     }
 }
 
-/// The answer with a claim or a candidacy of the collection at `path`.
-pub(crate) fn placed(
+/// The response with a claim or a candidacy of the collection at `path`.
+pub(crate) fn claim_response(
     status: StatusCode,
     claim: &Claim,
     path: String,
@@ -167,21 +167,25 @@ async fn refusal(
     };
     let holder = match &kv {
         Some(kv) => {
-            let life = expires_in(rest, kv).await;
-            Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
+            let lifetime = expires_in(rest, kv).await;
+            Some(
+                Holder::of(rest, caller, resource, kv)
+                    .await
+                    .with_lifetime(lifetime),
+            )
         }
         None => None,
     };
     let who = holder.as_ref().map_or("other sessions", |holder| {
         holder.name.as_deref().unwrap_or(&holder.session)
     });
-    Problem::new(kind, format!("{name} {detail} {who}")).with(Facts {
+    Problem::new(kind, format!("{name} {detail} {who}")).with(ProblemExtensions {
         holder,
-        ..Facts::default()
+        ..ProblemExtensions::default()
     })
 }
 
-/// The entity tag of a claim: its token if it holds, its place if it waits.
+/// The entity tag of a claim: its token if it holds, its position if it waits.
 pub(crate) fn tag_of(claim: &Claim) -> String {
     if claim.is_held() {
         format!("\"{}\"", claim.token)
@@ -192,14 +196,14 @@ pub(crate) fn tag_of(claim: &Claim) -> String {
 
 /// The number of claims before a waiting one, from its tag. For any other tag it is a number that
 /// no claim has.
-fn place_in(tag: &str) -> usize {
-    let place = tag
+fn position_in(tag: &str) -> usize {
+    let target = tag
         .strip_prefix("\"queued-")
         .and_then(|tag| tag.strip_suffix('"')?.parse().ok());
-    place.unwrap_or(usize::MAX)
+    target.unwrap_or(usize::MAX)
 }
 
-/// Shows a claim. With `wait` it answers when the claim holds, or when the state differs from
+/// Shows a claim. With `wait` it responds when the claim holds, or when the state differs from
 /// `If-None-Match`.
 pub(crate) async fn show(
     rest: Rest,
@@ -216,7 +220,7 @@ pub(crate) async fn show(
         &caller,
         &resource,
         session,
-        known.map(place_in),
+        known.map(position_in),
         wait,
     )
     .await?;

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use node::SessionRequest as OwnerSession;
-use recipes::{Place, ResourceKind};
+use recipes::{ClaimTarget, ResourceKind};
 use serde_json::{Map, Value};
 
 use crate::problem::Problem;
 use crate::problem::documents::Mode;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::resource::Resource;
 use crate::request::wait;
 use crate::sessions::new_session::bodies;
@@ -28,10 +28,10 @@ bodies! {
     NewClaimRequest,
     {
         /// Longest wait for the lock: up to `10m`. Default `0s`.
-        wait: Option<Span>,
-        /// Whether the claim keeps its place in the queue when the wait ends, with the answer 202.
-        /// Default false: the claim is withdrawn, with the answer 409.
-        keep_place: Option<bool>,
+        wait: Option<ApiDuration>,
+        /// Whether the claim keeps its position in the queue when the wait ends, with the
+        /// response 202. Default false: the claim is withdrawn, with the response 409.
+        keep_position: Option<bool>,
         /// Maximum number of waiting claims, this one included: with more, the claim is refused.
         /// Default and maximum: 100000.
         max_waiting: Option<u32>,
@@ -58,9 +58,9 @@ impl ClaimRequest {
         resource: &Resource,
         session: OwnerSession,
     ) -> Result<node::ClaimRequest, Problem> {
-        let places = self.places(resource)?;
+        let targets = self.targets(resource)?;
         Ok(node::ClaimRequest {
-            places,
+            targets,
             records: matches!(
                 resource.kind,
                 ResourceKind::RwLocks | ResourceKind::LockSets
@@ -71,19 +71,20 @@ impl ClaimRequest {
             meta: meta_value(self.meta)?,
             waiting_max: Some(self.max_waiting.unwrap_or(WAITING_MAX).min(WAITING_MAX)),
             wait: wait::in_body(self.wait)?,
-            keep_place: self.keep_place.unwrap_or(false),
+            keep_position: self.keep_position.unwrap_or(false),
             is_dated: true,
         })
     }
 
-    /// The places that the claim needs.
-    fn places(&self, resource: &Resource) -> Result<Vec<Place>, Problem> {
+    /// The targets that the claim needs.
+    fn targets(&self, resource: &Resource) -> Result<Vec<ClaimTarget>, Problem> {
         let prefix = resource.prefix();
         let kind = resource.kind;
         let is_plain = kind == ResourceKind::Locks && self.mode == Some(Mode::Exclusive);
         if self.mode.is_some() && kind != ResourceKind::RwLocks && !is_plain {
             return Err(Problem::invalid(
-                "mode is only for read-write locks (/rw-locks/{name}); other locks are always exclusive",
+                "mode is only for read-write locks (/rw-locks/{name}); other locks are always \
+                 exclusive",
             ));
         }
         if self.permits.is_some() && kind != ResourceKind::Semaphores || self.permits == Some(0) {
@@ -98,17 +99,17 @@ impl ClaimRequest {
         }
         let mutex = |name: &String| {
             let lock = Resource::new(resource.namespace.clone(), ResourceKind::Locks, name)?;
-            Ok(Place::Mutex {
+            Ok(ClaimTarget::Mutex {
                 prefix: lock.prefix(),
             })
         };
         Ok(match kind {
             ResourceKind::RwLocks if self.mode == Some(Mode::Shared) => {
-                vec![Place::Reader { prefix }]
+                vec![ClaimTarget::Reader { prefix }]
             }
-            ResourceKind::RwLocks => vec![Place::Writer { prefix }],
+            ResourceKind::RwLocks => vec![ClaimTarget::Writer { prefix }],
             ResourceKind::Semaphores => {
-                vec![Place::Permits {
+                vec![ClaimTarget::Permits {
                     prefix,
                     limit: resource.record(),
                     permits: self.permits.unwrap_or(1),
@@ -120,7 +121,7 @@ impl ClaimRequest {
                 .flatten()
                 .map(mutex)
                 .collect::<Result<_, Problem>>()?,
-            _ => vec![Place::Mutex { prefix }],
+            _ => vec![ClaimTarget::Mutex { prefix }],
         })
     }
 }
@@ -169,16 +170,16 @@ mod tests {
     fn a_claim_keeps_its_place_only_on_request() {
         let tries = check(ResourceKind::Locks, "{}").unwrap();
         assert_eq!(
-            (tries.wait, tries.keep_place, tries.waiting_max),
+            (tries.wait, tries.keep_position, tries.waiting_max),
             (Duration::ZERO, false, Some(WAITING_MAX))
         );
         let waits = check(
             ResourceKind::Locks,
-            r#"{"wait":30,"keep_place":true,"max_waiting":7}"#,
+            r#"{"wait":30,"keep_position":true,"max_waiting":7}"#,
         )
         .unwrap();
         assert_eq!(
-            (waits.wait, waits.keep_place, waits.waiting_max),
+            (waits.wait, waits.keep_position, waits.waiting_max),
             (Duration::from_secs(30), true, Some(7))
         );
         assert!(check(ResourceKind::Locks, r#"{"wait":"601s"}"#).is_err());
@@ -210,32 +211,35 @@ mod tests {
 
     #[test]
     fn each_kind_of_lock_has_places_of_its_own() {
-        let places = |kind, json| check(kind, json).map(|claim| (claim.places, claim.records));
+        let targets = |kind, json| check(kind, json).map(|claim| (claim.targets, claim.records));
         let prefix = Bytes::from("/default/locks/a/");
         assert_eq!(
-            places(ResourceKind::Locks, "{}").unwrap(),
-            (vec![Place::Mutex { prefix }], None)
+            targets(ResourceKind::Locks, "{}").unwrap(),
+            (vec![ClaimTarget::Mutex { prefix }], None)
         );
         let rw = Bytes::from("/default/rw-locks/a/");
         let records = Some(Bytes::from("/default/_meta/rw-locks/a/"));
-        let writer = places(ResourceKind::RwLocks, "{}").unwrap();
+        let writer = targets(ResourceKind::RwLocks, "{}").unwrap();
         assert_eq!(
             writer,
-            (vec![Place::Writer { prefix: rw.clone() }], records.clone())
+            (
+                vec![ClaimTarget::Writer { prefix: rw.clone() }],
+                records.clone()
+            )
         );
-        let reader = places(ResourceKind::RwLocks, r#"{"mode":"shared"}"#).unwrap();
-        assert_eq!(reader, (vec![Place::Reader { prefix: rw }], records));
+        let reader = targets(ResourceKind::RwLocks, r#"{"mode":"shared"}"#).unwrap();
+        assert_eq!(reader, (vec![ClaimTarget::Reader { prefix: rw }], records));
         let limit = Bytes::from("/default/_meta/semaphores/a");
-        let permits = Place::Permits {
+        let permits = ClaimTarget::Permits {
             prefix: "/default/semaphores/a/claims/".into(),
             limit,
             permits: 3,
         };
         assert_eq!(
-            places(ResourceKind::Semaphores, r#"{"permits":3}"#).unwrap(),
+            targets(ResourceKind::Semaphores, r#"{"permits":3}"#).unwrap(),
             (vec![permits], None)
         );
-        let set = places(ResourceKind::LockSets, r#"{"locks":["x","y"]}"#).unwrap();
+        let set = targets(ResourceKind::LockSets, r#"{"locks":["x","y"]}"#).unwrap();
         assert_eq!(set.0.len(), 2);
         assert_eq!(set.1.as_deref(), Some(&b"/default/_meta/lock-sets/a/"[..]));
         for (kind, json) in [
@@ -249,7 +253,7 @@ mod tests {
             (ResourceKind::LockSets, r#"{"locks":[""]}"#),
             (ResourceKind::LockSets, r#"{"locks":["/x"]}"#),
         ] {
-            assert!(places(kind, json).is_err(), "{json}");
+            assert!(targets(kind, json).is_err(), "{json}");
         }
     }
 

@@ -24,8 +24,13 @@ use crate::state::Rest;
 /// bodies. The first example of a name is for a claim with a new session, the second one for an
 /// open session: so the examples do not exclude each other.
 macro_rules! claims_of {
-    ($module:ident, $tag:tt, [$another:tt, $example:tt],
-     [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt, $revoke:tt], [$new:tt, $known:tt]) => {
+    (
+        $module:ident,
+        $tag:tt,
+        [$another:tt, $example:tt],
+        [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt, $revoke:tt],
+        [$new:tt, $known:tt]
+    ) => {
         pub(crate) mod $module {
             use super::*;
 
@@ -37,18 +42,32 @@ macro_rules! claims_of {
                 operation_id = $create,
                 tag = $tag,
                 params(
-                    ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = $another),
+                    (
+                        "name" = String,
+                        Path,
+                        description = "Its name; a slash in it is written %2F",
+                        example = $another
+                    ),
                     IfLock,
                     IdempotencyKey,
                 ),
                 request_body(content = NewClaimRequest, example = json!($new)),
                 responses(
                     (status = 201, description = "The claim holds", body = ClaimDocument, headers(
-                        ("Location" = String, description = "The claim"), ("ETag" = String, description = "The fencing token"),
+                        ("Location" = String, description = "The claim"),
+                        ("ETag" = String, description = "The fencing token"),
                     )),
-                    (status = 202, description = "The claim waits, and keeps its place (`keep_place`)", body = ClaimDocument),
+                    (
+                        status = 202,
+                        description = "The claim waits, and keeps its position (`keep_position`)",
+                        body = ClaimDocument
+                    ),
                     (status = 404, description = "`semaphore-not-found`"),
-                    (status = 409, description = "`lock-held`, `queue-full`, `claim-lost` or `permits-exceed-limit`"),
+                    (
+                        status = 409,
+                        description = "`lock-held`, `queue-full`, `claim-lost` or \
+                            `permits-exceed-limit`"
+                    ),
                 )
             )]
             pub(crate) async fn create(
@@ -57,27 +76,50 @@ macro_rules! claims_of {
                 claims::claim(request).await
             }
 
-            /// Acquires a lock for an open session. A repetition finds the same place and the same
-            /// token.
+            /// Acquires a lock for an open session. A repetition finds the same position and the
+            /// same token.
             #[utoipa::path(
                 put,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
                 operation_id = $claim,
                 tag = $tag,
                 params(
-                    ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = $example),
+                    (
+                        "name" = String,
+                        Path,
+                        description = "Its name; a slash in it is written %2F",
+                        example = $example
+                    ),
                     ("session" = String, Path, description = "An open session"),
                     IfLock,
                 ),
                 request_body(content = ClaimRequest, example = json!($known)),
                 responses(
-                    (status = 201, description = "The claim holds since this request", body = ClaimDocument, headers(
-                        ("Location" = String, description = "The claim"), ("ETag" = String, description = "The fencing token"),
-                    )),
-                    (status = 200, description = "The claim held already, under the same token", body = ClaimDocument),
-                    (status = 202, description = "The claim waits, and keeps its place (`keep_place`)", body = ClaimDocument),
+                    (
+                        status = 201,
+                        description = "The claim holds since this request",
+                        body = ClaimDocument,
+                        headers(
+                            ("Location" = String, description = "The claim"),
+                            ("ETag" = String, description = "The fencing token"),
+                        )
+                    ),
+                    (
+                        status = 200,
+                        description = "The claim held already, under the same token",
+                        body = ClaimDocument
+                    ),
+                    (
+                        status = 202,
+                        description = "The claim waits, and keeps its position (`keep_position`)",
+                        body = ClaimDocument
+                    ),
                     (status = 404, description = "`session-not-found`, `semaphore-not-found`"),
-                    (status = 409, description = "`lock-held`, `queue-full`, `claim-lost`, `claim-conflict` or `permits-exceed-limit`"),
+                    (
+                        status = 409,
+                        description = "`lock-held`, `queue-full`, `claim-lost`, `claim-conflict` \
+                            or `permits-exceed-limit`"
+                    ),
                 )
             )]
             pub(crate) async fn claim(
@@ -86,7 +128,7 @@ macro_rules! claims_of {
                 claims::claim(request).await
             }
 
-            /// Shows a session's claim. With `wait` the answer comes as soon as the claim holds;
+            /// Shows a session's claim. With `wait` the response comes as soon as the claim holds;
             /// with `If-None-Match` too, as soon as its state differs from that tag.
             #[utoipa::path(
                 get,
@@ -97,11 +139,19 @@ macro_rules! claims_of {
                     ("name" = String, Path, description = "Its name", example = $example),
                     ("session" = String, Path, description = "The session"),
                     ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
-                    ("If-None-Match" = Option<String>, Header, description = "`ETag` of the previous answer"),
+                    (
+                        "If-None-Match" = Option<String>,
+                        Header,
+                        description = "`ETag` of the previous response"
+                    ),
                 ),
                 responses(
                     (status = 200, description = "The claim holds or waits", body = ClaimDocument),
-                    (status = 304, description = "The claim still has the tag of `If-None-Match`, also at the end of the wait"),
+                    (
+                        status = 304,
+                        description = "The claim still has the tag of `If-None-Match`, also at the \
+                            end of the wait"
+                    ),
                     (status = 404, description = "`claim-not-found`"),
                 )
             )]
@@ -124,7 +174,11 @@ macro_rules! claims_of {
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
                     ("session" = String, Path, description = "The session"),
-                    ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
+                    (
+                        "If-Match" = Option<String>,
+                        Header,
+                        description = "The fencing token in quotes"
+                    ),
                 ),
                 request_body = ClaimPatch,
                 responses(
@@ -155,14 +209,35 @@ macro_rules! claims_of {
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
                     ("session" = String, Path, description = "The session"),
-                    ("hold" = Option<String>, Query, description = "Releases only the hold of this name. The last hold releases the claim"),
-                    ("force" = Option<bool>, Query, description = "`true`: break the claim of another client"),
-                    ("reason" = Option<String>, Query, description = "Only with `force`: a text for the holder, at most 1024 bytes"),
-                    ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
+                    (
+                        "hold" = Option<String>,
+                        Query,
+                        description = "Releases only the hold of this name. The last hold releases \
+                            the claim"
+                    ),
+                    (
+                        "force" = Option<bool>,
+                        Query,
+                        description = "`true`: break the claim of another client"
+                    ),
+                    (
+                        "reason" = Option<String>,
+                        Query,
+                        description = "Only with `force`: a text for the holder, at most 1024 bytes"
+                    ),
+                    (
+                        "If-Match" = Option<String>,
+                        Header,
+                        description = "The fencing token in quotes"
+                    ),
                 ),
                 responses(
                     (status = 204, description = "The claim or the hold is gone"),
-                    (status = 412, description = "`fencing-token-stale`: the session has a newer claim, which stays"),
+                    (
+                        status = 412,
+                        description = "`fencing-token-stale`: the session has a newer claim, which \
+                            stays"
+                    ),
                 )
             )]
             pub(crate) async fn release(
@@ -174,12 +249,18 @@ macro_rules! claims_of {
             ) -> Result<Response, Problem> {
                 let hold = query.text("hold")?;
                 let reason = query.text("reason")?;
-                let force = query.choice("force", &[("true", true), ("false", false)])?.unwrap_or(false);
+                let force = query
+                    .choice("force", &[("true", true), ("false", false)])?
+                    .unwrap_or(false);
                 query.finish()?;
                 match (force, hold) {
                     (true, None) => changes::force(rest, caller, of, headers, reason).await,
-                    (true, Some(_)) => Err(Problem::invalid("force breaks the whole claim; it cannot be combined with hold")),
-                    (false, _) if reason.is_some() => Err(Problem::invalid("reason needs force=true")),
+                    (true, Some(_)) => Err(Problem::invalid(
+                        "force breaks the whole claim; it cannot be combined with hold"
+                    )),
+                    (false, _) if reason.is_some() => Err(Problem::invalid(
+                        "reason needs force=true"
+                    )),
                     (false, hold) => claims::release(rest, caller, of, hold, headers).await,
                 }
             }
@@ -199,7 +280,11 @@ macro_rules! claims_of {
                 ),
                 request_body = Reason,
                 responses(
-                    (status = 202, description = "The session has a notice", body = RevocationRequest),
+                    (
+                        status = 202,
+                        description = "The session has a notice",
+                        body = RevocationRequest
+                    ),
                     (status = 404, description = "`claim-not-found`"),
                 )
             )]
@@ -217,7 +302,14 @@ claims_of!(
     lock_claims,
     "locks",
     ["backup", "nightly"],
-    ["createLockClaim", "claimLock", "getLockClaim", "changeLockClaim", "releaseLock", "requestLockRelease"],
+    [
+        "createLockClaim",
+        "claimLock",
+        "getLockClaim",
+        "changeLockClaim",
+        "releaseLock",
+        "requestLockRelease"
+    ],
     [{"ttl": "60s"}, {}]
 );
 
@@ -225,7 +317,14 @@ claims_of!(
     rw_lock_claims,
     "rw-locks",
     ["catalog", "catalog"],
-    ["createRwLockClaim", "claimRwLock", "getRwLockClaim", "changeRwLockClaim", "releaseRwLock", "requestRwLockRelease"],
+    [
+        "createRwLockClaim",
+        "claimRwLock",
+        "getRwLockClaim",
+        "changeRwLockClaim",
+        "releaseRwLock",
+        "requestRwLockRelease"
+    ],
     [{"ttl": "60s", "mode": "shared"}, {"mode": "shared"}]
 );
 
@@ -233,7 +332,14 @@ claims_of!(
     semaphore_claims,
     "semaphores",
     ["workers", "workers"],
-    ["createPermitClaim", "claimPermits", "getPermitClaim", "changePermitClaim", "releasePermits", "requestPermitRelease"],
+    [
+        "createPermitClaim",
+        "claimPermits",
+        "getPermitClaim",
+        "changePermitClaim",
+        "releasePermits",
+        "requestPermitRelease"
+    ],
     [{"ttl": "60s"}, {}]
 );
 
@@ -241,6 +347,13 @@ claims_of!(
     lock_set_claims,
     "lock-sets",
     ["transfer", "transfer"],
-    ["createLockSetClaim", "claimLockSet", "getLockSetClaim", "changeLockSetClaim", "releaseLockSet", "requestLockSetRelease"],
+    [
+        "createLockSetClaim",
+        "claimLockSet",
+        "getLockSetClaim",
+        "changeLockSetClaim",
+        "releaseLockSet",
+        "requestLockSetRelease"
+    ],
     [{"ttl": "60s", "locks": ["account-7", "account-9"]}, {"locks": ["account-1", "account-2"]}]
 );

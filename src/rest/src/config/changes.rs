@@ -225,7 +225,7 @@ impl Changes {
                     self.has_requested = true;
                     continue;
                 }
-                // The hub does not answer while a watcher is behind, so the request is repeated.
+                // The hub does not respond while a watcher is behind, so the request is repeated.
                 () = sleep(RETRY_BACKOFF), if is_unconfirmed && self.has_requested => {
                     self.has_requested = false;
                     continue;

@@ -102,8 +102,16 @@ struct StoredReport {
 
 /// The last report of a client.
 #[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(example = json!({"name": "web-1", "resource": "/v1/configs/shop/prod/clients/web-1", "session": "694d805f7877a227",
-    "version": 42, "status": "applied", "labels": {"zone": "a"}, "since": "2026-12-22T09:30:00.000Z", "mod_revision": 18423}))]
+#[schema(example = json!({
+    "name": "web-1",
+    "resource": "/v1/configs/shop/prod/clients/web-1",
+    "session": "694d805f7877a227",
+    "version": 42,
+    "status": "applied",
+    "labels": {"zone": "a"},
+    "since": "2026-12-22T09:30:00.000Z",
+    "mod_revision": 18423
+}))]
 pub(crate) struct ClientDocument {
     /// Its name.
     pub(crate) name: String,
@@ -139,10 +147,18 @@ pub(crate) struct ClientDocument {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "counts": {"42": {"applied": 9, "failed": 1}, "41": {"applied": 2}}, "behind": 3,
-    "items": [{"name": "web-7", "resource": "/v1/configs/shop/prod/clients/web-7", "session": "694d805f7877a227", "version": 42,
-        "status": "failed", "error": "pool.size: out of memory",
-        "last_failure": {"version": 42, "error": "pool.size: out of memory"}, "since": "2026-12-22T09:30:00.000Z", "expected": 42,
-        "mod_revision": 18423}],
+    "items": [{
+        "name": "web-7",
+        "resource": "/v1/configs/shop/prod/clients/web-7",
+        "session": "694d805f7877a227",
+        "version": 42,
+        "status": "failed",
+        "error": "pool.size: out of memory",
+        "last_failure": {"version": 42, "error": "pool.size: out of memory"},
+        "since": "2026-12-22T09:30:00.000Z",
+        "expected": 42,
+        "mod_revision": 18423
+    }],
     "revision": 18430
 }))]
 pub(crate) struct ClientList {
@@ -174,15 +190,29 @@ impl From<Status> for AckStatus {
     tag = "configuration",
     params(
         SetParams,
-        ("client" = String, Path, description = "The client: a name that stays the same when it is restarted",
-            example = "web-1"),
+        (
+            "client" = String,
+            Path,
+            description = "The client: a name that stays the same when it is restarted",
+            example = "web-1"
+        ),
     ),
     request_body = AckRequest,
     responses(
-        (status = 201, description = "Stored; it is the client's first report in an open session", body = ClientDocument),
+        (
+            status = 201,
+            description = "Stored; it is the client's first report in an open session",
+            body = ClientDocument
+        ),
         (status = 200, description = "Stored", body = ClientDocument),
-        (status = 404, description = "`session-not-found`, or `config-not-found`: there is no such release"),
-        (status = 409, description = "`client-conflict`: another open session reports under this name"),
+        (
+            status = 404,
+            description = "`session-not-found`, or `config-not-found`: there is no such release"
+        ),
+        (
+            status = 409,
+            description = "`client-conflict`: another open session reports under this name"
+        ),
     )
 )]
 pub(crate) async fn acknowledge(
@@ -371,7 +401,8 @@ pub(crate) async fn with_live_clients<T>(
             .sum::<usize>()
             > REPORTS_BYTES_MAX
         {
-            let detail = "the reports of the clients are too large to plan a rollout; divide the configuration";
+            let detail = "the reports of the clients are too large to plan a rollout; divide the \
+                configuration";
             return Err(Problem::new(Kind::ConfigTooLarge, detail));
         }
         let clients: Vec<Client> = named(set, "clients/", read.kvs)?
@@ -446,15 +477,40 @@ impl Filter {
     tag = "configuration",
     params(
         SetParams,
-        ("behind" = Option<bool>, Query, description = "`true`: only clients that do not run the release that they should; `false`: only the others"),
-        ("label" = Option<String>, Query, description = "The label that clients follow; `live` is the default"),
-        ("version" = Option<i64>, Query, description = "Only clients whose last report is about this release"),
-        ("version_not" = Option<i64>, Query, description = "Only clients whose last report is about another release"),
+        (
+            "behind" = Option<bool>,
+            Query,
+            description = "`true`: only clients that do not run the release that they should; \
+                `false`: only the others"
+        ),
+        (
+            "label" = Option<String>,
+            Query,
+            description = "The label that clients follow; `live` is the default"
+        ),
+        (
+            "version" = Option<i64>,
+            Query,
+            description = "Only clients whose last report is about this release"
+        ),
+        (
+            "version_not" = Option<i64>,
+            Query,
+            description = "Only clients whose last report is about another release"
+        ),
         ("status" = Option<String>, Query, description = "`applied`, `failed` or `rejected`"),
-        ("labels" = Option<String>, Query, description = "Only clients with these labels: `zone:a,tier:web`"),
+        (
+            "labels" = Option<String>,
+            Query,
+            description = "Only clients with these labels: `zone:a,tier:web`"
+        ),
         PageParams,
     ),
-    responses((status = 200, description = "Counts of all clients, and a page of those that match", body = ClientList))
+    responses((
+        status = 200,
+        description = "Counts of all clients, and a page of those that match",
+        body = ClientList
+    ))
 )]
 pub(crate) async fn list(
     State(rest): State<Rest>,

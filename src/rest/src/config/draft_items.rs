@@ -32,7 +32,12 @@ use crate::state::Rest;
 
 /// The result of writing an item.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"key": "colour", "value": "red", "mod_revision": 18423, "created": true}))]
+#[schema(example = json!({
+    "key": "colour",
+    "value": "red",
+    "mod_revision": 18423,
+    "created": true
+}))]
 pub(crate) struct WrittenItem {
     /// Its key.
     pub(crate) key: String,
@@ -61,13 +66,30 @@ pub(crate) fn reveals_secrets(query: &mut Query) -> Result<bool, Problem> {
     tag = "configuration",
     params(
         SetParams,
-        ("key" = String, Path, description = "The item's key: the rest of the path, slashes included", example = "colour"),
-        ("secrets" = Option<String>, Query, description = "`reveal` to get a secret in the clear, `hide` is the default"),
-        ("If-None-Match" = Option<String>, Header, description = "The item's ETag: 304 if it has not changed"),
+        (
+            "key" = String,
+            Path,
+            description = "The item's key: the rest of the path, slashes included",
+            example = "colour"
+        ),
+        (
+            "secrets" = Option<String>,
+            Query,
+            description = "`reveal` to get a secret in the clear, `hide` is the default"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "The item's ETag: 304 if it has not changed"
+        ),
     ),
     responses(
-        (status = 200, description = "The item's bytes, with their original media type",
-            content((Vec<u8> = "application/octet-stream")), headers(("ETag" = String, description = "`mod_revision` in quotes"))),
+        (
+            status = 200,
+            description = "The item's bytes, with their original media type",
+            content((Vec<u8> = "application/octet-stream")),
+            headers(("ETag" = String, description = "`mod_revision` in quotes"))
+        ),
         (status = 304, description = "The item has not changed"),
         (status = 403, description = "`secret-hidden`"),
         (status = 404, description = "`config-not-found`"),
@@ -145,13 +167,34 @@ fn raw(item: Item) -> Response {
     tag = "configuration",
     params(
         SetParams,
-        ("key" = String, Path, description = "The item's key: the rest of the path, slashes included", example = "colour"),
-        ("secret" = Option<bool>, Query, description = "`true`: encrypts the item at rest; by default a secret remains a secret"),
-        ("If-Match" = Option<String>, Header, description = "The item's ETag: only if it has not changed; `*`: only if it exists"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if there is no such item"),
+        (
+            "key" = String,
+            Path,
+            description = "The item's key: the rest of the path, slashes included",
+            example = "colour"
+        ),
+        (
+            "secret" = Option<bool>,
+            Query,
+            description = "`true`: encrypts the item at rest; by default a secret remains a secret"
+        ),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The item's ETag: only if it has not changed; `*`: only if it exists"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`*`: only if there is no such item"
+        ),
         IfLock,
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The value, of any media type"),
+    request_body(
+        content = Vec<u8>,
+        content_type = "application/octet-stream",
+        description = "The value, of any media type"
+    ),
     responses(
         (status = 201, description = "Created", body = WrittenItem),
         (status = 200, description = "Replaced", body = WrittenItem),
@@ -237,8 +280,17 @@ pub(crate) async fn put(
     tag = "configuration",
     params(
         SetParams,
-        ("key" = String, Path, description = "The item's key: the rest of the path, slashes included", example = "colour"),
-        ("If-Match" = Option<String>, Header, description = "The item's ETag: only if it has not changed; `*`: only if it exists"),
+        (
+            "key" = String,
+            Path,
+            description = "The item's key: the rest of the path, slashes included",
+            example = "colour"
+        ),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The item's ETag: only if it has not changed; `*`: only if it exists"
+        ),
         IfLock,
     ),
     responses(

@@ -40,8 +40,10 @@ pub(crate) const ATTEMPTS_MAX: usize = 5;
 /// A draft.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "values": {"colour": "red", "pool.size": 50}, "changes": [{"op": "add", "path": "/colour", "value": "red"}],
-    "has_schema": false, "revision": 18470
+    "values": {"colour": "red", "pool.size": 50},
+    "changes": [{"op": "add", "path": "/colour", "value": "red"}],
+    "has_schema": false,
+    "revision": 18470
 }))]
 pub(crate) struct DraftDocument {
     /// The items as plain JSON.
@@ -135,8 +137,12 @@ impl EditedDraft {
     tag = "configuration",
     params(
         SetParams,
-        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds the metadata of each \
-            item"),
+        (
+            "view" = Option<String>,
+            Query,
+            description = "`values` returns the object of values alone, `full` adds the metadata \
+                of each item"
+        ),
     ),
     responses(
         (status = 200, description = "The draft", body = DraftDocument, headers(
@@ -200,16 +206,27 @@ pub(crate) async fn show(
     tag = "configuration",
     params(
         SetParams,
-        ("If-Match" = Option<String>, Header, description = "The draft's ETag: only if the draft has not changed since"),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The draft's ETag: only if the draft has not changed since"
+        ),
         IfLock,
     ),
     request_body(content = BTreeMap<String, serde_json::Value>, example = json!({
         "pool.size": 50,
-        "new-checkout": {"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"}
+        "new-checkout": {
+            "state": "ENABLED",
+            "variants": {"on": true, "off": false},
+            "defaultVariant": "on"
+        }
     })),
     responses(
         (status = 200, description = "All changes were made", body = EditedDraft),
-        (status = 412, description = "`version-conflict`: the draft has changed; nothing was written"),
+        (
+            status = 412,
+            description = "`version-conflict`: the draft has changed; nothing was written"
+        ),
         (status = 422, description = "`invalid-flag`, with `errors`"),
     )
 )]
@@ -270,7 +287,10 @@ pub(crate) fn writes_of(
     tag = "configuration",
     params(SetParams, IfLock),
     responses(
-        (status = 204, description = "The draft equals the live release, or is empty if there is none"),
+        (
+            status = 204,
+            description = "The draft equals the live release, or is empty if there is none"
+        ),
         (status = 409, description = "`draft-changed`, `config-too-large`"),
     )
 )]

@@ -40,8 +40,15 @@ const CONFIG_VERSION: HeaderName = HeaderName::from_static("config-version");
 /// A configuration as its client gets it.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "app": "shop", "env": "prod", "namespace": "default", "resource": "/v1/configs/shop/prod", "version": 42, "label": "live",
-    "values": {"colour": "red", "pool.size": 50}, "cursor": "cdf818194e3a8c32.18471", "revision": 18471
+    "app": "shop",
+    "env": "prod",
+    "namespace": "default",
+    "resource": "/v1/configs/shop/prod",
+    "version": 42,
+    "label": "live",
+    "values": {"colour": "red", "pool.size": 50},
+    "cursor": "cdf818194e3a8c32.18471",
+    "revision": 18471
 }))]
 pub(crate) struct ConfigDocument {
     /// The application.
@@ -187,15 +194,49 @@ fn is_known(headers: &HeaderMap, tag: &str) -> Result<bool, Problem> {
     tag = "configuration",
     params(
         SetParams,
-        ("label" = Option<String>, Query, description = "Shows the release of this label; `live` is the default"),
+        (
+            "label" = Option<String>,
+            Query,
+            description = "Shows the release of this label; `live` is the default"
+        ),
         ("version" = Option<i64>, Query, description = "Shows this release, instead of a label's"),
-        ("cluster" = Option<String>, Query, description = "Puts the environment `{env}.{cluster}` on top"),
-        ("layers" = Option<String>, Query, description = "Environments of the layers, lowest first, instead of `base,{env}`"),
-        ("client" = Option<String>, Query, description = "Name of the client: decides which steps of a rollout include it"),
-        ("client_labels" = Option<String>, Query, description = "Labels of the client: `zone:a,tier:web`"),
-        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds `layers` and `items`"),
-        ("secrets" = Option<String>, Query, description = "`reveal` to get secrets in the clear; `hide` is the default"),
-        ("wait" = Option<String>, Query, description = "Longest wait for the first release or, with `If-None-Match`, for a change: up to `10m`"),
+        (
+            "cluster" = Option<String>,
+            Query,
+            description = "Puts the environment `{env}.{cluster}` on top"
+        ),
+        (
+            "layers" = Option<String>,
+            Query,
+            description = "Environments of the layers, lowest first, instead of `base,{env}`"
+        ),
+        (
+            "client" = Option<String>,
+            Query,
+            description = "Name of the client: decides which steps of a rollout include it"
+        ),
+        (
+            "client_labels" = Option<String>,
+            Query,
+            description = "Labels of the client: `zone:a,tier:web`"
+        ),
+        (
+            "view" = Option<String>,
+            Query,
+            description = "`values` returns the object of values alone, `full` adds `layers` and \
+                `items`"
+        ),
+        (
+            "secrets" = Option<String>,
+            Query,
+            description = "`reveal` to get secrets in the clear; `hide` is the default"
+        ),
+        (
+            "wait" = Option<String>,
+            Query,
+            description = "Longest wait for the first release or, with `If-None-Match`, for a \
+                change: up to `10m`"
+        ),
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
     ),
     responses(
@@ -337,7 +378,8 @@ async fn missing(
                     "add items with \"quorate config set {name} KEY=VALUE\" or PATCH {url}/draft"
                 ),
                 _ => format!(
-                    "publish the draft with \"quorate config publish {name}\" or POST {url}/releases"
+                    "publish the draft with \"quorate config publish {name}\" or POST \
+                     {url}/releases"
                 ),
             };
             format!("nothing is published yet; {next}")

@@ -1,4 +1,4 @@
-//! Items in requests and answers: plain JSON, with metadata on request.
+//! Items in requests and responses: plain JSON, with metadata on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::request::query::Query;
 use crate::request::value::Encoding;
 use crate::state::Rest;
 
-/// Level of detail in answers.
+/// Level of detail in responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum View {
     /// Plain JSON inside a document.

@@ -3,7 +3,7 @@
 //!
 //! Operators edit the draft of a set, and publish numbered releases. Clients read releases through
 //! labels. `recipes::config` decides each command. This module checks requests, composes commands
-//! and renders answers.
+//! and renders responses.
 //!
 //! Secrets are encrypted before they are proposed. They are decrypted only for a response that asks
 //! for them (`configuration::secret`).
@@ -39,13 +39,21 @@ pub(crate) fn routes() -> Routes {
         .routes(routes!(effective::show => Readers))
         .routes(routes!(watch::watch => Readers))
         .routes(routes!(edits::show => Readers, edits::edit => Writers, edits::reset => Writers))
-        .routes(routes!(draft_items::show => Readers, draft_items::put => Writers, draft_items::delete => Writers))
+        .routes(routes!(
+            draft_items::show => Readers,
+            draft_items::put => Writers,
+            draft_items::delete => Writers
+        ))
         .routes(routes!(schema::show => Readers, schema::put => Writers, schema::delete => Writers))
         .routes(routes!(releases::list => Readers, publish::publish => Publishers))
         .routes(routes!(releases::show => Readers))
         .routes(routes!(releases::compare => Readers))
         .routes(routes!(labels::list => Readers))
-        .routes(routes!(labels::show => Readers, labels::put => Publishers, labels::delete => Publishers))
+        .routes(routes!(
+            labels::show => Readers,
+            labels::put => Publishers,
+            labels::delete => Publishers
+        ))
         .routes(routes!(rollout::show => Readers))
         .routes(routes!(rollout::pause => Publishers))
         .routes(routes!(rollout::resume => Publishers))

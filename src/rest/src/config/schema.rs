@@ -65,11 +65,23 @@ pub(crate) async fn check(
     tag = "configuration",
     params(
         SetParams,
-        ("version" = Option<i64>, Query, description = "Shows the schema of this release, instead of the draft's"),
+        (
+            "version" = Option<i64>,
+            Query,
+            description = "Shows the schema of this release, instead of the draft's"
+        ),
     ),
     responses(
-        (status = 200, description = "The schema", body = serde_json::Value, content_type = "application/schema+json",
-            example = json!({"type": "object", "properties": {"pool.size": {"type": "integer", "maximum": 100}}})),
+        (
+            status = 200,
+            description = "The schema",
+            body = serde_json::Value,
+            content_type = "application/schema+json",
+            example = json!({
+                "type": "object",
+                "properties": {"pool.size": {"type": "integer", "maximum": 100}}
+            })
+        ),
         (status = 404, description = "`config-not-found`: there is no schema"),
     )
 )]
@@ -121,8 +133,15 @@ pub(crate) async fn show(
         ("If-None-Match" = Option<String>, Header, description = "`*`: only if there is no schema"),
         IfLock,
     ),
-    request_body(content = serde_json::Value, content_type = "application/schema+json", description = "The schema",
-        example = json!({"type": "object", "properties": {"pool.size": {"type": "integer", "maximum": 100}}})),
+    request_body(
+        content = serde_json::Value,
+        content_type = "application/schema+json",
+        description = "The schema",
+        example = json!({
+            "type": "object",
+            "properties": {"pool.size": {"type": "integer", "maximum": 100}}
+        })
+    ),
     responses(
         (status = 204, description = "The draft has this schema"),
         (status = 412, description = "`version-conflict`"),

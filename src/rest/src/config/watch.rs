@@ -61,9 +61,18 @@ pub(crate) struct ConfigReset {
 /// The changes of a revision.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "version": 42, "label": "live", "layers": [{"env": "base", "version": 3}, {"env": "prod", "version": 42}],
-    "changes": [{"type": "put", "key": "pool.size", "value": 50, "encoding": "json", "content_type": "application/json",
-        "layer": "prod", "prev": {"value": 20, "encoding": "json", "content_type": "application/json"}}],
+    "version": 42,
+    "label": "live",
+    "layers": [{"env": "base", "version": 3}, {"env": "prod", "version": 42}],
+    "changes": [{
+        "type": "put",
+        "key": "pool.size",
+        "value": 50,
+        "encoding": "json",
+        "content_type": "application/json",
+        "layer": "prod",
+        "prev": {"value": 20, "encoding": "json", "content_type": "application/json"}
+    }],
     "revision": 18423
 }))]
 pub(crate) struct ConfigChange {
@@ -125,15 +134,51 @@ pub(crate) enum ItemChange {
     tag = "configuration",
     params(
         SetParams,
-        ("cursor" = Option<String>, Query, description = "The id of the last event, or the `cursor` of a configuration"),
-        ("label" = Option<String>, Query, description = "The label to follow; `live` is the default"),
-        ("version" = Option<i64>, Query, description = "Pins this release: only the other layers can change"),
-        ("cluster" = Option<String>, Query, description = "Puts the environment `{env}.{cluster}` on top"),
-        ("layers" = Option<String>, Query, description = "Environments of the layers, lowest first, instead of `base,{env}`"),
-        ("client" = Option<String>, Query, description = "Name of the client: decides which steps of a rollout include it"),
-        ("client_labels" = Option<String>, Query, description = "Labels of the client: `zone:a,tier:web`"),
-        ("view" = Option<String>, Query, description = "`full` adds `layers` and `items` to `snapshot` and `reset`"),
-        ("secrets" = Option<String>, Query, description = "`reveal` to get secrets in the clear; `hide` is the default"),
+        (
+            "cursor" = Option<String>,
+            Query,
+            description = "The id of the last event, or the `cursor` of a configuration"
+        ),
+        (
+            "label" = Option<String>,
+            Query,
+            description = "The label to follow; `live` is the default"
+        ),
+        (
+            "version" = Option<i64>,
+            Query,
+            description = "Pins this release: only the other layers can change"
+        ),
+        (
+            "cluster" = Option<String>,
+            Query,
+            description = "Puts the environment `{env}.{cluster}` on top"
+        ),
+        (
+            "layers" = Option<String>,
+            Query,
+            description = "Environments of the layers, lowest first, instead of `base,{env}`"
+        ),
+        (
+            "client" = Option<String>,
+            Query,
+            description = "Name of the client: decides which steps of a rollout include it"
+        ),
+        (
+            "client_labels" = Option<String>,
+            Query,
+            description = "Labels of the client: `zone:a,tier:web`"
+        ),
+        (
+            "view" = Option<String>,
+            Query,
+            description = "`full` adds `layers` and `items` to `snapshot` and `reset`"
+        ),
+        (
+            "secrets" = Option<String>,
+            Query,
+            description = "`reveal` to get secrets in the clear; `hide` is the default"
+        ),
     ),
     responses((status = 400, description = "`invalid-request`"))
 )]
@@ -407,8 +452,8 @@ impl ConfigStream {
         Ok(())
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
-    /// when it connects again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper
+    /// response when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.is_over = true;
         let revision = self.rest.handle.revision();

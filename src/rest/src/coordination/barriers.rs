@@ -76,7 +76,15 @@ list_of!(
     path = "/barriers/{name}",
     operation_id = "holdBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "migration"), IfLock),
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "migration"
+        ),
+        IfLock
+    ),
     responses(
         (status = 201, description = "Held since this request", body = Barrier),
         (status = 200, description = "Held already", body = Barrier),

@@ -139,7 +139,12 @@ fn not_a_number(name: &str) -> Problem {
     operation_id = "incrementCounter",
     tag = "counters",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "stock"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "stock"
+        ),
         IfLock, IdempotencyKey,
     ),
     request_body = IncrementRequest,
@@ -173,8 +178,16 @@ pub(crate) async fn increment(
     tag = "counters",
     params(
         ("name" = String, Path, description = "Its name", example = "stock"),
-        ("If-Match" = Option<String>, Header, description = "The counter's `mod_revision` in quotes"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if the counter was never changed"),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The counter's `mod_revision` in quotes"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`*`: only if the counter was never changed"
+        ),
         IfLock,
     ),
     request_body = CounterRequest,

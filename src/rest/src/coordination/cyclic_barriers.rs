@@ -15,7 +15,7 @@ use crate::coordination::parties::{
 use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
 use crate::request::wait;
@@ -36,7 +36,7 @@ bodies! {
         parties: Option<u32>,
         /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the
         /// wait.
-        wait: Option<Span>,
+        wait: Option<ApiDuration>,
         /// Number of the generation, so that a repeated request does not count as an arrival in the
         /// next generation. Default: the current generation.
         generation: Option<u64>,
@@ -50,15 +50,31 @@ bodies! {
     operation_id = "createCyclicBarrierParty",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "step"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "step"
+        ),
         IfLock, IdempotencyKey,
     ),
     request_body = NewArrivalRequest,
     responses(
-        (status = 200, description = "All parties have arrived, and the next generation begins", body = Party),
-        (status = 202, description = "Parties are missing at the end of the wait; this party stays", body = Party),
-        (status = 409, description = "`barrier-mismatch`: another number of parties, or a generation that has not begun; or \
-            `claim-lost`"),
+        (
+            status = 200,
+            description = "All parties have arrived, and the next generation begins",
+            body = Party
+        ),
+        (
+            status = 202,
+            description = "Parties are missing at the end of the wait; this party stays",
+            body = Party
+        ),
+        (
+            status = 409,
+            description = "`barrier-mismatch`: another number of parties, or a generation that has \
+                not begun; or `claim-lost`"
+        ),
     )
 )]
 pub(crate) async fn create(
@@ -75,17 +91,33 @@ pub(crate) async fn create(
     operation_id = "arriveAtCyclicBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "step"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "step"
+        ),
         ("session" = String, Path, description = "An open session"),
         IfLock,
     ),
     request_body = ArrivalRequest,
     responses(
-        (status = 200, description = "All parties have arrived, and the next generation begins", body = Party),
-        (status = 202, description = "Parties are missing at the end of the wait; this party stays", body = Party),
+        (
+            status = 200,
+            description = "All parties have arrived, and the next generation begins",
+            body = Party
+        ),
+        (
+            status = 202,
+            description = "Parties are missing at the end of the wait; this party stays",
+            body = Party
+        ),
         (status = 404, description = "`session-not-found`"),
-        (status = 409, description = "`barrier-mismatch`: another number of parties, or a generation that has not begun; or \
-            `claim-lost`"),
+        (
+            status = 409,
+            description = "`barrier-mismatch`: another number of parties, or a generation that has \
+                not begun; or `claim-lost`"
+        ),
     )
 )]
 pub(crate) async fn arrive(
@@ -104,7 +136,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
     } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
+    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
     let session = rest
         .handle
         .sessions()
@@ -159,7 +191,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
         parties: parties.into(),
         arrived,
     };
-    Ok(Party::answer(
+    Ok(Party::respond(
         &rest, &caller, &barrier, lease, round, revision,
     ))
 }

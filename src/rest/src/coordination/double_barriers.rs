@@ -15,7 +15,7 @@ use crate::coordination::parties::{
 use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
 use crate::request::query::Query;
@@ -37,7 +37,7 @@ bodies! {
         parties: Option<u32>,
         /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the
         /// wait.
-        wait: Option<Span>,
+        wait: Option<ApiDuration>,
     }
 }
 
@@ -48,13 +48,22 @@ bodies! {
     operation_id = "createDoubleBarrierParty",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "stage"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "stage"
+        ),
         IfLock, IdempotencyKey,
     ),
     request_body = NewEntryRequest,
     responses(
         (status = 200, description = "All parties have entered", body = Party),
-        (status = 202, description = "Parties are missing at the end of the wait; this party stays", body = Party),
+        (
+            status = 202,
+            description = "Parties are missing at the end of the wait; this party stays",
+            body = Party
+        ),
         (status = 409, description = "`barrier-full`, `barrier-mismatch` or `claim-lost`"),
     )
 )]
@@ -72,14 +81,23 @@ pub(crate) async fn create(
     operation_id = "enterDoubleBarrier",
     tag = "barriers",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "stage"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "stage"
+        ),
         ("session" = String, Path, description = "An open session"),
         IfLock,
     ),
     request_body = EntryRequest,
     responses(
         (status = 200, description = "All parties have entered", body = Party),
-        (status = 202, description = "Parties are missing at the end of the wait; this party stays", body = Party),
+        (
+            status = 202,
+            description = "Parties are missing at the end of the wait; this party stays",
+            body = Party
+        ),
         (status = 404, description = "`session-not-found`"),
         (status = 409, description = "`barrier-full`, `barrier-mismatch` or `claim-lost`"),
     )
@@ -100,7 +118,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
+    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
     let session = rest
         .handle
         .sessions()
@@ -129,7 +147,8 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
         }) => (Phase::Entering, party, generation, present),
         WaitOutcome::Decided(EnterOutcome::Full { generation }) => {
             let detail = format!(
-                "{name}: all parties of round {generation} have entered; the next round begins when they have left"
+                "{name}: all parties of round {generation} have entered; the next round begins \
+                 when they have left"
             );
             return Err(Problem::new(Kind::BarrierFull, detail));
         }
@@ -147,7 +166,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
         parties: parties.into(),
         arrived,
     };
-    Ok(Party::answer(
+    Ok(Party::respond(
         &rest,
         &caller,
         &barrier,
@@ -167,12 +186,24 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     params(
         ("name" = String, Path, description = "Its name", example = "stage"),
         ("session" = String, Path, description = "The session"),
-        ("generation" = Option<i64>, Query, description = "The round to leave. A finished round counts as left"),
-        ("wait" = Option<String>, Query, description = "Longest wait for the other parties: up to `10m`"),
+        (
+            "generation" = Option<i64>,
+            Query,
+            description = "The round to leave. A finished round counts as left"
+        ),
+        (
+            "wait" = Option<String>,
+            Query,
+            description = "Longest wait for the other parties: up to `10m`"
+        ),
     ),
     responses(
         (status = 204, description = "All parties have left, or this party has withdrawn"),
-        (status = 202, description = "Other parties have not left at the end of the wait", body = Party),
+        (
+            status = 202,
+            description = "Other parties have not left at the end of the wait",
+            body = Party
+        ),
     )
 )]
 pub(crate) async fn leave(
@@ -187,7 +218,7 @@ pub(crate) async fn leave(
     let generation = query.positive("generation")?.map(i64::cast_unsigned);
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
+    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
     let prefix = barrier.prefix();
     let lease = session.lease();
     let leave = Leave {
@@ -220,7 +251,7 @@ pub(crate) async fn leave(
         parties,
         arrived: remaining,
     };
-    Ok(Party::answer(
+    Ok(Party::respond(
         &rest,
         &caller,
         &barrier,

@@ -180,13 +180,27 @@ list_of!(list, "/groups", "listGroups", "groups", Groups, Group);
     operation_id = "createGroupMember",
     tag = "groups",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "workers"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "workers"
+        ),
         IfLock, IdempotencyKey,
     ),
     request_body = NewMemberRequest,
     responses(
-        (status = 201, description = "The session has joined", body = Membership, headers(("Location" = String, description = "The membership"))),
-        (status = 409, description = "`claim-lost`: an earlier arrival of this request joined, and its session has ended"),
+        (
+            status = 201,
+            description = "The session has joined",
+            body = Membership,
+            headers(("Location" = String, description = "The membership"))
+        ),
+        (
+            status = 409,
+            description = "`claim-lost`: an earlier arrival of this request joined, and its \
+                session has ended"
+        ),
     )
 )]
 pub(crate) async fn create(
@@ -202,13 +216,23 @@ pub(crate) async fn create(
     operation_id = "joinGroup",
     tag = "groups",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "workers"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "workers"
+        ),
         ("session" = String, Path, description = "An open session"),
         IfLock,
     ),
     request_body = MemberRequest,
     responses(
-        (status = 201, description = "The session has joined", body = Membership, headers(("Location" = String, description = "The membership"))),
+        (
+            status = 201,
+            description = "The session has joined",
+            body = Membership,
+            headers(("Location" = String, description = "The membership"))
+        ),
         (status = 200, description = "The session was a member already", body = Membership),
         (status = 404, description = "`session-not-found`"),
     )

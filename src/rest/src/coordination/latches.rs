@@ -123,7 +123,15 @@ fn missing(name: &str) -> Problem {
     path = "/latches/{name}",
     operation_id = "setLatch",
     tag = "latches",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "start"), IfLock),
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "start"
+        ),
+        IfLock
+    ),
     request_body = LatchRequest,
     responses(
         (status = 201, description = "The new latch", body = Latch),
@@ -186,7 +194,11 @@ pub(crate) async fn set(
     path = "/latches/{name}/count-downs",
     operation_id = "countDown",
     tag = "latches",
-    params(("name" = String, Path, description = "Its name", example = "start"), IfLock, IdempotencyKey),
+    params(
+        ("name" = String, Path, description = "Its name", example = "start"),
+        IfLock,
+        IdempotencyKey
+    ),
     request_body = CountDownRequest,
     responses(
         (status = 200, description = "The latch with its remaining count", body = Latch),
@@ -237,11 +249,18 @@ pub(crate) async fn count_down(
     tag = "latches",
     params(
         ("name" = String, Path, description = "Its name", example = "start"),
-        ("wait" = Option<String>, Query, description = "Longest wait until the latch is open: up to `10m`"),
+        (
+            "wait" = Option<String>,
+            Query,
+            description = "Longest wait until the latch is open: up to `10m`"
+        ),
     ),
     responses(
         (status = 200, description = "The latch with its remaining count", body = Latch),
-        (status = 404, description = "`not-found`: the latch does not exist, or was deleted during the wait"),
+        (
+            status = 404,
+            description = "`not-found`: the latch does not exist, or was deleted during the wait"
+        ),
     )
 )]
 pub(crate) async fn show(

@@ -44,8 +44,17 @@ pub(crate) enum Phase {
 /// A party of a barrier.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "barrier": "stage", "state": "entering", "generation": 1, "parties": 3, "arrived": 2, "session": "694d805f7877a227", "ttl": "60s",
-    "keepalive_interval": "20s", "client_deadline": "40s", "resource": "/v1/double-barriers/stage", "revision": 18423
+    "barrier": "stage",
+    "state": "entering",
+    "generation": 1,
+    "parties": 3,
+    "arrived": 2,
+    "session": "694d805f7877a227",
+    "ttl": "60s",
+    "keepalive_interval": "20s",
+    "client_deadline": "40s",
+    "resource": "/v1/double-barriers/stage",
+    "revision": 18423
 }))]
 pub(crate) struct Party {
     /// Name of the barrier.
@@ -135,8 +144,17 @@ list_of!(
     path = "/double-barriers/{name}",
     operation_id = "getDoubleBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "stage")),
-    responses((status = 200, description = "The barrier, with or without parties", body = PartyBarrierState))
+    params((
+        "name" = String,
+        Path,
+        description = "Its name; a slash in it is written %2F",
+        example = "stage"
+    )),
+    responses((
+        status = 200,
+        description = "The barrier, with or without parties",
+        body = PartyBarrierState
+    ))
 )]
 pub(crate) async fn show_double(
     State(rest): State<Rest>,
@@ -151,8 +169,17 @@ pub(crate) async fn show_double(
     path = "/cyclic-barriers/{name}",
     operation_id = "getCyclicBarrier",
     tag = "barriers",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "step")),
-    responses((status = 200, description = "The barrier, with or without parties", body = PartyBarrierState))
+    params((
+        "name" = String,
+        Path,
+        description = "Its name; a slash in it is written %2F",
+        example = "step"
+    )),
+    responses((
+        status = 200,
+        description = "The barrier, with or without parties",
+        body = PartyBarrierState
+    ))
 )]
 pub(crate) async fn show_cyclic(
     State(rest): State<Rest>,

@@ -1,8 +1,7 @@
-//! Work queues. A consumer takes messages in order, each on loan, and settles them. Delivery is at
-//! least once.
+//! Work queues. A consumer receives messages in order, and settles them. Delivery is at least once.
 //!
-//! The id of a delivery is `<message>.<token>`. Because of the token, a consumer that lost its loan
-//! cannot settle the next loan of the message.
+//! The id of a delivery is `<message>.<token>`. Because of the token, a consumer that lost its
+//! delivery cannot settle the next delivery of the message.
 
 use std::time::Duration;
 
@@ -184,7 +183,15 @@ list_of!(list, "/queues", "listQueues", "queues", Queues, QueueState);
     path = "/queues/{name}",
     operation_id = "setQueue",
     tag = "queues",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "jobs"), IfLock),
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "jobs"
+        ),
+        IfLock
+    ),
     request_body = QueueRequest,
     responses((status = 200, description = "The queue with its new settings", body = QueueState))
 )]
@@ -224,7 +231,11 @@ pub(crate) async fn set(
     operation_id = "getQueue",
     tag = "queues",
     params(("name" = String, Path, description = "Its name", example = "jobs")),
-    responses((status = 200, description = "The queue, with or without messages", body = QueueState))
+    responses((
+        status = 200,
+        description = "The queue, with or without messages",
+        body = QueueState
+    ))
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
@@ -282,12 +293,25 @@ impl Item for QueueState {
     operation_id = "sendMessage",
     tag = "queues",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "jobs"),
-        ("delay" = Option<String>, Query, description = "Delay before the first delivery: `1s` to `168h`, raised to whole seconds and \
-            to the shortest TTL of a session"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "jobs"
+        ),
+        (
+            "delay" = Option<String>,
+            Query,
+            description = "Delay before the first delivery: `1s` to `168h`, raised to whole \
+                seconds and to the shortest TTL of a session"
+        ),
         IfLock, IdempotencyKey,
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The message"),
+    request_body(
+        content = Vec<u8>,
+        content_type = "application/octet-stream",
+        description = "The message"
+    ),
     responses(
         (status = 201, description = "The message is in the queue", body = SentMessage),
         (status = 409, description = "`queue-full`"),
@@ -322,7 +346,8 @@ pub(crate) async fn send(
             .is_none()
     {
         let detail = format!(
-            "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; consumers have to settle some first",
+            "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; \
+             consumers have to settle some first",
             queue.name
         );
         return Err(Problem::new(Kind::QueueFull, detail));
@@ -367,10 +392,19 @@ fn delay_lease(
     path = "/queues/{name}/claims",
     operation_id = "takeMessage",
     tag = "queues",
-    params(("name" = String, Path, description = "Its name", example = "jobs"), IfLock, IdempotencyKey),
+    params(
+        ("name" = String, Path, description = "Its name", example = "jobs"),
+        IfLock,
+        IdempotencyKey
+    ),
     request_body = TakeRequest,
     responses(
-        (status = 201, description = "A delivery of a message", body = Delivery, headers(("Location" = String, description = "The delivery"))),
+        (
+            status = 201,
+            description = "A delivery of a message",
+            body = Delivery,
+            headers(("Location" = String, description = "The delivery"))
+        ),
         (status = 204, description = "No message until the end of the wait"),
         (status = 404, description = "`session-not-found`"),
         (status = 409, description = "`queue-full`"),
@@ -490,7 +524,11 @@ async fn delivery_session(
     ),
     responses(
         (status = 204, description = "The message is removed"),
-        (status = 404, description = "`claim-not-found`: the delivery has ended; the message was settled, or is available again"),
+        (
+            status = 404,
+            description = "`claim-not-found`: the delivery has ended; the message was settled, or \
+                is available again"
+        ),
     )
 )]
 pub(crate) async fn ack(
@@ -513,7 +551,11 @@ pub(crate) async fn ack(
     request_body = NackRequest,
     responses(
         (status = 204, description = "The message is in the queue again"),
-        (status = 404, description = "`claim-not-found`: the delivery has ended; the message was settled, or is available again"),
+        (
+            status = 404,
+            description = "`claim-not-found`: the delivery has ended; the message was settled, or \
+                is available again"
+        ),
     )
 )]
 pub(crate) async fn nack(

@@ -48,8 +48,17 @@ pub(crate) struct ScheduleRequest {
 /// A schedule.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "name": "nightly", "namespace": "default", "resource": "/v1/schedules/nightly", "cron": "0 3 * * *", "time_zone": "Europe/Berlin",
-    "paused": false, "queue": "nightly", "next_at": "2026-12-23T02:00:00.000Z", "last_at": null, "skipped": 0, "revision": 18440
+    "name": "nightly",
+    "namespace": "default",
+    "resource": "/v1/schedules/nightly",
+    "cron": "0 3 * * *",
+    "time_zone": "Europe/Berlin",
+    "paused": false,
+    "queue": "nightly",
+    "next_at": "2026-12-23T02:00:00.000Z",
+    "last_at": null,
+    "skipped": 0,
+    "revision": 18440
 }))]
 pub(crate) struct Schedule {
     /// Its name, namespace and path.
@@ -123,7 +132,15 @@ list_of!(
     path = "/schedules/{name}",
     operation_id = "setSchedule",
     tag = "schedules",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "nightly"), IfLock),
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "nightly"
+        ),
+        IfLock
+    ),
     request_body = ScheduleRequest,
     responses(
         (status = 201, description = "The new schedule", body = Schedule),

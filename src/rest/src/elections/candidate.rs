@@ -58,8 +58,16 @@ pub(crate) struct Leader {
 /// Candidacy of a session.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "election": "shards", "state": "leader", "token": 18430, "session": "694d805f7877a227", "ttl": "10s", "keepalive_interval": "3.333s",
-    "client_deadline": "6.666s", "etcd_key": "/default/elections/shards/694d805f7877a227", "resource": "/v1/elections/shards", "revision": 18430
+    "election": "shards",
+    "state": "leader",
+    "token": 18430,
+    "session": "694d805f7877a227",
+    "ttl": "10s",
+    "keepalive_interval": "3.333s",
+    "client_deadline": "6.666s",
+    "etcd_key": "/default/elections/shards/694d805f7877a227",
+    "resource": "/v1/elections/shards",
+    "revision": 18430
 }))]
 pub(crate) struct Candidacy {
     /// Name of the election.
@@ -74,7 +82,7 @@ pub(crate) struct Candidacy {
     /// `/.well-known/jwks.json`. Only for a leader, from members with a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token_jws: Option<String>,
-    /// Place among the waiting candidates. 1 is the next leader.
+    /// Position among the waiting candidates. 1 is the next leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) position: Option<usize>,
     /// Leader, while this candidate waits.

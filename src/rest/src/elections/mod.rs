@@ -1,9 +1,9 @@
 //! Elections: campaign, look up, proclaim, resign. `routes` declares the routes.
 //!
-//! A session has at most one candidacy in an election, so a repeated request finds the same place
-//! and the same token. If a client disconnects while its request waits, the candidacy is withdrawn,
-//! if this request made it. Elections have the keys of etcd, whose clients can take part: the
-//! oldest candidate leads.
+//! A session has at most one candidacy in an election, so a repeated request finds the same
+//! position and the same token. If a client disconnects while its request waits, the candidacy is
+//! withdrawn, if this request made it. Elections have the keys of etcd, whose clients can take
+//! part: the oldest candidate leads.
 
 pub(crate) mod candidate;
 pub(crate) mod events;
@@ -183,7 +183,7 @@ fn check_content_type(media_type: String) -> Result<String, Problem> {
     Ok(media_type)
 }
 
-/// Shows a candidacy. With `wait` it answers as soon as the candidate leads.
+/// Shows a candidacy. With `wait` it responds as soon as the candidate leads.
 pub(crate) async fn show_candidacy(
     rest: Rest,
     caller: Caller,

@@ -37,8 +37,17 @@ list_of!(
     path = "/elections/{name}",
     operation_id = "getElection",
     tag = "elections",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards")),
-    responses((status = 200, description = "The election, with or without a leader", body = ElectionState))
+    params((
+        "name" = String,
+        Path,
+        description = "Its name; a slash in it is written %2F",
+        example = "shards"
+    )),
+    responses((
+        status = 200,
+        description = "The election, with or without a leader",
+        body = ElectionState
+    ))
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
@@ -55,17 +64,30 @@ pub(crate) async fn show(
     operation_id = "createCandidacy",
     tag = "elections",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "shards"
+        ),
         IfLock,
         IdempotencyKey,
     ),
-    request_body(content = NewCandidateRequest, example = json!({"ttl": "10s", "value": "10.0.0.7:8080"})),
+    request_body(
+        content = NewCandidateRequest,
+        example = json!({"ttl": "10s", "value": "10.0.0.7:8080"})
+    ),
     responses(
         (status = 201, description = "The candidate leads", body = Candidacy, headers(
-            ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
+            ("Location" = String, description = "The candidacy"),
+            ("ETag" = String, description = "The fencing token"),
         )),
         (status = 202, description = "The candidate waits", body = Candidacy),
-        (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
+        (
+            status = 409,
+            description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
+                the wait"
+        ),
     )
 )]
 pub(crate) async fn create(
@@ -82,19 +104,38 @@ pub(crate) async fn create(
     operation_id = "standForElection",
     tag = "elections",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "shards"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "shards"
+        ),
         ("session" = String, Path, description = "An open session"),
         IfLock,
     ),
     request_body(content = CandidateRequest, example = json!({"value": "10.0.0.7:8080"})),
     responses(
-        (status = 201, description = "The candidate leads since this request", body = Candidacy, headers(
-            ("Location" = String, description = "The candidacy"), ("ETag" = String, description = "The fencing token"),
-        )),
-        (status = 200, description = "The candidate led already, under the same token", body = Candidacy),
+        (
+            status = 201,
+            description = "The candidate leads since this request",
+            body = Candidacy,
+            headers(
+                ("Location" = String, description = "The candidacy"),
+                ("ETag" = String, description = "The fencing token"),
+            )
+        ),
+        (
+            status = 200,
+            description = "The candidate led already, under the same token",
+            body = Candidacy
+        ),
         (status = 202, description = "The candidate waits", body = Candidacy),
         (status = 404, description = "`session-not-found`"),
-        (status = 409, description = "`claim-lost`: the candidacy was withdrawn or its session ended during the wait"),
+        (
+            status = 409,
+            description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
+                the wait"
+        ),
     )
 )]
 pub(crate) async fn stand(
@@ -168,7 +209,11 @@ pub(crate) async fn resign(
         ("If-Match" = String, Header, description = "The leader's fencing token in quotes"),
         IfLock,
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The value"),
+    request_body(
+        content = Vec<u8>,
+        content_type = "application/octet-stream",
+        description = "The value"
+    ),
     responses(
         (status = 200, description = "The leader with its new value", body = Leader,
             headers(("ETag" = String, description = "The fencing token"))),

@@ -111,16 +111,12 @@ mod tests {
 
     #[test]
     fn cursors_fuzzed() {
-        fuzz::run(
-            "cursors",
-            vec![b"cdf818194e3a8c32.18421".to_vec()],
-            |input| {
-                let Some(cursor) = std::str::from_utf8(input).ok().and_then(Cursor::parse) else {
-                    return "none".to_owned();
-                };
-                assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
-                "a cursor".to_owned()
-            },
-        );
+        bolero::check!()
+            .with_generator(testkit::Edits::of(["cdf818194e3a8c32.18421"]))
+            .for_each(|input| {
+                if let Some(cursor) = std::str::from_utf8(input).ok().and_then(Cursor::parse) {
+                    assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
+                }
+            });
     }
 }

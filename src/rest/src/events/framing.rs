@@ -28,7 +28,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use utoipa::ToSchema;
 
 use crate::request::conditions::accepts;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 
 /// The media type of server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
@@ -104,7 +104,7 @@ pub(crate) struct Goaway {
     reason: &'static str,
     /// Delay before reconnecting. It keeps clients from reconnecting all at once. An event source
     /// in a browser applies it by itself.
-    retry_after: Span,
+    retry_after: ApiDuration,
 }
 
 impl Goaway {
@@ -273,12 +273,12 @@ pub(crate) struct Heartbeat {
     /// Expiry of the access token that opened the stream.
     expires_at: Option<Instant>,
     /// The client's permissions, a range, and the rights that the client needs there.
-    permission: Option<(PermissionWatch, KeyRange, Needed)>,
+    permission: Option<(PermissionWatch, KeyRange, PermissionCheck)>,
     beats: Interval,
 }
 
 /// A check of the rights to a range.
-type Needed = fn(&Rights, &KeyRange) -> Result<(), Rejection>;
+type PermissionCheck = fn(&Rights, &KeyRange) -> Result<(), Rejection>;
 
 impl Heartbeat {
     /// The heartbeat of a stream that ends when the member stops, or at `expires_at`.
@@ -292,7 +292,7 @@ impl Heartbeat {
     }
 
     /// Shortens the heartbeat interval to `interval`. Never lengthens it.
-    pub(crate) fn beat_at_least_every(&mut self, interval: Duration) {
+    pub(crate) fn limit_heartbeat_interval(&mut self, interval: Duration) {
         self.beats = beats(interval.min(BEAT_INTERVAL));
     }
 
@@ -314,7 +314,7 @@ impl Heartbeat {
         handle: &Handle,
         identity: &Identity,
         range: KeyRange,
-        needed: Needed,
+        needed: PermissionCheck,
     ) -> Self {
         Self {
             permission: Some((handle.auth().watch_permission(identity), range, needed)),
@@ -369,7 +369,7 @@ impl Heartbeat {
 }
 
 /// Returns when the client has lost the right to read the stream.
-async fn denied(permission: &mut Option<(PermissionWatch, KeyRange, Needed)>) {
+async fn denied(permission: &mut Option<(PermissionWatch, KeyRange, PermissionCheck)>) {
     match permission {
         Some((permission, range, needed)) => {
             _ = permission.lost(|rights| needed(rights, range)).await

@@ -47,7 +47,7 @@ pub(crate) struct ResourceStream<T> {
 }
 
 impl<T: ResourceEvents> ResourceStream<T> {
-    /// Opens the stream. All refusals happen here, while the answer can still have a status.
+    /// Opens the stream. All refusals happen here, while the response can still have a status.
     pub(crate) async fn open(
         rest: Rest,
         caller: &Caller,
@@ -121,7 +121,7 @@ impl<T: ResourceEvents> ResourceStream<T> {
     }
 
     async fn queue_events(&mut self, update: KeysUpdate) -> Result<(), Error> {
-        let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
+        let _permit = self.rest.rendering.permit_to_read(&self.caller).await;
         let keys = self.follower.keys();
         let frames = match update {
             KeysUpdate::Changed => self.events.changes(&self.rest, keys).await,
@@ -188,7 +188,7 @@ impl<T: ResourceEvents> Source for ResourceStream<T> {
                 }
                 Awaited::Ready(Err(error)) => return Some(self.fail(error)),
                 Awaited::Idle => {
-                    self.follower.ask_for_progress().await;
+                    self.follower.request_progress().await;
                     return Some(Frame::Ping);
                 }
             }

@@ -1,7 +1,7 @@
 //! Lists the keys of a prefix page by page, or the folders directly below it.
 //!
-//! All pages show the revision of the first. The answer has the cursor from which a watch continues
-//! without a gap.
+//! All pages show the revision of the first. The response has the cursor from which a watch
+//! continues without a gap.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -77,15 +77,37 @@ pub(crate) struct KeyFolder {
     operation_id = "listKeys",
     tag = "kv",
     params(
-        ("prefix" = String, Query, description = "Prefix of the keys; empty for all keys", example = "app/"),
+        (
+            "prefix" = String,
+            Query,
+            description = "Prefix of the keys; empty for all keys",
+            example = "app/"
+        ),
         PageParams,
-        ("consistency" = Option<String>, Query, description = "`linearizable`, which is the default, or `stale`"),
-        ("revision" = Option<i64>, Query, description = "Reads at this revision; not together with `page_token`, which has its own"),
-        ("min_revision" = Option<i64>, Query, description = "Shows no older state, even with `consistency=stale`: the `Revision` of an earlier answer \
-            by any member"),
+        (
+            "consistency" = Option<String>,
+            Query,
+            description = "`linearizable`, which is the default, or `stale`"
+        ),
+        (
+            "revision" = Option<i64>,
+            Query,
+            description = "Reads at this revision; not together with `page_token`, which has its \
+                own"
+        ),
+        (
+            "min_revision" = Option<i64>,
+            Query,
+            description = "Shows no older state, even with `consistency=stale`: the `Revision` of \
+                an earlier response by any member"
+        ),
         ("encoding" = Option<String>, Query, description = "`auto`, `base64` or `json`"),
-        ("delimiter" = Option<String>, Query, description = "Groups keys with this text behind the prefix into folders, which count as entries of the page: \
-            1 to 16 bytes, such as `/`"),
+        (
+            "delimiter" = Option<String>,
+            Query,
+            description = "Groups keys with this text behind the prefix into folders, which count \
+                as entries of the page: 1 to 16 bytes, such as `/`"
+        ),
     ),
     responses(
         (status = 200, description = "A page of keys", body = KeyPage),
@@ -130,9 +152,9 @@ pub(crate) async fn list(
     }
     let request = match &page.from {
         None => consistency.read(KeyRange::prefix(prefix.clone())),
-        Some(place) => consistency
-            .read(after(&prefix, &place.after))
-            .at(place.revision),
+        Some(cursor) => consistency
+            .read(after(&prefix, &cursor.after))
+            .at(cursor.revision),
     };
     let pinned = request.revision;
     let read = rest
@@ -141,7 +163,7 @@ pub(crate) async fn list(
         .await;
     let mut read = read.map_err(|error| page.problem(error))?;
     let bytes = bytes_of(&read.kvs);
-    let answer = || {
+    let response = || {
         wanted.cut(&mut read);
         let revision = if pinned.get() > 0 {
             pinned
@@ -174,7 +196,7 @@ pub(crate) async fn list(
         };
         reply(StatusCode::OK, read.revision, [], &document)
     };
-    Ok(rest.rendering.run_for(&caller, bytes, answer).await)
+    Ok(rest.rendering.run_for(&caller, bytes, response).await)
 }
 
 /// Lists the keys and folders directly below a prefix.
@@ -187,12 +209,14 @@ async fn list_folder(
     consistency: ReadConsistency,
     wanted: RequestedEncoding,
 ) -> Result<Response, Problem> {
-    let place = page.from.as_ref();
+    let cursor = page.from.as_ref();
     let request = FolderRequest {
         prefix: prefix.clone(),
         delimiter,
-        from: place.map(|place| place.after.clone()).unwrap_or_default(),
-        revision: place.map_or(consistency.revision, |place| place.revision),
+        from: cursor
+            .map(|cursor| cursor.after.clone())
+            .unwrap_or_default(),
+        revision: cursor.map_or(consistency.revision, |cursor| cursor.revision),
         limit: usize::try_from(page.limit).unwrap_or(usize::MAX),
         serializable: consistency.serializable,
         names_only: false,
@@ -207,7 +231,7 @@ async fn list_folder(
         Entry::Folder { prefix, .. } => prefix.len(),
     };
     let bytes = part.entries.iter().map(bytes_of_entry).sum();
-    let answer = move || {
+    let response = move || {
         let fitting = wanted.fitting(part.entries.iter().map(|entry| match entry {
             Entry::Key(kv) => &kv.value[..],
             Entry::Folder { .. } => &[],
@@ -254,5 +278,5 @@ async fn list_folder(
         };
         reply(StatusCode::OK, revision, [], &document)
     };
-    Ok(rest.rendering.run_for(caller, bytes, answer).await)
+    Ok(rest.rendering.run_for(caller, bytes, response).await)
 }

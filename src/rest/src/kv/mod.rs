@@ -32,7 +32,7 @@ use crate::state::Rest;
 /// Consistency of a read, and the revision that it requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadConsistency {
-    /// Whether the member may answer without contacting the others.
+    /// Whether the member may respond without contacting the others.
     serializable: bool,
     /// Zero is the newest.
     revision: Revision,
@@ -88,7 +88,7 @@ impl ReadConsistency {
 
 /// Shows the value of a key: its stored bytes, or a document with `Accept: application/json`.
 ///
-/// With `wait` and `If-None-Match`, the request waits for a change, and the answer is 304 if none
+/// With `wait` and `If-None-Match`, the request waits for a change, and the response is 304 if none
 /// comes. With `wait` alone, it waits until the key exists.
 #[utoipa::path(
     get,
@@ -96,15 +96,41 @@ impl ReadConsistency {
     operation_id = "getKey",
     tag = "kv",
     params(
-        ("key" = String, Path, description = "The key: the rest of the path, slashes included; other bytes as %XX. A key that \
-            begins with a slash: `%2F…`", example = "app/color"),
-        ("consistency" = Option<String>, Query, description = "`linearizable`, which is the default, or `stale`"),
+        (
+            "key" = String,
+            Path,
+            description = "The key: the rest of the path, slashes included; other bytes as %XX. A \
+                key that begins with a slash: `%2F…`",
+            example = "app/color"
+        ),
+        (
+            "consistency" = Option<String>,
+            Query,
+            description = "`linearizable`, which is the default, or `stale`"
+        ),
         ("revision" = Option<i64>, Query, description = "Reads at this revision"),
-        ("min_revision" = Option<i64>, Query, description = "Shows no older state, even with `consistency=stale`: the `Revision` of an earlier answer \
-            by any member"),
-        ("wait" = Option<String>, Query, description = "Longest wait for a change, or for the key: up to `10m`", example = "30s"),
-        ("encoding" = Option<String>, Query, description = "For a document: `auto`, `base64` or `json`"),
-        ("If-None-Match" = Option<String>, Header, description = "`mod_revision` in quotes: 304 if it has not changed"),
+        (
+            "min_revision" = Option<i64>,
+            Query,
+            description = "Shows no older state, even with `consistency=stale`: the `Revision` of \
+                an earlier response by any member"
+        ),
+        (
+            "wait" = Option<String>,
+            Query,
+            description = "Longest wait for a change, or for the key: up to `10m`",
+            example = "30s"
+        ),
+        (
+            "encoding" = Option<String>,
+            Query,
+            description = "For a document: `auto`, `base64` or `json`"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`mod_revision` in quotes: 304 if it has not changed"
+        ),
     ),
     responses(
         (status = 200, description = "The key exists", content(
@@ -139,10 +165,10 @@ pub(crate) async fn show(
             (found, known) => found.is_some() || known.is_some(),
         };
         let range = KeyRange::Single(key.clone());
-        let news = rest
+        let update = rest
             .handle
             .wait_until(&caller, range, wait, |keys| is_news(keys).then_some(()));
-        rest.unless_stopping(news)
+        rest.unless_stopping(update)
             .await?
             .map_err(Problem::of_read)?;
     }
@@ -167,14 +193,14 @@ pub(crate) async fn show(
         } else {
             None
         };
-        let answer = || {
+        let response = || {
             json_response(&KeyDocument {
                 expires_in,
                 ..wanted.document(&kv)
             })
         };
         rest.rendering
-            .run_for(&caller, kv.value.len(), answer)
+            .run_for(&caller, kv.value.len(), response)
             .await
     } else {
         raw(&kv)
@@ -183,13 +209,13 @@ pub(crate) async fn show(
     headers.insert(REVISION, read.revision.get().into());
     headers.insert(ETAG, etag(kv.mod_revision));
     headers.insert(VARY, HeaderValue::from_static("accept"));
-    // Caches may store the answer, but have to revalidate it with the ETag.
+    // Caches may store the response, but have to revalidate it with the ETag.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Ok(response)
 }
 
-/// An answer with the stored bytes. The headers keep browsers from running them, because any client
-/// can store a page there.
+/// A response with the stored bytes. The headers keep browsers from running them, because any
+/// client can store a page there.
 fn raw(kv: &KeyValue) -> Response {
     let headers = [
         (

@@ -34,9 +34,18 @@ use crate::state::Rest;
     operation_id = "watchKeys",
     tag = "watch",
     params(
-        ("prefix" = Option<String>, Query, description = "Watches all keys with this prefix; empty for all keys", example = "app/"),
+        (
+            "prefix" = Option<String>,
+            Query,
+            description = "Watches all keys with this prefix; empty for all keys",
+            example = "app/"
+        ),
         ("key" = Option<String>, Query, description = "Watches this key; instead of `prefix`"),
-        ("cursor" = Option<String>, Query, description = "The id of the last event, or the `cursor` of a list of keys"),
+        (
+            "cursor" = Option<String>,
+            Query,
+            description = "The id of the last event, or the `cursor` of a list of keys"
+        ),
         ("encoding" = Option<String>, Query, description = "`auto`, `base64` or `json`"),
     ),
     responses((status = 413, description = "`snapshot-too-large`"))

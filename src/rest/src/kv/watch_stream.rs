@@ -77,7 +77,7 @@ pub(crate) struct KeyStream {
 }
 
 impl KeyStream {
-    /// Opens the stream. All refusals happen here, while the answer can still have a status.
+    /// Opens the stream. All refusals happen here, while the response can still have a status.
     pub(crate) async fn open(
         rest: Rest,
         options: WatchOptions,
@@ -196,8 +196,8 @@ impl KeyStream {
         .resumable(&to)
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
-    /// when it connects again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper
+    /// response when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.phase = Phase::Over;
         let revision = self.rest.handle.revision();

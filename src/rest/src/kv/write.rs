@@ -21,7 +21,7 @@ use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict, expectations};
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::path::KeyPath;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
@@ -45,7 +45,7 @@ pub(crate) struct WrittenKey {
     pub(crate) created: bool,
     /// Lifetime of the key, if it was written with a `ttl`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ttl: Option<Span>,
+    pub(crate) ttl: Option<ApiDuration>,
 }
 
 /// Writes a key. The body is the value, byte by byte; its `Content-Type` does not matter.
@@ -55,16 +55,42 @@ pub(crate) struct WrittenKey {
     operation_id = "putKey",
     tag = "kv",
     params(
-        ("key" = String, Path, description = "The key: the rest of the path, slashes included", example = "app/color"),
-        ("ttl" = Option<String>, Query, description = "Lifetime of the key from this write on, such as `30s`: up to `8760h`, raised to whole seconds \
-            and to the least TTL of a session. A later write without `ttl` makes the key permanent"),
-        ("session" = Option<String>, Query, description = "Instead of `ttl`: the key ends with this session"),
-        ("If-Match" = Option<String>, Header, description = "`mod_revision` in quotes: only if it has not changed; `*`: only if the \
-            key exists"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if the key does not exist"),
+        (
+            "key" = String,
+            Path,
+            description = "The key: the rest of the path, slashes included",
+            example = "app/color"
+        ),
+        (
+            "ttl" = Option<String>,
+            Query,
+            description = "Lifetime of the key from this write on, such as `30s`: up to `8760h`, \
+                raised to whole seconds and to the least TTL of a session. A later write without \
+                `ttl` makes the key permanent"
+        ),
+        (
+            "session" = Option<String>,
+            Query,
+            description = "Instead of `ttl`: the key ends with this session"
+        ),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "`mod_revision` in quotes: only if it has not changed; `*`: only if the \
+                key exists"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`*`: only if the key does not exist"
+        ),
         IfLock,
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The value"),
+    request_body(
+        content = Vec<u8>,
+        content_type = "application/octet-stream",
+        description = "The value"
+    ),
     responses(
         (status = 201, description = "Created", body = WrittenKey),
         (status = 200, description = "Replaced", body = WrittenKey),
@@ -144,7 +170,7 @@ async fn put_expiring(
     written: (Bytes, Bytes),
     ttl: i64,
     headers: &HeaderMap,
-) -> Result<(Revision, bool, Option<Span>), Problem> {
+) -> Result<(Revision, bool, Option<ApiDuration>), Problem> {
     let put = rest
         .handle
         .leases()
@@ -158,7 +184,7 @@ async fn put_expiring(
             Err(conflict("the key", current, revision))
         }
         (_, _, PutExpiringOutcome::LeaseExists) => {
-            unreachable!("the member answers that with a rejection")
+            unreachable!("the member rejects that")
         }
     }
 }
@@ -170,9 +196,18 @@ async fn put_expiring(
     operation_id = "deleteKey",
     tag = "kv",
     params(
-        ("key" = String, Path, description = "The key: the rest of the path, slashes included", example = "app/color"),
-        ("If-Match" = Option<String>, Header, description = "`mod_revision` in quotes: only if it has not changed; `*`: only if the \
-            key exists"),
+        (
+            "key" = String,
+            Path,
+            description = "The key: the rest of the path, slashes included",
+            example = "app/color"
+        ),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "`mod_revision` in quotes: only if it has not changed; `*`: only if the \
+                key exists"
+        ),
         IfLock,
     ),
     responses(
@@ -202,14 +237,14 @@ async fn write_if(
     conditions: Vec<Compare>,
     op: Op,
 ) -> Result<TxnResponse, Problem> {
-    let look = RangeRequest {
+    let read = RangeRequest {
         keys_only: true,
         ..RangeRequest::new(KeyRange::Single(key.clone()))
     };
     let txn = TxnRequest {
         compares: conditions,
         success: vec![op],
-        failure: vec![Op::Range(look)],
+        failure: vec![Op::Range(read)],
     };
     let done = rest
         .handle

@@ -119,10 +119,18 @@ pub(crate) struct ListChange {
     operation_id = "followList",
     tag = "namespaces",
     params(
-        ("kind" = String, Query, description = "`locks`, `elections` or `sessions`", example = "locks"),
+        (
+            "kind" = String,
+            Query,
+            description = "`locks`, `elections` or `sessions`",
+            example = "locks"
+        ),
         ("cursor" = Option<String>, Query, description = "The id of the last event"),
     ),
-    responses((status = 413, description = "`snapshot-too-large`: read the list page by page instead"))
+    responses((
+        status = 413,
+        description = "`snapshot-too-large`: read the list page by page instead"
+    ))
 )]
 pub(crate) async fn follow(
     State(rest): State<Rest>,
@@ -421,8 +429,8 @@ impl ListStream {
         })
     }
 
-    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer
-    /// when it connects again.
+    /// Ends the stream with a problem. If the cause persists, the client gets it as a proper
+    /// response when it connects again.
     fn fail(&mut self, error: Error) -> Frame {
         (self.phase, self.changed) = (Phase::Over, ChangedNames::default());
         let revision = self.rest.handle.revision();

@@ -75,15 +75,25 @@ macro_rules! list_of {
                 tag = $tag,
                 params(
                     ("prefix" = Option<String>, Query, description = "Only names with this prefix"),
-                    ("limit" = Option<i64>, Query, description = "Maximum number of entries of the page: 1 to 1000, 100 by default"),
-                    ("page_token" = Option<String>, Query, description = "`next_page_token` of the previous page"),
+                    (
+                        "limit" = Option<i64>,
+                        Query,
+                        description = "Maximum number of entries of the page: 1 to 1000, 100 by \
+                            default"
+                    ),
+                    (
+                        "page_token" = Option<String>,
+                        Query,
+                        description = "`next_page_token` of the previous page"
+                    ),
                 ),
                 responses((status = 200, description = "A page of the list", body = Listing<$item>))
             )]
             pub(crate) async fn page(
                 axum::extract::State(rest): axum::extract::State<$crate::state::Rest>,
                 caller: $crate::request::caller::Caller,
-                $crate::request::path::NamespacePath(namespace): $crate::request::path::NamespacePath,
+                $crate::request::path::NamespacePath(namespace):
+                    $crate::request::path::NamespacePath,
                 query: $crate::request::query::Query,
             ) -> Result<axum::response::Response, $crate::problem::Problem> {
                 let kind = ::recipes::ResourceKind::$kind;
@@ -93,7 +103,8 @@ macro_rules! list_of {
 
         /// The route of the list.
         pub(crate) fn $name() -> $crate::routes::Routes {
-            let mut routes = $crate::routes::Routes::default().routes($crate::routes::routes!($name::page => Readers));
+            let mut routes = $crate::routes::Routes::default()
+                .routes($crate::routes::routes!($name::page => Readers));
             routes.lists.insert(::recipes::ResourceKind::$kind, $crate::lists::fields::<$item>);
             routes
         }

@@ -36,7 +36,12 @@ const NAMES_MAX: usize = 100_000;
 
 /// A resource of any kind.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"kind": "queues", "name": "jobs", "resource": "/v1/queues/jobs", "state": {"messages": 12, "in_flight": 1, "delayed": 0}}))]
+#[schema(example = json!({
+    "kind": "queues",
+    "name": "jobs",
+    "resource": "/v1/queues/jobs",
+    "state": {"messages": 12, "in_flight": 1, "delayed": 0}
+}))]
 pub(crate) struct FoundResource {
     /// Its kind, as in paths: for example `locks`.
     kind: &'static str,
@@ -133,13 +138,26 @@ impl Kind {
     operation_id = "listResources",
     tag = "namespaces",
     params(
-        ("kind" = Option<String>, Query, description = "Only these kinds, separated by commas: `locks,queues`. Default: all that the caller may read"),
+        (
+            "kind" = Option<String>,
+            Query,
+            description = "Only these kinds, separated by commas: `locks,queues`. Default: all \
+                that the caller may read"
+        ),
         ("except" = Option<String>, Query, description = "Not these kinds, separated by commas"),
-        ("match" = Option<String>, Query, description = "Only names that contain this text, in upper or lower case"),
+        (
+            "match" = Option<String>,
+            Query,
+            description = "Only names that contain this text, in upper or lower case"
+        ),
         PageParams,
     ),
     responses(
-        (status = 200, description = "A page of resources, by kind and name", body = Listing<FoundResource>),
+        (
+            status = 200,
+            description = "A page of resources, by kind and name",
+            body = Listing<FoundResource>
+        ),
         (status = 403, description = "`permission-denied`"),
     )
 )]

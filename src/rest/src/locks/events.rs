@@ -10,7 +10,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
-use crate::events::line_front::LineFront;
+use crate::events::queue_front::QueueFront;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
 use crate::locks::holder::Waiter;
@@ -65,7 +65,12 @@ pub(crate) struct LockQueue {
     operation_id = "followLock",
     tag = "locks",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "nightly"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "nightly"
+        ),
         ("cursor" = Option<String>, Query, description = "Id of the last received event"),
     )
 )]
@@ -80,8 +85,8 @@ pub(crate) async fn follow(
             LockEvents {
                 caller,
                 lock,
-                front: LineFront::default(),
-                sent: Line::default(),
+                front: QueueFront::default(),
+                sent: QueueSummary::default(),
             },
         )
         .await
@@ -90,14 +95,14 @@ pub(crate) async fn follow(
 struct LockEvents {
     caller: Caller,
     lock: Resource,
-    front: LineFront,
+    front: QueueFront,
     /// The state that was sent last.
-    sent: Line,
+    sent: QueueSummary,
 }
 
 /// The parts of a queue that events show, for comparisons.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Line {
+struct QueueSummary {
     /// Token of the first claim, and whether its session has ended.
     holder: Option<(Revision, bool)>,
     /// Tokens of the waiting claims that events show.
@@ -105,13 +110,17 @@ struct Line {
     waiting: usize,
 }
 
-impl Line {
-    fn of(line: &[&KeyValue], keys: &Keys) -> Self {
+impl QueueSummary {
+    fn of(wait_queue: &[&KeyValue], keys: &Keys) -> Self {
         Self {
-            holder: line
+            holder: wait_queue
                 .first()
                 .map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
-            queue: line.iter().skip(1).map(|kv| kv.create_revision).collect(),
+            queue: wait_queue
+                .iter()
+                .skip(1)
+                .map(|kv| kv.create_revision)
+                .collect(),
             waiting: keys.len().saturating_sub(1),
         }
     }
@@ -123,16 +132,22 @@ impl LockEvents {
         self.front.first(keys, 1 + SHOWN_MAX)
     }
 
-    async fn holder(&self, rest: &Rest, line: &[&KeyValue], revision: i64) -> Frame {
-        let Some(kv) = line.first() else {
+    async fn holder(&self, rest: &Rest, wait_queue: &[&KeyValue], revision: i64) -> Frame {
+        let Some(kv) = wait_queue.first() else {
             return Frame::event("free", &LockFree { revision });
         };
         let holder = Holder::of(rest, &self.caller, &self.lock, kv).await;
         Frame::event("held", &LockHeld { holder, revision })
     }
 
-    async fn queue(&self, rest: &Rest, line: &[&KeyValue], waiting: usize, revision: i64) -> Frame {
-        let waiters = line.iter().skip(1).copied().collect();
+    async fn queue(
+        &self,
+        rest: &Rest,
+        wait_queue: &[&KeyValue],
+        waiting: usize,
+        revision: i64,
+    ) -> Frame {
+        let waiters = wait_queue.iter().skip(1).copied().collect();
         let queue = queue_of(rest, &self.caller, &self.lock, waiters).await;
         Frame::event(
             "queue",
@@ -148,30 +163,31 @@ impl LockEvents {
 impl ResourceEvents for LockEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         self.resume_from(keys);
-        let line = self.shown(keys);
+        let wait_queue = self.shown(keys);
         let revision = keys.revision().get();
         vec![
-            self.holder(rest, &line, revision).await,
-            self.queue(rest, &line, self.sent.waiting, revision).await,
+            self.holder(rest, &wait_queue, revision).await,
+            self.queue(rest, &wait_queue, self.sent.waiting, revision)
+                .await,
         ]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let line = self.shown(keys);
+        let wait_queue = self.shown(keys);
         let revision = keys.revision().get();
-        let now = Line::of(&line, keys);
+        let now = QueueSummary::of(&wait_queue, keys);
         let mut frames = Vec::new();
         if now.holder != self.sent.holder {
-            frames.push(self.holder(rest, &line, revision).await);
+            frames.push(self.holder(rest, &wait_queue, revision).await);
         }
         if (&now.queue, now.waiting) != (&self.sent.queue, self.sent.waiting) {
-            frames.push(self.queue(rest, &line, now.waiting, revision).await);
+            frames.push(self.queue(rest, &wait_queue, now.waiting, revision).await);
         }
         self.sent = now;
         frames
     }
 
     fn resume_from(&mut self, keys: &Keys) {
-        self.sent = Line::of(&self.shown(keys), keys);
+        self.sent = QueueSummary::of(&self.shown(keys), keys);
     }
 }

@@ -82,7 +82,12 @@ list_of!(list, "/locks", "listLocks", "locks", Locks, Lock);
     operation_id = "getLock",
     tag = "locks",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "nightly"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "nightly"
+        ),
         PageParams,
     ),
     responses((status = 200, description = "The lock, free or held", body = LockState))
@@ -292,7 +297,7 @@ impl Claims {
     }
 }
 
-/// The place of the page that follows the claim with create revision `last`.
+/// The position of the page that follows the claim with create revision `last`.
 fn page_after(revision: Revision, prefix: &Bytes, last: Revision) -> PageToken {
     PageToken {
         revision,

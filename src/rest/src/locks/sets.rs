@@ -66,7 +66,12 @@ list_of!(
     operation_id = "getLockSet",
     tag = "lock-sets",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "transfer"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "transfer"
+        ),
         PageParams,
     ),
     responses((status = 200, description = "The set, with or without claims", body = LockSetState))

@@ -124,7 +124,12 @@ list_of!(
     operation_id = "getRwLock",
     tag = "rw-locks",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "catalog"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "catalog"
+        ),
         PageParams,
     ),
     responses((status = 200, description = "The lock, free or held", body = SharedLockState))
@@ -145,7 +150,12 @@ pub(crate) async fn show_rw_lock(
     operation_id = "getSemaphore",
     tag = "semaphores",
     params(
-        ("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "workers"),
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "workers"
+        ),
         PageParams,
     ),
     responses(
@@ -284,7 +294,12 @@ impl Item for SharedLock {
     path = "/semaphores/{name}",
     operation_id = "setSemaphoreLimit",
     tag = "semaphores",
-    params(("name" = String, Path, description = "Its name; a slash in it is written %2F", example = "workers")),
+    params((
+        "name" = String,
+        Path,
+        description = "Its name; a slash in it is written %2F",
+        example = "workers"
+    )),
     request_body = LimitRequest,
     responses(
         (status = 201, description = "The semaphore had no limit before", body = LimitState),

@@ -66,8 +66,13 @@ pub(crate) struct KeySet {
 /// A public key.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = JsonWebKey, example = json!({
-    "kty": "EC", "crv": "P-256", "x": "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU", "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0",
-    "alg": "ES256", "use": "sig", "kid": "cn-I_WNMClehiVp51i_0VpOENW1upEerA8sEam5hn-s"
+    "kty": "EC",
+    "crv": "P-256",
+    "x": "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU",
+    "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0",
+    "alg": "ES256",
+    "use": "sig",
+    "kid": "cn-I_WNMClehiVp51i_0VpOENW1upEerA8sEam5hn-s"
 }))]
 struct Jwk {
     #[schema(examples("EC"))]
@@ -100,7 +105,7 @@ impl From<&PublicKey> for Jwk {
 }
 
 impl Held {
-    /// The locks of a set come from the places of the claim, because clients can rewrite its
+    /// The locks of a set come from the targets of the claim, because clients can rewrite its
     /// record.
     fn of(resource: &Resource, claim: &Claim) -> Self {
         let name = |target: &ClaimTarget| {
@@ -164,7 +169,12 @@ impl Rest {
     path = "/.well-known/jwks.json",
     operation_id = "getFencingKeys",
     tag = "locks",
-    responses((status = 200, description = "The keys, beginning with the current one", body = KeySet, content_type = "application/jwk-set+json"))
+    responses((
+        status = 200,
+        description = "The keys, beginning with the current one",
+        body = KeySet,
+        content_type = "application/jwk-set+json"
+    ))
 )]
 pub(crate) async fn keys(State(rest): State<Rest>) -> impl IntoResponse {
     let published = rest.fencing_keys.iter().flat_map(|keys| keys.published());

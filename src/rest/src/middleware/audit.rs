@@ -1,6 +1,6 @@
 //! Entries of this API in the audit log: method, path and outcome.
 
-use api::audit::{Category, Entry, Outcome, Trail};
+use api::audit::{Category, Entry, Outcome, SharedOrigin};
 use axum::extract::Request;
 use axum::response::Response;
 use http::Method;
@@ -15,7 +15,8 @@ where
     F: Future<Output = Response>,
 {
     let path = request.uri().path();
-    let Some(trail) = Trail::of(request.extensions()).filter(|_| path.starts_with("/v1/")) else {
+    let Some(trail) = SharedOrigin::of(request.extensions()).filter(|_| path.starts_with("/v1/"))
+    else {
         return next(request).await;
     };
     let name: Vec<u8> = percent_decode_str(path).collect();

@@ -8,7 +8,7 @@ use axum::extract::{MatchedPath, Request};
 use axum::http::HeaderValue;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
-use issuers::Refusal;
+use jwt::issuers::Refusal;
 
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
@@ -17,7 +17,7 @@ use crate::request::caller::callers_of;
 use crate::state::Rest;
 
 /// Verifies the access token of a request, if it has one, and adds the result to the request.
-/// Completes answers of kind [`Kind::PermissionDenied`] with the missing permission.
+/// Completes responses of kind [`Kind::PermissionDenied`] with the missing permission.
 pub(crate) async fn authenticate<F>(
     rest: &Rest,
     mut request: Request,
@@ -56,7 +56,7 @@ where
     let Some(problem) = problem.filter(|problem| problem.lacks_permission()) else {
         return response;
     };
-    let required = match problem.facts_mut().missing.take() {
+    let required = match problem.extensions_mut().missing.take() {
         // The caller may not read a lock of `If-Lock`, which the path does not name.
         Some(lock) => Some((Callers::Readers, lock)),
         None => {
@@ -75,7 +75,7 @@ where
     }
 }
 
-/// The answer to an invalid token. The reason is only in the log, because it would help a forger.
+/// The response to an invalid token. The reason is only in the log, because it would help a forger.
 fn refused(refusal: Refusal) -> Response {
     let is_expired = matches!(refusal, Refusal::Expired);
     let detail = if is_expired {

@@ -1,4 +1,5 @@
-//! The outermost layer: adds `Request-Id` and `Revision` to every answer, and serialises problems.
+//! The outermost layer: adds `Request-Id` and `Revision` to every response, and serialises
+//! problems.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -13,13 +14,13 @@ use crate::problem::{self, Kind, Problem};
 use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
-/// Header with the store revision at the time of the answer.
+/// Header with the store revision at the time of the response.
 pub(crate) const REVISION: HeaderName = HeaderName::from_static("revision");
 
 /// Header with the id of the request, which the log has as well.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 
-/// Answers a request, and completes the answer.
+/// Handles a request, and completes the response.
 pub(crate) async fn complete<F>(
     rest: &Rest,
     mut request: Request,
@@ -38,11 +39,12 @@ where
         .unwrap_or_else(|| rest.handle.revision());
     if let Some(mut problem) = problem {
         if problem.kind() == Kind::StorageFull {
-            problem.facts_mut().cause = Some(if rest.handle.maintenance().is_short_of_disk() {
-                "disk"
-            } else {
-                "quota"
-            });
+            problem.extensions_mut().cause =
+                Some(if rest.handle.maintenance().is_short_of_disk() {
+                    "disk"
+                } else {
+                    "quota"
+                });
         }
         write_out(problem, id, revision, &mut response);
     }
@@ -85,7 +87,7 @@ fn header(id: RequestId) -> HeaderValue {
     HeaderValue::try_from(id.to_string()).expect("hexadecimal digits are a header value")
 }
 
-/// The answer to a path without a route.
+/// The response to a path without a route.
 pub(crate) async fn not_found(request: Request) -> Problem {
     Problem::new(
         Kind::NotFound,
@@ -96,7 +98,7 @@ pub(crate) async fn not_found(request: Request) -> Problem {
     )
 }
 
-/// The answer to a method that the route does not have. The router adds `Allow`.
+/// The response to a method that the route does not have. The router adds `Allow`.
 pub(crate) async fn method_not_allowed(request: Request) -> Problem {
     let detail = format!(
         "{} is not a method of {}; the header Allow lists its methods",

@@ -3,12 +3,12 @@
 use api::Requests;
 use axum::extract::{MatchedPath, Request};
 use axum::response::Response;
-use node::noting_waits;
+use node::recording_waits;
 
 use crate::events::framing::keep_with_stream;
 use crate::problem::Problem;
 
-/// Counts a request to `/v1`, and its answer.
+/// Counts a request to `/v1`, and its response.
 pub(crate) async fn count<F>(
     requests: &Requests,
     request: Request,
@@ -20,15 +20,15 @@ where
     let Some(route) = route_of(&request) else {
         return next(request).await;
     };
-    noting_waits(async {
-        let mut under_way = requests.begin(request.method(), route);
+    recording_waits(async {
+        let mut in_progress = requests.begin(request.method(), route);
         let response = next(request).await;
         let problem = response
             .extensions()
             .get::<Problem>()
             .map_or("", |problem| problem.kind().slug());
-        under_way.answer(response.status(), problem);
-        keep_with_stream(response, || under_way.open_stream())
+        in_progress.record_response(response.status(), problem);
+        keep_with_stream(response, || in_progress.open_stream())
     })
     .await
 }

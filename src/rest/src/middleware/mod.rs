@@ -1,4 +1,4 @@
-//! Layers around all routes: the envelope of answers, metrics, the audit log, rate limits,
+//! Layers around all routes: the envelope of responses, metrics, the audit log, rate limits,
 //! authentication, quotas and pacing.
 
 pub(crate) mod audit;

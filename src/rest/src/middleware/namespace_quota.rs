@@ -27,7 +27,7 @@ use crate::events::framing::{Framing, keep_with_stream};
 use crate::middleware::audit;
 use crate::middleware::quota_usage::{NamespaceUsage, Slot, take_slot};
 use crate::middleware::rate_limit;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller;
 use crate::request::query::Query;
 use crate::state::Rest;
@@ -42,7 +42,7 @@ const WRITES: &str = "writes";
 /// cannot be predicted.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The state of a quota, for the headers of an answer.
+/// The state of a quota, for the headers of a response.
 struct QuotaState {
     policy: &'static str,
     limit: u64,
@@ -54,7 +54,7 @@ struct QuotaState {
 const IN_A_SECOND: [&str; 2] = [";w=1", ";w=1"];
 const AT_A_TIME: [&str; 2] = [";qu=\"concurrent-requests\"", ""];
 
-/// Refuses requests beyond the namespace's share, and adds the remainder to answers.
+/// Refuses requests beyond the namespace's share, and adds the remainder to responses.
 pub(crate) async fn enforce<F>(
     rest: &Rest,
     request: Request,
@@ -63,7 +63,7 @@ pub(crate) async fn enforce<F>(
 where
     F: Future<Output = Response>,
 {
-    let quota = namespace_asked(&request).and_then(|name| {
+    let quota = namespace_requested(&request).and_then(|name| {
         rest.handle
             .namespaces()
             .tenant(&name)
@@ -99,11 +99,11 @@ where
     let is_counted = admitted.as_ref().err() != Some(&WRITES)
         && states.iter().any(|state| state.policy == WRITES);
     let mut response = match admitted {
-        // Only a stream keeps its slot after the answer has begun.
-        Ok(place) => {
+        // Only a stream keeps its slot after the response has begun.
+        Ok(slot) => {
             let response = next(request).await;
-            match place {
-                Some(place) => keep_with_stream(response, || place),
+            match slot {
+                Some(slot) => keep_with_stream(response, || slot),
                 None => response,
             }
         }
@@ -113,7 +113,7 @@ where
         .writes_per_second
         .filter(|_| is_counted && is_refusal(response.status()))
     {
-        usage.writes.give_back(limit);
+        usage.writes.refund(limit);
     }
     write_headers(&states, response.headers_mut());
     response
@@ -166,7 +166,7 @@ fn share_of(quota: Quota, members: u64) -> Quota {
 ///
 /// # Errors
 ///
-/// The name of a quota that is used up.
+/// A quota is used up, and the error is its name. The caller refuses the request.
 fn admit(
     usage: &NamespaceUsage,
     quota: &Quota,
@@ -218,11 +218,11 @@ fn admit(
         left,
         units: AT_A_TIME,
     });
-    taken.map(|(place, _)| Some(place)).ok_or(policy)
+    taken.map(|(slot, _)| Some(slot)).ok_or(policy)
 }
 
 /// The namespace of a request, if it has one.
-fn namespace_asked(request: &Request) -> Option<String> {
+fn namespace_requested(request: &Request) -> Option<String> {
     let of_key = |key: &[u8]| String::from_utf8(namespace_of(key)?.0.to_vec()).ok();
     let path = request.uri().path().strip_prefix("/v1/")?;
     let (folder, rest) = path.split_once('/').unwrap_or((path, ""));
@@ -280,16 +280,16 @@ pub(crate) fn may_wait(request: &Request) -> bool {
 fn exceeded(namespace: &str, policy: &'static str, states: &[QuotaState]) -> Problem {
     let limit = states.last().map_or(0, |state| state.limit);
     let detail = format!(
-        "namespace {namespace:?} has used up its quota {policy:?}: this member grants {limit}; try again later, or \
-         ask an administrator for a higher quota"
+        "namespace {namespace:?} has used up its quota {policy:?}: this member grants {limit}; try \
+         again later, or ask an administrator for a higher quota"
     );
-    let facts = Facts {
+    let extensions = ProblemExtensions {
         violated_policies: Some(vec![policy]),
-        ..Facts::default()
+        ..ProblemExtensions::default()
     };
     Problem::new(Kind::QuotaExceeded, detail)
         .retry_after(RETRY_AFTER)
-        .with(facts)
+        .with(extensions)
 }
 
 fn write_headers(states: &[QuotaState], headers: &mut HeaderMap) {
@@ -347,7 +347,7 @@ mod tests {
             ("/docs", None),
         ] {
             assert_eq!(
-                namespace_asked(&request(Method::GET, uri)).as_deref(),
+                namespace_requested(&request(Method::GET, uri)).as_deref(),
                 namespace,
                 "{uri}"
             );

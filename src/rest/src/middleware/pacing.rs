@@ -43,8 +43,8 @@ where
     }
     let request = Request::from_parts(parts, body);
     if is_waiting_write && !is_costly {
-        let answer = pin!(next(request));
-        return rest.paces.run_waiting(&tenant, answer).await;
+        let response = pin!(next(request));
+        return rest.paces.run_waiting(&tenant, response).await;
     }
     let is_paced = (is_costly && !tenant.is_empty()) || may_wait(&request);
     let response = if is_paced {

@@ -82,7 +82,7 @@ impl Writes {
     }
 
     /// Gives a counted write back, for any subject. At most `limit` writes are kept in this way.
-    pub(crate) fn give_back(&self, limit: u64) {
+    pub(crate) fn refund(&self, limit: u64) {
         _ = self
             .spare
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| {

@@ -124,13 +124,15 @@ impl RequiredScope {
         let further = if is_report {
             ", and with write permission for a key in the folder clients/ of the configuration"
         } else if is_recipe && matches!(callers, Callers::Owners | Callers::Participants) {
-            "; to use an existing session, the user also needs this permission for all keys of the session"
+            "; to use an existing session, the user also needs this permission for all keys of the \
+             session"
         } else {
             ""
         };
         let denied = Rejection::PermissionDenied;
         let detail = format!(
-            "{denied}; the user needs a role with {access} permission for keys that begin with {}{single}{further}",
+            "{denied}; the user needs a role with {access} permission for keys that begin with \
+             {}{single}{further}",
             keys.join(", ")
         );
         Problem::new(Kind::PermissionDenied, detail)

@@ -13,11 +13,11 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::middleware::tickets::LIFE;
+use crate::middleware::tickets::LIFETIME;
 use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::state::Rest;
@@ -52,12 +52,15 @@ pub(crate) struct TicketRequest {
 
 /// A ticket.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"url": "/v1/watch?prefix=app/&ticket=bZ0kqVfH3Q6m2rS9xT1uYw8aLc4eNg7i", "expires_in": "30s"}))]
+#[schema(example = json!({
+    "url": "/v1/watch?prefix=app/&ticket=bZ0kqVfH3Q6m2rS9xT1uYw8aLc4eNg7i",
+    "expires_in": "30s"
+}))]
 pub(crate) struct IssuedTicket {
     /// URL for an event source, valid at this member.
     url: String,
     /// Time until the ticket expires.
-    expires_in: Span,
+    expires_in: ApiDuration,
 }
 
 /// Issues a URL that opens one stream once, within 30 seconds, at this member. It is for a
@@ -108,7 +111,7 @@ pub(crate) async fn issue(
         [],
         &IssuedTicket {
             url,
-            expires_in: LIFE.into(),
+            expires_in: LIFETIME.into(),
         },
     ))
 }

@@ -17,7 +17,7 @@ use crate::problem::{Kind, Problem};
 use crate::request::conditions::accepts;
 
 /// Lifetime of a ticket.
-pub(crate) const LIFE: Duration = Duration::from_secs(30);
+pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
 
 /// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket
 /// replaces the oldest of the tenant with the most tickets.
@@ -55,7 +55,8 @@ impl Tickets {
         let of_user = out.values().filter(|ticket| ticket.user == user).count();
         if of_user >= OUT_MAX / 2 {
             return Err(
-                Problem::new(Kind::TooManyRequests, "too many unused tickets").retry_after(LIFE),
+                Problem::new(Kind::TooManyRequests, "too many unused tickets")
+                    .retry_after(LIFETIME),
             );
         }
         if out.len() >= OUT_MAX
@@ -70,7 +71,7 @@ impl Tickets {
                 user: user.to_owned(),
                 stream,
                 authorization,
-                until: now + LIFE,
+                until: now + LIFETIME,
             },
         );
         Ok(name)
@@ -90,7 +91,8 @@ impl Tickets {
             return Ok(());
         };
         if !is_of_event_source {
-            let detail = "a request with a ticket must use GET and send the header Accept: text/event-stream";
+            let detail = "a request with a ticket must use GET and send the header Accept: \
+                text/event-stream";
             let is_ticket = self.0.lock().contains_key(name);
             return if is_ticket {
                 Err(Problem::new(Kind::Unauthenticated, detail))
@@ -205,7 +207,7 @@ mod tests {
         );
 
         let late = issue("/v1/watch?prefix=a");
-        tokio::time::advance(LIFE).await;
+        tokio::time::advance(LIFETIME).await;
         assert_eq!(
             redeem(&format!("/v1/watch?prefix=a&ticket={late}")),
             refused
@@ -238,10 +240,10 @@ mod tests {
             )
         };
         assert!(issue("carol").is_ok());
-        tokio::time::advance(LIFE / 4).await;
+        tokio::time::advance(LIFETIME / 4).await;
         assert!((0..OUT_MAX / 2).all(|_| issue("alice").is_ok()));
         assert_eq!(issue("alice").unwrap_err().kind(), Kind::TooManyRequests);
-        tokio::time::advance(LIFE / 4).await;
+        tokio::time::advance(LIFETIME / 4).await;
         assert!((0..OUT_MAX / 2 + 10).all(|subject| issue(&format!("shop#{subject}")).is_ok()));
         let of = |tenant: &str| {
             tickets
@@ -256,7 +258,7 @@ mod tests {
             of("alice").abs_diff(of("shop")) <= 1,
             "the largest tenants lose tickets"
         );
-        tokio::time::advance(LIFE).await;
+        tokio::time::advance(LIFETIME).await;
         assert!(issue("alice").is_ok());
     }
 }

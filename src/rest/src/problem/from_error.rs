@@ -1,20 +1,21 @@
 //! The one table from a member's errors to kinds of problems.
 //!
-//! Reads and writes differ in one point: a write without an answer may have happened.
+//! Reads and writes differ in one point: a write without a response may have happened.
 
 use std::time::Duration;
 
 use model::{Rejection, Revision};
-use node::{Error, LINE_KEYS_MAX, Unavailable};
+use node::{Error, Unavailable, WAIT_QUEUE_KEYS_MAX};
 
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 
 /// Delay before the next try after an election or an overload: a little longer than either usually
 /// lasts.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Advice to a client that is not authenticated.
-const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`; POST /v3/auth/authenticate gives a token for {\"name\": …, \"password\": …}";
+const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`; POST /v3/auth/authenticate \
+    gives a token for {\"name\": …, \"password\": …}";
 
 impl Problem {
     /// The problem of a read that failed.
@@ -28,7 +29,8 @@ impl Problem {
             return Self::of_read(error);
         }
         let detail = format!(
-            "the request needs queues with more than {LINE_KEYS_MAX} keys or 256 MiB, or names with too many slashes"
+            "the request needs queues with more than {WAIT_QUEUE_KEYS_MAX} keys or 256 MiB, or \
+             names with too many slashes"
         );
         Self::new(Kind::QueueFull, detail)
     }
@@ -48,9 +50,9 @@ impl Problem {
         };
         let problem = Self::of_error(&error);
         if outcome_unknown {
-            problem.with(Facts {
+            problem.with(ProblemExtensions {
                 outcome: Some("unknown"),
-                ..Facts::default()
+                ..ProblemExtensions::default()
             })
         } else {
             problem
@@ -64,20 +66,20 @@ impl Problem {
                     "lock {} of If-Lock is not held under its token; this attempt wrote nothing",
                     u16::from(*guard) + 1
                 );
-                let facts = Facts {
+                let extensions = ProblemExtensions {
                     current_token: current.map(Revision::get),
-                    ..Facts::default()
+                    ..ProblemExtensions::default()
                 };
-                Self::new(Kind::FencingTokenStale, detail).with(facts)
+                Self::new(Kind::FencingTokenStale, detail).with(extensions)
             }
             Error::Rejected(Rejection::QuotaExceeded { resource, .. }) => {
                 let detail =
                     format!("{error}; delete some, or ask an administrator for a higher quota");
-                let facts = Facts {
+                let extensions = ProblemExtensions {
                     violated_policies: Some(vec![resource.name()]),
-                    ..Facts::default()
+                    ..ProblemExtensions::default()
                 };
-                Self::new(Kind::QuotaExceeded, detail).with(facts)
+                Self::new(Kind::QuotaExceeded, detail).with(extensions)
             }
             Error::Rejected(rejection) => match kind_of_rejection(*rejection) {
                 Kind::Unauthenticated => Self::new(
@@ -273,11 +275,15 @@ mod tests {
                 |problem: Problem| problem.into_document("id".to_owned(), Revision::new(7));
             let of_write = document(Problem::of_write(error.clone()));
             assert_eq!((of_write.code, of_write.status), (slug, status), "{error}");
-            assert_eq!(of_write.facts.outcome.is_some(), outcome_unknown, "{error}");
+            assert_eq!(
+                of_write.extensions.outcome.is_some(),
+                outcome_unknown,
+                "{error}"
+            );
             assert_eq!(of_write.detail, error.to_string());
             assert_eq!(of_write.revision, 7);
             assert_eq!(
-                document(Problem::of_read(error)).facts.outcome,
+                document(Problem::of_read(error)).extensions.outcome,
                 None,
                 "a read changes nothing"
             );
@@ -306,7 +312,7 @@ mod tests {
             let problem =
                 Problem::of_write(rejection).into_document(String::new(), Revision::FIRST);
             assert_eq!((problem.code, problem.status), ("unauthenticated", 401));
-            assert_eq!(problem.facts.outcome, None);
+            assert_eq!(problem.extensions.outcome, None);
             assert_eq!(
                 problem.detail,
                 format!("{rejection}; {HOW_TO_AUTHENTICATE}")

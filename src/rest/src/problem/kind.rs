@@ -19,7 +19,12 @@ macro_rules! problems {
 
             const fn row(self) -> Row {
                 match self {
-                    $(Self::$kind => Row { slug: $slug, status: StatusCode::$status, title: $title, text: $text },)+
+                    $(Self::$kind => Row {
+                        slug: $slug,
+                        status: StatusCode::$status,
+                        title: $title,
+                        text: $text
+                    },)+
                 }
             }
         }
@@ -36,137 +41,207 @@ struct Row {
 
 problems! {
     InvalidRequest("invalid-request", BAD_REQUEST, "The request is invalid"):
-        "A path, parameter, header or body is malformed, unknown, out of bounds, or contradicts another one. `detail` names it. For a JSON body, \
-         `line` and `column` are the position of the error. Nothing was changed.";
+        "A path, parameter, header or body is malformed, unknown, out of bounds, or contradicts \
+         another one. `detail` names it. For a JSON body, `line` and `column` are the position of \
+         the error. Nothing was changed.";
     Unauthenticated("unauthenticated", UNAUTHORIZED, "The request is not authenticated"):
-        "Authentication is on, and the request has no valid token. Send one as `Authorization: Bearer …`; POST /v3/auth/authenticate issues a \
-         token for a name and a password. A token is invalid after it has expired, and after a change of users or roles. Nothing was changed.";
+        "Authentication is on, and the request has no valid token. Send one as `Authorization: \
+         Bearer …`; POST /v3/auth/authenticate issues a token for a name and a password. A token \
+         is invalid after it has expired, and after a change of users or roles. Nothing was \
+         changed.";
     PermissionDenied("permission-denied", FORBIDDEN, "The caller lacks a permission"):
-        "No role of the user covers all keys that the request reads or writes. A lock needs read permission for all its claims, and write \
-         permission for the session's own claim. Nothing was changed.";
-    OriginNotAllowed("origin-not-allowed", FORBIDDEN, "The request comes from a page of another site"):
-        "A browser sent the request for a page of another site. Start the members with `--cors https://that.site` to allow this site. Or \
-         authentication is off, and the page was loaded under a host name that the member does not know: `--host-whitelist` lists the allowed \
+        "No role of the user covers all keys that the request reads or writes. A lock needs read \
+         permission for all its claims, and write permission for the session's own claim. Nothing \
+         was changed.";
+    OriginNotAllowed(
+        "origin-not-allowed",
+        FORBIDDEN,
+        "The request comes from a page of another site"
+    ):
+        "A browser sent the request for a page of another site. Start the members with `--cors \
+         https://that.site` to allow this site. Or authentication is off, and the page was loaded \
+         under a host name that the member does not know: `--host-whitelist` lists the allowed \
          names. Nothing was changed.";
     NotFound("not-found", NOT_FOUND, "The resource does not exist"):
-        "The path is unknown, or the resource was never created or has been deleted. /docs lists all paths.";
-    MethodNotAllowed("method-not-allowed", METHOD_NOT_ALLOWED, "The resource does not have this method"):
+        "The path is unknown, or the resource was never created or has been deleted. /docs lists \
+         all paths.";
+    MethodNotAllowed(
+        "method-not-allowed",
+        METHOD_NOT_ALLOWED,
+        "The resource does not have this method"
+    ):
         "The header `Allow` lists its methods.";
-    RequestTimeout("request-timeout", REQUEST_TIMEOUT, "The body of the request did not arrive in time"):
+    RequestTimeout(
+        "request-timeout",
+        REQUEST_TIMEOUT,
+        "The body of the request did not arrive in time"
+    ):
         "Nothing was changed. Send the request again.";
     KeyNotFound("key-not-found", NOT_FOUND, "The key does not exist"):
         "The key does not exist, or did not exist at the requested revision.";
     SessionNotFound("session-not-found", NOT_FOUND, "The session does not exist"):
-        "The session has expired, was closed, or never existed. All its claims and keys have ended with it. Stop all work under its locks, and \
-         open a new session.";
+        "The session has expired, was closed, or never existed. All its claims and keys have ended \
+         with it. Stop all work under its locks, and open a new session.";
     SessionConflict("session-conflict", CONFLICT, "The session id is in use"):
-        "A lease with this id exists with another TTL, name or labels, or without a record in this namespace. Choose another id, or let the \
-         server choose one.";
+        "A lease with this id exists with another TTL, name or labels, or without a record in this \
+         namespace. Choose another id, or let the server choose one.";
     ClaimNotFound("claim-not-found", NOT_FOUND, "The session has no claim on the lock"):
         "The claim was never made, was released, or has ended with its session.";
     ClaimLost("claim-lost", CONFLICT, "The claim ended during the wait"):
-        "The session ended, or another request released the claim, before the claim held the lock. Try again with an open session.";
+        "The session ended, or another request released the claim, before the claim held the lock. \
+         Try again with an open session.";
     ClaimConflict("claim-conflict", CONFLICT, "The session has another claim on this lock"):
-        "A session can have only one claim on a lock. The existing claim has another mode, other permits or other locks, or is on a single lock \
-         of the set. Nothing was written. Change the claim with PATCH, or release it first.";
-    UpgradeNotPossible("upgrade-not-possible", CONFLICT, "The claim cannot change to this mode now"):
-        "Only the single holder of a read-write lock can become its writer, and a reader only while no claim waits. Only a holding claim can \
-         admit readers. Nothing was written.";
+        "A session can have only one claim on a lock. The existing claim has another mode, other \
+         permits or other locks, or is on a single lock of the set. Nothing was written. Change \
+         the claim with PATCH, or release it first.";
+    UpgradeNotPossible(
+        "upgrade-not-possible",
+        CONFLICT,
+        "The claim cannot change to this mode now"
+    ):
+        "Only the single holder of a read-write lock can become its writer, and a reader only \
+         while no claim waits. Only a holding claim can admit readers. Nothing was written.";
     SemaphoreNotFound("semaphore-not-found", NOT_FOUND, "The semaphore has no limit"):
         "A semaphore exists when it has a limit. Set one with PUT /semaphores/{name}.";
-    PermitsExceedLimit("permits-exceed-limit", CONFLICT, "More permits requested than the semaphore has"):
-        "Such a claim would wait forever. Nothing was written. Request fewer permits, or raise the limit.";
+    PermitsExceedLimit(
+        "permits-exceed-limit",
+        CONFLICT,
+        "More permits requested than the semaphore has"
+    ):
+        "Such a claim would wait forever. Nothing was written. Request fewer permits, or raise the \
+         limit.";
     LockHeld("lock-held", CONFLICT, "The lock is held"):
-        "The lock was not free within `wait`. `holder` is the session that holds it. The claim was withdrawn. With `keep_place` a claim keeps its \
-         place in the queue.";
+        "The lock was not free within `wait`. `holder` is the session that holds it. The claim was \
+         withdrawn. With `keep_position` a claim keeps its position in the queue.";
     QueueFull("queue-full", CONFLICT, "The queue is full"):
-        "The queue has more waiting claims than `max_waiting` allows, or more than members can follow. Nothing was written.";
+        "The queue has more waiting claims than `max_waiting` allows, or more than members can \
+         follow. Nothing was written.";
     RevisionCompacted("revision-compacted", GONE, "The revision was compacted"):
-        "The store has no history before the compact revision. Read at the latest revision, and continue from there.";
+        "The store has no history before the compact revision. Read at the latest revision, and \
+         continue from there.";
     RevisionInFuture("revision-in-future", BAD_REQUEST, "The revision does not exist yet"):
-        "The store has not reached this revision. After a restore from a backup, revisions from before the restore may be in the future.";
+        "The store has not reached this revision. After a restore from a backup, revisions from \
+         before the restore may be in the future.";
     PageExpired("page-expired", GONE, "The list has expired"):
-        "All pages of a list have the store revision of the first page, and this revision was compacted. Start again without page_token.";
-    VersionConflict("version-conflict", PRECONDITION_FAILED, "The key does not satisfy the condition of the request"):
-        "If-Match or If-None-Match is not satisfied. `current_revision` is the mod_revision of the key; 0 means that the key does not exist. \
-         Nothing was written. Read the key, decide again, and try again.";
+        "All pages of a list have the store revision of the first page, and this revision was \
+         compacted. Start again without page_token.";
+    VersionConflict(
+        "version-conflict",
+        PRECONDITION_FAILED,
+        "The key does not satisfy the condition of the request"
+    ):
+        "If-Match or If-None-Match is not satisfied. `current_revision` is the mod_revision of the \
+         key; 0 means that the key does not exist. Nothing was written. Read the key, decide \
+         again, and try again.";
     FencingTokenStale("fencing-token-stale", PRECONDITION_FAILED, "The fencing token is stale"):
-        "The lock in `If-Lock` is free, or has another token: `current_token` is the token of its holder. Or the session's claim has another \
-         token than `If-Match`. Nothing was written. Stop all work under the old token. If you repeated a request with its `Idempotency-Key`, the \
-         first attempt may have made a claim. That claim ends with its session.";
+        "The lock in `If-Lock` is free, or has another token: `current_token` is the token of its \
+         holder. Or the session's claim has another token than `If-Match`. Nothing was written. \
+         Stop all work under the old token. If you repeated a request with its `Idempotency-Key`, \
+         the first attempt may have made a claim. That claim ends with its session.";
     NotLeader("not-leader", PRECONDITION_FAILED, "The token is not that of the current leader"):
-        "Another candidate leads, or none. `current_token` is the token of the leader. Nothing was written. Stop all work as the leader.";
+        "Another candidate leads, or none. `current_token` is the token of the leader. Nothing was \
+         written. Stop all work as the leader.";
     BarrierFull("barrier-full", CONFLICT, "The round has all its parties"):
-        "The round ends when all its parties have left, and then the next one begins. Nothing was written.";
+        "The round ends when all its parties have left, and then the next one begins. Nothing was \
+         written.";
     BarrierMismatch("barrier-mismatch", CONFLICT, "The other parties expect other values"):
-        "All parties of a barrier must have the same number of parties and the same generation. The initial count of a latch cannot change. \
-         `detail` has the expected value. Nothing was written.";
+        "All parties of a barrier must have the same number of parties and the same generation. \
+         The initial count of a latch cannot change. `detail` has the expected value. Nothing was \
+         written.";
     CounterOutOfBounds("counter-out-of-bounds", CONFLICT, "The sum is out of bounds"):
         "The sum is below min, above max, or not a 64-bit number. The counter was not changed.";
     NotANumber("not-a-number", CONFLICT, "The value of the counter's key is not a number"):
         "Another client wrote this value. Setting the counter replaces it.";
-    PreconditionRequired("precondition-required", PRECONDITION_REQUIRED, "The request needs a precondition"):
-        "This write is safe only with the revision or token that it is based on. Send it in If-Match, as described in `detail`. Nothing was \
-         written.";
-    IdempotencyKeyReused("idempotency-key-reused", UNPROCESSABLE_ENTITY, "The Idempotency-Key was used for another request"):
-        "A key belongs to one request: a repetition must have the same method, path, query and body. Nothing was changed. Send this request with \
-         another key.";
+    PreconditionRequired(
+        "precondition-required",
+        PRECONDITION_REQUIRED,
+        "The request needs a precondition"
+    ):
+        "This write is safe only with the revision or token that it is based on. Send it in \
+         If-Match, as described in `detail`. Nothing was written.";
+    IdempotencyKeyReused(
+        "idempotency-key-reused",
+        UNPROCESSABLE_ENTITY,
+        "The Idempotency-Key was used for another request"
+    ):
+        "A key belongs to one request: a repetition must have the same method, path, query and \
+         body. Nothing was changed. Send this request with another key.";
     ValueTooLarge("value-too-large", PAYLOAD_TOO_LARGE, "The key or the value is too large"):
-        "A write must fit into one log entry (--max-request-bytes, 1.5 MiB by default). A key has at most 65,000 bytes.";
+        "A write must fit into one log entry (--max-request-bytes, 1.5 MiB by default). A key has \
+         at most 65,000 bytes.";
     RequestTooLarge("request-too-large", PAYLOAD_TOO_LARGE, "The body of the request is too large"):
         "A JSON body has at most 64 KiB.";
     SnapshotTooLarge("snapshot-too-large", PAYLOAD_TOO_LARGE, "The snapshot has too many keys"):
-        "A watch without a valid cursor begins with a snapshot of its keys, and there are too many of them. Watch a longer prefix. Or list the \
-         keys page by page under /v1/kv, and watch from the cursor of the list.";
+        "A watch without a valid cursor begins with a snapshot of its keys, and there are too many \
+         of them. Watch a longer prefix. Or list the keys page by page under /v1/kv, and watch \
+         from the cursor of the list.";
     UnsupportedMediaType("unsupported-media-type", UNSUPPORTED_MEDIA_TYPE, "The body must be JSON"):
-        "Send Content-Type: application/json. With curl, use --json or -H, because -d alone sends the type of a form.";
+        "Send Content-Type: application/json. With curl, use --json or -H, because -d alone sends \
+         the type of a form.";
     TooManyRequests("too-many-requests", TOO_MANY_REQUESTS, "Too many requests"):
         "Nothing was changed. Send fewer requests, and try again after `Retry-After`.";
     QuotaExceeded("quota-exceeded", TOO_MANY_REQUESTS, "A quota of the namespace is used up"):
-        "`violated-policies` names the quota. Nothing was changed. For `keys`, `bytes` and `sessions`, delete keys or close sessions. For \
-         `writes`, `writes-of-subject`, `streams` and `waiters`, try again after `Retry-After`. Keepalives, releases and acknowledgements are \
-         never refused. An administrator raises quotas with PUT /v1/namespaces/{namespace}/quota.";
+        "`violated-policies` names the quota. Nothing was changed. For `keys`, `bytes` and \
+         `sessions`, delete keys or close sessions. For `writes`, `writes-of-subject`, `streams` \
+         and `waiters`, try again after `Retry-After`. Keepalives, releases and acknowledgements \
+         are never refused. An administrator raises quotas with PUT \
+         /v1/namespaces/{namespace}/quota.";
     NoQuorum("no-quorum", SERVICE_UNAVAILABLE, "No leader"):
-        "Fewer than a majority of the members are reachable, or an election is in progress. Nothing was changed. Try again, or ask another \
-         member.";
+        "Fewer than a majority of the members are reachable, or an election is in progress. \
+         Nothing was changed. Try again, or ask another member.";
     LeaderChanged("leader-changed", SERVICE_UNAVAILABLE, "The leader changed during the request"):
-        "With outcome=unknown a write may have happened. Repeat the same PUT or DELETE to find out. That is safe.";
+        "With outcome=unknown a write may have happened. Repeat the same PUT or DELETE to find \
+         out. That is safe.";
     NotReady("not-ready", SERVICE_UNAVAILABLE, "The member is stopping"):
-        "Send the request to another member, or to this one after its restart. With outcome=unknown a write may have happened.";
-    DeadlineExceeded("deadline-exceeded", GATEWAY_TIMEOUT, "No answer in time"):
-        "With outcome=unknown a write may have happened, or may still happen. Repeat the same PUT or DELETE, or the POST with the same \
-         Idempotency-Key, to find out. That is safe.";
+        "Send the request to another member, or to this one after its restart. With \
+         outcome=unknown a write may have happened.";
+    DeadlineExceeded("deadline-exceeded", GATEWAY_TIMEOUT, "No response in time"):
+        "With outcome=unknown a write may have happened, or may still happen. Repeat the same PUT \
+         or DELETE, or the POST with the same Idempotency-Key, to find out. That is safe.";
     StorageFull("storage-full", INSUFFICIENT_STORAGE, "The storage is full"):
-        "Nothing was written. `cause` is `quota` if the store has reached --quota-backend-bytes: delete keys, or raise the quota. `cause` is \
-         `disk` if most members have full disks: free space on them. Then writes work again, unless this recovery is turned off.";
+        "Nothing was written. `cause` is `quota` if the store has reached --quota-backend-bytes: \
+         delete keys, or raise the quota. `cause` is `disk` if most members have full disks: free \
+         space on them. Then writes work again, unless this recovery is turned off.";
     ClusterCorrupt("cluster-corrupt", INTERNAL_SERVER_ERROR, "Members have different data"):
-        "Writes are refused, so that the damage does not spread. An operator has to find the member with different data, replace it, and disarm \
-         the alarm.";
+        "Writes are refused, so that the damage does not spread. An operator has to find the \
+         member with different data, replace it, and disarm the alarm.";
     Internal("internal", INTERNAL_SERVER_ERROR, "The member has failed"):
-        "Its disk or its data is damaged, and the member is about to stop. With outcome=unknown a write may have happened. The log of the member \
-         has details under the id of the request.";
+        "Its disk or its data is damaged, and the member is about to stop. With outcome=unknown a \
+         write may have happened. The log of the member has details under the id of the request.";
     ConfigNotFound("config-not-found", NOT_FOUND, "This part of the configuration does not exist"):
-        "The set has no release, or the item, release, label, schema or rollout does not exist. `detail` names it.";
+        "The set has no release, or the item, release, label, schema or rollout does not exist. \
+         `detail` names it.";
     ConfigTooLarge("config-too-large", CONFLICT, "The configuration is too large"):
-        "A draft has at most 10,000 items and 16 MiB, because its publication delays other writes. Nothing was written. Delete items with PATCH \
-         …/draft and null values, or split the set. A rollout or a rollback changes at most 2,000 items.";
+        "A draft has at most 10,000 items and 16 MiB, because its publication delays other writes. \
+         Nothing was written. Delete items with PATCH …/draft and null values, or split the set. A \
+         rollout or a rollback changes at most 2,000 items.";
     ClientConflict("client-conflict", CONFLICT, "Another process reports under this name"):
-        "Rollouts count clients by name, so each process needs its own name. `detail` names the other session. Nothing was written. After a \
-         restart, the name is free when the old session has ended.";
+        "Rollouts count clients by name, so each process needs its own name. `detail` names the \
+         other session. Nothing was written. After a restart, the name is free when the old \
+         session has ended.";
     DraftChanged("draft-changed", CONFLICT, "The draft changed during its publication"):
-        "Only the draft that was read and checked can be published, and other clients changed it in the meantime. Nothing was written. Try again.";
+        "Only the draft that was read and checked can be published, and other clients changed it \
+         in the meantime. Nothing was written. Try again.";
     RolloutActive("rollout-active", CONFLICT, "A rollout is in progress"):
-        "A rollout moves this label, so no other request may move it. `current_version` is the release of the rollout. Wait, promote that \
-         release to give it to all clients, or abort the rollout to withdraw it.";
+        "A rollout moves this label, so no other request may move it. `current_version` is the \
+         release of the rollout. Wait, promote that release to give it to all clients, or abort \
+         the rollout to withdraw it.";
     RolloutEnded("rollout-ended", CONFLICT, "The rollout has ended"):
-        "A rollout that is completed, rolled back or aborted cannot be changed. Publish the release again.";
-    SchemaViolation("schema-violation", UNPROCESSABLE_ENTITY, "The items do not satisfy their schema"):
+        "A rollout that is completed, rolled back or aborted cannot be changed. Publish the \
+         release again.";
+    SchemaViolation(
+        "schema-violation",
+        UNPROCESSABLE_ENTITY,
+        "The items do not satisfy their schema"
+    ):
         "`errors` lists the violations, or the schema itself is invalid. Nothing was written.";
+    InvalidFlag("invalid-flag", UNPROCESSABLE_ENTITY, "A feature flag is invalid"):
+        "`errors` has a JSON Pointer to the first mistake of each flag. Nothing was written.";
     SecretHidden("secret-hidden", FORBIDDEN, "The item is a secret"):
         "Its value is shown only with the parameter secrets=reveal.";
     SecretUnreadable("secret-unreadable", CONFLICT, "The secret cannot be encrypted or decrypted"):
-        "The member was started without --config-secret-key-file or with another key, or the secret was encrypted for another item. Nothing was \
-         written.";
+        "The member was started without --config-secret-key-file or with another key, or the \
+         secret was encrypted for another item. Nothing was written.";
 }
 
 impl Kind {
@@ -201,7 +276,7 @@ impl Kind {
     }
 
     /// Whether the failure is temporary, so that a client may repeat the request automatically.
-    /// `has_delay` is true if the answer has a `retry_after`.
+    /// `has_delay` is true if the response has a `retry_after`.
     pub(crate) fn is_retryable(self, has_delay: bool) -> bool {
         match self.status() {
             StatusCode::REQUEST_TIMEOUT

@@ -1,4 +1,4 @@
-//! Problems: every error answer as `application/problem+json` (RFC 9457), of a kind with a name
+//! Problems: every error response as `application/problem+json` (RFC 9457), of a kind with a name
 //! that never changes.
 //!
 //! A handler returns a [`Problem`]. The envelope around all routes serialises it, because only the
@@ -27,7 +27,7 @@ use crate::request::duration::ApiDuration;
 /// The media type of problems.
 pub(crate) const CONTENT_TYPE: &str = "application/problem+json";
 
-/// An error answer.
+/// An error response.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem(Box<Content>);
 
@@ -82,7 +82,7 @@ pub(crate) struct ProblemExtensions {
     pub(crate) column: Option<usize>,
 }
 
-/// An error answer (RFC 9457).
+/// An error response (RFC 9457).
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Problem)]
 pub(crate) struct ProblemDocument {
@@ -161,7 +161,7 @@ impl Problem {
         self
     }
 
-    /// The same with facts.
+    /// The same with extension members.
     pub(crate) fn with(mut self, extensions: ProblemExtensions) -> Self {
         self.0.extensions = extensions;
         self

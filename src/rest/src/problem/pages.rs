@@ -82,7 +82,11 @@ pub(crate) async fn list(State(rest): State<Rest>, headers: HeaderMap) -> Respon
     tag = "problems",
     params(("code" = String, Path, description = "Its name", example = "lock-held")),
     responses(
-        (status = 200, description = "Its meaning; with `Accept: text/html` as a page", body = ProblemKind),
+        (
+            status = 200,
+            description = "Its meaning; with `Accept: text/html` as a page",
+            body = ProblemKind
+        ),
         (status = 404, description = "`not-found`"),
     )
 )]
@@ -150,7 +154,8 @@ fn index() -> String {
         let code = kind.slug();
         let title = kind.title();
         format!(
-            "<div><dt><code>{code}</code></dt><dd><a href=\"problems/{code}\">{title}</a></dd></div>"
+            "<div><dt><code>{code}</code></dt><dd><a \
+             href=\"problems/{code}\">{title}</a></dd></div>"
         )
     };
     INDEX.replace("{items}", &Kind::ALL.map(item).concat())

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::middleware::rate_limit;
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 
 /// Largest JSON body in bytes.
 const JSON_BYTES_MAX: usize = 64 * 1024;
@@ -184,10 +184,10 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Pr
         ));
     }
     serde_json::from_slice(bytes).map_err(|error| {
-        let facts = Facts {
+        let extensions = ProblemExtensions {
             line: Some(error.line()),
             column: Some(error.column()),
-            ..Facts::default()
+            ..ProblemExtensions::default()
         };
         let text = error.to_string();
         // Shells and JavaScript accept names without double quotes.
@@ -196,7 +196,7 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Pr
         } else {
             ""
         };
-        Problem::invalid(format!("invalid body: {text}{hint}")).with(facts)
+        Problem::invalid(format!("invalid body: {text}{hint}")).with(extensions)
     })
 }
 
@@ -326,7 +326,7 @@ mod tests {
             .unwrap_err();
         let document = problem.into_document(String::new(), model::Revision::FIRST);
         assert_eq!(
-            (document.facts.line, document.facts.column),
+            (document.extensions.line, document.extensions.column),
             (Some(2), Some(13))
         );
     }

@@ -47,7 +47,8 @@ impl Deref for Caller {
 ///
 /// # Errors
 ///
-/// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`]: authentication is on, and the request has no valid token.
+/// [`Rejection::UserNameEmpty`], [`Rejection::InvalidAuthToken`]: authentication is on, and the
+/// request has no valid token. The client must authenticate.
 pub(crate) async fn identify(
     parts: &Parts,
     rest: &Rest,

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use model::Revision;
 use recipes::config::Expect;
 
-use crate::problem::{Facts, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 
 /// Maximum number of tags in a header.
 const TAGS_MAX: usize = 64;
@@ -28,7 +28,8 @@ impl Tags {
     pub(crate) fn parse(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Self>, Problem> {
         let refusal = || {
             Problem::invalid(format!(
-                "{name} must be \"*\" or numbers in quotes, such as \"18423\", as the server's ETag has it"
+                "{name} must be \"*\" or numbers in quotes, such as \"18423\", as the server's \
+                 ETag has it"
             ))
         };
         let mut tags = Vec::new();
@@ -129,19 +130,19 @@ pub(crate) fn expectations(headers: &HeaderMap) -> Result<Vec<Expect>, Problem> 
 }
 
 /// The problem of conditions that exclude the last write of `subject`, at `current`. Zero: there is
-/// none. The state machine answered at `revision`.
+/// none. The state machine responded at `revision`.
 pub(crate) fn conflict(subject: &str, current: Revision, revision: Revision) -> Problem {
     let detail = match current {
         Revision::ZERO => format!("{subject} does not exist"),
         current => format!("{subject} was last written at revision {current}"),
     };
-    let facts = Facts {
+    let extensions = ProblemExtensions {
         current_revision: Some(current.get()),
-        ..Facts::default()
+        ..ProblemExtensions::default()
     };
     Problem::new(Kind::VersionConflict, detail)
         .seen_at(revision)
-        .with(facts)
+        .with(extensions)
 }
 
 #[cfg(test)]

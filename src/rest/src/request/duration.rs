@@ -1,5 +1,5 @@
 //! Durations. Requests have Go's syntax (`10s`, `250ms`, `1m30s`) or a number of
-//! seconds. Answers always have seconds (`6.666s`).
+//! seconds. Responses always have seconds (`6.666s`).
 //!
 //! Each field has its own bounds: see [`ApiDuration::within`].
 
@@ -81,7 +81,7 @@ impl Serialize for ApiDuration {
     }
 }
 
-/// Decimal seconds, the form of answers.
+/// Decimal seconds, the form of responses.
 impl fmt::Display for ApiDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
@@ -104,7 +104,7 @@ impl From<Duration> for ApiDuration {
 }
 
 impl ApiDuration {
-    /// A measured duration, which answers show with its microseconds.
+    /// A measured duration, which responses show with its microseconds.
     pub(crate) const fn exact(duration: Duration) -> Self {
         Self(duration)
     }

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A handler supports the header by taking [`Idempotent`]. Writes through the handle in
-//! [`Idempotent`] happen once, and a repetition at any member gets the first answer. PUT and DELETE
-//! need no key, because they are idempotent.
+//! [`Idempotent`] happen once, and a repetition at any member gets the first response. PUT and
+//! DELETE need no key, because they are idempotent.
 
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request};
@@ -98,7 +98,8 @@ fn name(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         || !name.bytes().all(is_plain)
     {
         return Err(Problem::invalid(format!(
-            "Idempotency-Key must be one string of 1 to {NAME_BYTES_MAX} printable characters, preferably a UUID"
+            "Idempotency-Key must be one string of 1 to {NAME_BYTES_MAX} printable characters, \
+             preferably a UUID"
         )));
     }
     Ok(Some(name.to_owned()))

@@ -1,4 +1,4 @@
-//! Common parts of requests and answers: paths, queries, bodies, headers, and the values in them.
+//! Common parts of requests and responses: paths, queries, bodies, headers, and the values in them.
 //!
 //! All input of clients is parsed here, bounded in size and in time. Invalid input is a problem.
 

@@ -91,11 +91,11 @@ impl Page {
         let Some(token) = query.text("page_token")? else {
             return Ok(Self { limit, from: None });
         };
-        let place = PageToken::parse(&token).filter(|place| place.prefix == *prefix);
+        let cursor = PageToken::parse(&token).filter(|cursor| cursor.prefix == *prefix);
         let refusal = || Problem::invalid("page_token does not belong to this list");
         Ok(Self {
             limit,
-            from: Some(place.ok_or_else(refusal)?),
+            from: Some(cursor.ok_or_else(refusal)?),
         })
     }
 
@@ -103,7 +103,7 @@ impl Page {
     pub(crate) fn revision(&self) -> Revision {
         self.from
             .as_ref()
-            .map_or(Revision::ZERO, |place| place.revision)
+            .map_or(Revision::ZERO, |cursor| cursor.revision)
     }
 
     /// The problem of a failed read. Compaction can make the next page unavailable.
@@ -156,7 +156,7 @@ impl PageToken {
 mod tests {
     use super::*;
 
-    fn place() -> PageToken {
+    fn cursor() -> PageToken {
         PageToken {
             revision: Revision::new(18_423),
             prefix: "/a/".into(),
@@ -173,13 +173,13 @@ mod tests {
 
     #[test]
     fn a_token_contains_its_place() {
-        let token = place().encode();
+        let token = cursor().encode();
         let page = page(&format!("page_token={token}&limit=7"), "/a/").unwrap();
         assert_eq!(
             page,
             Page {
                 limit: 7,
-                from: Some(place())
+                from: Some(cursor())
             }
         );
     }
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn foreign_and_broken_tokens_are_refused() {
-        let token = place().encode();
+        let token = cursor().encode();
         assert!(
             page(&format!("page_token={token}"), "/b/").is_err(),
             "of another list"
@@ -231,7 +231,7 @@ mod tests {
         };
         let later = Page {
             limit: 1,
-            from: Some(place()),
+            from: Some(cursor()),
         };
         let compacted = || node::Error::from(model::Rejection::Compacted);
         assert_eq!(first.problem(compacted()).kind(), Kind::RevisionCompacted);

@@ -102,7 +102,8 @@ impl Params {
     fn session(&self) -> Result<SessionId, Problem> {
         match self.part("session") {
             "new" => Err(Problem::invalid(
-                "PUT needs the id of an open session; POST to the path without /new opens a session",
+                "PUT needs the id of an open session; POST to the path without /new opens a \
+                 session",
             )),
             id => Ok(SessionId::parse(id)?),
         }

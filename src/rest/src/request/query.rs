@@ -9,7 +9,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode;
 
 use crate::problem::Problem;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 
 /// Maximum number of parameters of a request.
 const PARAMETERS_MAX: usize = 32;
@@ -76,8 +76,11 @@ impl Query {
     }
 
     /// Takes the value of `name` as a duration, if it is present.
-    pub(crate) fn span(&mut self, name: &str) -> Result<Option<Span>, Problem> {
-        let span = self.text(name)?.map(|text| Span::parse(&text)).transpose();
+    pub(crate) fn span(&mut self, name: &str) -> Result<Option<ApiDuration>, Problem> {
+        let span = self
+            .text(name)?
+            .map(|text| ApiDuration::parse(&text))
+            .transpose();
         span.map_err(|malformed| Problem::invalid(format!("{name}: {malformed}")))
     }
 

@@ -1,4 +1,4 @@
-//! Answers with a document and its store revision.
+//! Responses with a document and its store revision.
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::middleware::envelope::REVISION;
 
-/// Answers 200 with a JSON document.
+/// Returns 200 with a JSON document.
 pub(crate) fn json_response(document: &impl Serialize) -> Response {
     let body = serde_json::to_vec(document).expect("the keys of all documents are strings");
     (
@@ -18,8 +18,8 @@ pub(crate) fn json_response(document: &impl Serialize) -> Response {
         .into_response()
 }
 
-/// Answers with a document as of `revision`. The values of `headers` are numbers and escaped paths,
-/// so they are always valid.
+/// Responds with a document as of `revision`. The values of `headers` are numbers and escaped
+/// paths, so they are always valid.
 pub(crate) fn reply<const N: usize>(
     status: StatusCode,
     revision: Revision,
@@ -39,7 +39,7 @@ pub(crate) fn reply<const N: usize>(
     (status, map, json_response(document)).into_response()
 }
 
-/// An answer without a document, at `revision`.
+/// A response without a document, at `revision`.
 pub(crate) fn no_content(revision: Revision) -> Response {
     (
         StatusCode::NO_CONTENT,
@@ -48,7 +48,7 @@ pub(crate) fn no_content(revision: Revision) -> Response {
         .into_response()
 }
 
-/// Answers 304: the client's copy is up to date at `revision`.
+/// Returns 304: the client's copy is up to date at `revision`.
 pub(crate) fn not_modified(revision: Revision, tag: String) -> Response {
     let mut map = HeaderMap::new();
     map.insert(

@@ -79,7 +79,7 @@ pub(crate) struct KeyDocument {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) managed: bool,
     /// Time until the key expires without a keepalive for its session. Absent in lists, for older
-    /// revisions, and if no leader answers.
+    /// revisions, and if no leader responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<ApiDuration>,
 }

@@ -7,7 +7,7 @@ use recipes::names::SessionId;
 use recipes::sync::NoSession;
 
 use crate::problem::{Kind, Problem};
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 
 /// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
@@ -15,7 +15,7 @@ use crate::request::query::Query;
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Checks the field `wait` of a body. Without it the request does not wait.
-pub(crate) fn in_body(wait: Option<Span>) -> Result<Duration, Problem> {
+pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     wait.map_or(Ok(Duration::ZERO), |span| {
         span.within("wait", Duration::ZERO, WAIT_MAX)
     })

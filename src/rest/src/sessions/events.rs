@@ -10,7 +10,7 @@
 //! misses only claims that appeared and disappeared within the gap.
 //!
 //! If a limit stops the read of a claim, the claim has the state `unknown`. The stream reads it
-//! again after a pause, and follows the others meanwhile.
+//! again after a backoff, and follows the others meanwhile.
 //!
 //! The known claims count for the user, as the keys that it follows. Above that limit, a stream
 //! with many claims ends.
@@ -53,7 +53,7 @@ use crate::state::Rest;
 /// Memory of a known claim and of the wait for its grant, beside the copies of its path.
 const CLAIM_BYTES: usize = 1024;
 
-/// Pause before the stream reads the claims again that it could not follow.
+/// Backoff before the stream reads the claims again that it could not follow.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The end of a claim or a candidacy.
@@ -254,8 +254,8 @@ struct SessionEvents {
     heartbeat: Heartbeat,
 }
 
-/// Frees many claims in a turn of the user, because one closed connection can end hundreds of such
-/// streams.
+/// Frees many claims with a permit of the user, because one closed connection can end hundreds of
+/// such streams.
 impl Drop for SessionEvents {
     fn drop(&mut self) {
         let Some(memory) = self.memory.take() else {
@@ -281,8 +281,8 @@ struct KnownClaim {
     claim: SessionClaim,
     /// Token of the claim, even while it waits. Zero if the member could not read it.
     token: Revision,
-    /// Its record and its places, if the record is a separate key. The claim needs all of them, and
-    /// they can lie outside the resource's prefix.
+    /// Its record and its targets, if the record is a separate key. The claim needs all of them,
+    /// and they can lie outside the resource's prefix.
     keys: Vec<Bytes>,
     /// Whether the stream would miss the grant of the claim.
     is_unfollowed: bool,

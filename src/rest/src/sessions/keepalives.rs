@@ -14,7 +14,7 @@ use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::duration::Span;
+use crate::request::duration::ApiDuration;
 use crate::request::path::NamespacePath;
 use crate::request::reply::reply;
 use crate::sessions::record::Lifetime;
@@ -24,7 +24,7 @@ use crate::state::Rest;
 const SESSIONS_MAX: usize = 1000;
 
 /// Maximum number of sessions that the batches of one tenant renew at a time. All tenants share the
-/// queues to the leader, and a batch takes a place there for each of its sessions.
+/// queues to the leader, and a batch takes a slot there for each of its sessions.
 pub(crate) const RENEWING_MAX: usize = 8_000;
 
 /// Sessions to keep alive.
@@ -54,7 +54,7 @@ pub(crate) struct KeepaliveResult {
     pub(crate) state: KeepaliveState,
     /// TTL of a session that is alive.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ttl: Option<Span>,
+    pub(crate) ttl: Option<ApiDuration>,
 }
 
 /// State of a session after a keepalive.
@@ -93,8 +93,8 @@ pub(crate) async fn keep_alive(
         .iter()
         .map(|id| SessionId::parse(id))
         .collect::<Result<_, _>>()?;
-    let places = rest.batch_renewals.of(caller.tenant().as_bytes());
-    let _places = places
+    let permits = rest.batch_renewals.of(caller.tenant().as_bytes());
+    let _permits = permits
         .acquire_many(u32::try_from(ids.len()).expect("a batch is small"))
         .await;
     let results = try_join_all(

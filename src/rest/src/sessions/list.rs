@@ -33,10 +33,24 @@ const IDS_MAX: usize = 100;
     tag = "sessions",
     params(
         PageParams,
-        ("name" = Option<String>, Query, description = "Only sessions with this name. A page may then have fewer entries than `limit`"),
-        ("label" = Option<String>, Query, description = "Only sessions with this label, `label` or `label=value`. A page may then \
-            have fewer entries than `limit`"),
-        ("ids" = Option<String>, Query, description = "Only sessions with these ids: 1 to 100, separated by commas. Without other parameters"),
+        (
+            "name" = Option<String>,
+            Query,
+            description = "Only sessions with this name. A page may then have fewer entries than \
+                `limit`"
+        ),
+        (
+            "label" = Option<String>,
+            Query,
+            description = "Only sessions with this label, `label` or `label=value`. A page may \
+                then have fewer entries than `limit`"
+        ),
+        (
+            "ids" = Option<String>,
+            Query,
+            description = "Only sessions with these ids: 1 to 100, separated by commas. Without \
+                other parameters"
+        ),
     ),
     responses((status = 200, description = "A page of sessions", body = Listing<Session>))
 )]

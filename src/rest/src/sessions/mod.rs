@@ -67,7 +67,7 @@ pub(crate) struct Session {
     #[schema(examples("7587862094720508455"))]
     pub(crate) lease_id: String,
     /// Time until it expires without another keepalive, in whole seconds. In lists only with the
-    /// parameter `ids`; absent if no leader answers.
+    /// parameter `ids`; absent if no leader responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_in: Option<ApiDuration>,
     /// Store revision of this response.
@@ -128,7 +128,12 @@ impl Session {
     params(IfLock, IdempotencyKey),
     request_body = SessionRequest,
     responses(
-        (status = 201, description = "The new session", body = Session, headers(("Location" = String, description = "The session"))),
+        (
+            status = 201,
+            description = "The new session",
+            body = Session,
+            headers(("Location" = String, description = "The session"))
+        ),
     )
 )]
 pub(crate) async fn create(
@@ -170,12 +175,20 @@ pub(crate) async fn create(
     path = "/sessions/{id}",
     operation_id = "openSession",
     tag = "sessions",
-    params(("id" = String, Path, description = "1 to 7fffffffffffffff in lower-case hexadecimal without leading zeros; preferably 63 random bits")),
+    params((
+        "id" = String,
+        Path,
+        description = "1 to 7fffffffffffffff in lower-case hexadecimal without leading zeros; \
+            preferably 63 random bits"
+    )),
     request_body(content = SessionRequest, example = json!({"ttl": "1h"})),
     responses(
         (status = 201, description = "The new session", body = Session),
         (status = 200, description = "The same session was open already", body = Session),
-        (status = 409, description = "`session-conflict`: the id belongs to another session or lease"),
+        (
+            status = 409,
+            description = "`session-conflict`: the id belongs to another session or lease"
+        ),
     )
 )]
 pub(crate) async fn open(
@@ -290,7 +303,10 @@ pub(crate) async fn show(
     request_body = KeepaliveRequest,
     responses(
         (status = 200, description = "The session is renewed", body = Lifetime),
-        (status = 404, description = "`session-not-found`: the session has ended, together with all its claims"),
+        (
+            status = 404,
+            description = "`session-not-found`: the session has ended, together with all its claims"
+        ),
     )
 )]
 pub(crate) async fn keep_alive(

@@ -39,17 +39,17 @@ macro_rules! bodies {
         pub(crate) struct $post {
             /// Required: lifetime of the session without a keepalive, `1ms` to `8760h`, raised to
             /// whole seconds, and to at least 1.5 election timeouts.
-            pub(crate) ttl: Option<$crate::request::duration::Span>,
+            pub(crate) ttl: Option<$crate::request::duration::ApiDuration>,
             /// Name of the session for people: at most 256 bytes.
             pub(crate) name: Option<String>,
             /// Labels of the session for people and tools: at most 64, with at most 256 bytes each.
             pub(crate) labels: Option<std::collections::BTreeMap<String, String>>,
             /// Lifetime after the end of the session's last event stream, unless a keepalive
             /// follows. Without it, the end of a stream does not matter.
-            pub(crate) disconnect_grace: Option<$crate::request::duration::Span>,
+            pub(crate) disconnect_grace: Option<$crate::request::duration::ApiDuration>,
             /// Time for which the session's locks stay taken after it has expired, because its
             /// client may only be paused: up to `60s`. Default `0s`.
-            pub(crate) lock_delay: Option<$crate::request::duration::Span>,
+            pub(crate) lock_delay: Option<$crate::request::duration::ApiDuration>,
             $($(#[$($of_field)*])* pub(crate) $field: $type,)*
         }
 
@@ -59,7 +59,13 @@ macro_rules! bodies {
             fn split(self) -> ($crate::sessions::settings::SessionRequest, $put) {
                 let Self { ttl, name, labels, disconnect_grace, lock_delay, $($field,)* } = self;
                 let session =
-                    $crate::sessions::settings::SessionRequest { ttl, name, labels, disconnect_grace, lock_delay };
+                    $crate::sessions::settings::SessionRequest {
+                        ttl,
+                        name,
+                        labels,
+                        disconnect_grace,
+                        lock_delay
+                    };
                 (session, $put { $($field,)* })
             }
         }
@@ -73,7 +79,8 @@ impl SessionRequest {
     pub(crate) fn with_claim(self, namespace: &Namespace) -> Result<OwnerSession, Problem> {
         if self.ttl.is_none() {
             return Err(Problem::invalid(
-                "ttl is missing: the lifetime of the session and its claim without a keepalive, such as \"60s\"",
+                "ttl is missing: the lifetime of the session and its claim without a keepalive, \
+                 such as \"60s\"",
             ));
         }
         let (ttl, record) = self.check(namespace)?;

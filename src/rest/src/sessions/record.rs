@@ -121,8 +121,8 @@ impl Lifetime {
     }
 }
 
-/// Time until the session of a key expires, if the leader answers in time. The caller must have the
-/// right to read or use the key.
+/// Time until the session of a key expires, if the leader responds in time. The caller must have
+/// the right to read or use the key.
 ///
 /// It waits for the leader, and thousands of requests can wait together. So call it before you copy
 /// a large value into a document.
@@ -134,7 +134,7 @@ pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<ApiDuration
         .map(remaining)
 }
 
-/// Lifetimes of sessions in the order of `leases`, if the leader answers in time. A lifetime is
+/// Lifetimes of sessions in the order of `leases`, if the leader responds in time. A lifetime is
 /// `None` if its session has ended, or if the caller may not read it.
 pub(crate) async fn lifetimes(
     rest: &Rest,
@@ -164,7 +164,11 @@ mod tests {
         let lifetime = serde_json::to_value(Lifetime::of_ttl(10)).unwrap();
         assert_eq!(
             lifetime,
-            serde_json::json!({"ttl": "10s", "keepalive_interval": "3.333s", "client_deadline": "6.666s"})
+            serde_json::json!({
+                "ttl": "10s",
+                "keepalive_interval": "3.333s",
+                "client_deadline": "6.666s"
+            })
         );
     }
 

@@ -58,8 +58,8 @@ impl SessionRequest {
                 .all(|(label, value)| !label.is_empty() && is_text(label) && is_text(value));
         if !labels_fit || !self.name.as_deref().is_none_or(is_text) {
             return Err(Problem::invalid(format!(
-                "name, labels and their values have at most {TEXT_BYTES_MAX} bytes without control characters, and there are \
-                 at most {LABELS_MAX} labels"
+                "name, labels and their values have at most {TEXT_BYTES_MAX} bytes without control \
+                 characters, and there are at most {LABELS_MAX} labels"
             )));
         }
         let grace = self

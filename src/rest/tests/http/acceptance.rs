@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Client, Member};
+use crate::support::{Client, RestMember};
 
 const NIGHTLY: &str = "/v1/locks/nightly";
 
@@ -53,7 +53,7 @@ async fn take_and_wait(client: Client) -> (String, Value, String) {
     );
 
     let queued = client
-        .post(&claims, r#"{"ttl":"60s","keep_place":true}"#)
+        .post(&claims, r#"{"ttl":"60s","keep_position":true}"#)
         .await
         .expect(202);
     assert_eq!(
@@ -78,13 +78,13 @@ async fn take_and_wait(client: Client) -> (String, Value, String) {
 
 #[tokio::test]
 async fn a_first_hour_with_locks_and_elections() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let (session, token, waiting) = take_and_wait(client).await;
 
     let key = STANDARD.encode(format!("/default/locks/nightly/{session}"));
     let of_etcd = client
-        .ask(
+        .send_request(
             Method::POST,
             "/v3/kv/range",
             &[],
@@ -98,7 +98,7 @@ async fn a_first_hour_with_locks_and_elections() {
         (&*token.to_string(), &"1".into())
     );
 
-    let life = client
+    let lifetime = client
         .post(
             &format!("/v1/sessions/{session}/keepalive"),
             r#"{"ttl":"5m"}"#,
@@ -106,7 +106,7 @@ async fn a_first_hour_with_locks_and_elections() {
         .await
         .expect(200);
     assert_eq!(
-        life,
+        lifetime,
         json!({"ttl": "300s", "keepalive_interval": "100s", "client_deadline": "200s"})
     );
 

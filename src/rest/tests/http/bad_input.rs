@@ -3,7 +3,7 @@
 use http::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{Answer, Member};
+use crate::support::{RestMember, TestResponse};
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 const FORM: &[(&str, &str)] = &[("content-type", "application/x-www-form-urlencoded")];
@@ -440,22 +440,22 @@ const ROWS: &[Row] = &[
 
 #[tokio::test]
 async fn invalid_requests_are_refused() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let revision = member.handle().revision();
     for (method, path, headers, body, status, code) in ROWS {
         let method: Method = method.parse().unwrap();
-        let answer = member
+        let response = member
             .client
             .call(method.clone(), path, headers, *body)
             .await;
         assert!(
-            answer.status == *status && !answer.body.is_empty(),
-            "{method} {path} {body}: {answer:?}"
+            response.status == *status && !response.body.is_empty(),
+            "{method} {path} {body}: {response:?}"
         );
-        answer.problem(*status, code);
+        response.problem(*status, code);
         if *status == 405 {
             assert!(
-                !answer.header("allow").is_empty(),
+                !response.header("allow").is_empty(),
                 "{method} {path} has no header Allow"
             );
         }
@@ -470,7 +470,7 @@ async fn invalid_requests_are_refused() {
 
 #[tokio::test]
 async fn a_json_error_has_its_position() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let problem = member
         .client
         .post("/v1/sessions", "{\n  \"ttl\": oops\n}")
@@ -494,10 +494,10 @@ async fn a_json_error_has_its_position() {
 
 #[tokio::test]
 async fn allow_lists_the_methods() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let allowed = async |path: &str| {
-        let answer: Answer = member.client.call(Method::TRACE, path, &[], "").await;
-        let allow = answer.header("allow").to_owned();
+        let response: TestResponse = member.client.call(Method::TRACE, path, &[], "").await;
+        let allow = response.header("allow").to_owned();
         let mut methods: Vec<String> = allow
             .split(',')
             .map(|method| method.trim().to_owned())
@@ -516,7 +516,7 @@ async fn allow_lists_the_methods() {
 
 #[tokio::test]
 async fn a_large_body_is_refused() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let put = async |path: &str, bytes: usize| {
         client.call(Method::PUT, path, &[], vec![b'x'; bytes]).await
@@ -550,16 +550,17 @@ async fn a_large_body_is_refused() {
 /// A body without a length is counted as it arrives.
 #[tokio::test]
 async fn a_body_in_chunks_is_bounded_too() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let mut stream = member.client.connect().await;
-    let head = "POST /v1/sessions HTTP/1.1\r\nhost: m\r\ncontent-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n";
+    let head = "POST /v1/sessions HTTP/1.1\r\nhost: m\r\ncontent-type: application/json\r\n\
+        transfer-encoding: chunked\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     let chunk = format!("8000\r\n{}\r\n", " ".repeat(0x8000));
     for _ in 0..3 {
         stream.write_all(chunk.as_bytes()).await.unwrap();
     }
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).await.unwrap();
-    assert_eq!(&answer, b"HTTP/1.1 413");
+    let mut response = [0; 12];
+    stream.read_exact(&mut response).await.unwrap();
+    assert_eq!(&response, b"HTTP/1.1 413");
     member.stop().await;
 }

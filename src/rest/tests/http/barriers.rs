@@ -8,21 +8,22 @@ use node::WaitOutcome;
 use recipes::Session;
 use recipes::sync::{Arrive, ArriveOutcome, Enter};
 use serde_json::json;
+use testkit::{Poller, TIMEOUT};
 
-use crate::support::{Client, Member, PATIENCE, joined, until_written};
+use crate::support::{Client, RestMember, joined, until_written};
 
 const STAGE: &str = "/v1/double-barriers/stage";
 const STEP: &str = "/v1/cyclic-barriers/step";
 
 /// Returns when a field of a resource fulfils the condition.
 async fn until(client: Client, path: &str, is_so: impl Fn(&serde_json::Value) -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let poller = Poller::start();
     loop {
         let state = client.get(path).await.expect(200);
         if is_so(&state) {
             return;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{state}");
+        poller.wait(&state.to_string()).await;
     }
 }
 
@@ -35,7 +36,7 @@ fn parties(state: &serde_json::Value) -> usize {
 
 #[tokio::test]
 async fn a_released_barrier_lets_waiting_clients_continue() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = "/v1/barriers/a";
     assert_eq!(
@@ -70,7 +71,7 @@ async fn a_released_barrier_lets_waiting_clients_continue() {
 
 #[tokio::test]
 async fn waiting_ends_unmet_when_the_member_stops_and_is_not_met_by_compaction() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client.put("/v1/barriers/a", "").await.expect(201);
     let waiting = tokio::spawn(async move { client.get("/v1/barriers/a?wait=1m").await });
@@ -85,14 +86,14 @@ async fn waiting_ends_unmet_when_the_member_stops_and_is_not_met_by_compaction()
         .await
         .unwrap();
     assert!(!waiting.is_finished());
-    member.begin_to_stop();
+    member.begin_shutdown();
     joined(waiting).await.problem(503, "not-ready");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn parties_begin_together_and_end_together() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -167,14 +168,14 @@ async fn parties_begin_together_and_end_together() {
 
 #[tokio::test]
 async fn a_party_whose_session_ends_leaves_and_gets_an_error() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let document = r#"{"parties":2,"wait":"1m"}"#;
     for path in [STAGE, STEP] {
         let session = client.session().await;
         let mine = format!("{path}/parties/{session}");
-        let asked = mine.clone();
-        let waiting = tokio::spawn(async move { client.put(&asked, document).await });
+        let request = mine.clone();
+        let waiting = tokio::spawn(async move { client.put(&request, document).await });
         until(client, path, |state| parties(state) == 1).await;
         client
             .delete(&format!("/v1/sessions/{session}"))
@@ -192,7 +193,7 @@ async fn a_party_whose_session_ends_leaves_and_gets_an_error() {
 
 #[tokio::test]
 async fn a_party_that_hangs_up_is_taken_back() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let document = r#"{"parties":2,"wait":"1m"}"#;
     for path in [STAGE, STEP] {
@@ -207,7 +208,7 @@ async fn a_party_that_hangs_up_is_taken_back() {
 
 #[tokio::test]
 async fn a_cyclic_barrier_trips_and_stands_again() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -258,7 +259,7 @@ async fn a_cyclic_barrier_trips_and_stands_again() {
 
 #[tokio::test]
 async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let anyone = Identity::default;
@@ -280,7 +281,7 @@ async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
             parties: 2,
             generation: None,
         };
-        let mut late = pin!(handle.barriers().arrive(anyone(), arrive, PATIENCE));
+        let mut late = pin!(handle.barriers().arrive(anyone(), arrive, TIMEOUT));
         until_written(&handle, &format!("{prefix}parties/"), late.as_mut()).await;
         if leaves {
             handle.leases().revoke(anyone(), lease).await.unwrap();
@@ -317,7 +318,7 @@ async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
 
 #[tokio::test]
 async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let lease = LeaseId::new(1);
@@ -340,11 +341,7 @@ async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
         session: Session::Existing(lease),
         count: 3,
     };
-    let mut late = pin!(
-        handle
-            .barriers()
-            .enter(Identity::default(), enter, PATIENCE)
-    );
+    let mut late = pin!(handle.barriers().enter(Identity::default(), enter, TIMEOUT));
     until_written(&handle, &format!("{prefix}waiters/"), late.as_mut()).await;
     handle
         .leases()
@@ -359,7 +356,7 @@ async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
 
 #[tokio::test]
 async fn a_party_needs_no_session_of_its_own() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let document = r#"{"ttl":"1m","parties":2}"#;
     for barrier in [STAGE, STEP] {
@@ -402,7 +399,7 @@ async fn a_party_needs_no_session_of_its_own() {
 
 #[tokio::test]
 async fn every_kind_of_synchroniser_can_be_listed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for kind in [
         "barriers",
@@ -459,8 +456,12 @@ async fn every_kind_of_synchroniser_can_be_listed() {
         "groups",
         "queues",
     ] {
-        let thing = client.get(&format!("/v1/{kind}/a%2Fb")).await.expect(200);
-        let named = (&thing["name"], &thing["namespace"], &thing["resource"]);
+        let resource = client.get(&format!("/v1/{kind}/a%2Fb")).await.expect(200);
+        let named = (
+            &resource["name"],
+            &resource["namespace"],
+            &resource["resource"],
+        );
         assert_eq!(
             named,
             (
@@ -477,7 +478,7 @@ async fn every_kind_of_synchroniser_can_be_listed() {
             panic!("{kind}: {listed}")
         };
         for (field, value) in item.as_object().expect("an object") {
-            assert_eq!(*value, thing[field], "{kind}: {field}");
+            assert_eq!(*value, resource[field], "{kind}: {field}");
         }
     }
     member.stop().await;
@@ -485,7 +486,7 @@ async fn every_kind_of_synchroniser_can_be_listed() {
 
 #[tokio::test]
 async fn invalid_requests_are_refused() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     for (path, document) in [

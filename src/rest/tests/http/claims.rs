@@ -3,12 +3,12 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, KEEP, Member, joined};
+use crate::support::{Client, KEEP, RestMember, TestResponse, joined};
 
 const ORDERS: &str = "/v1/locks/orders";
 const CLAIMS: &str = "/v1/locks/orders/claims";
 
-async fn release(client: Client, path: &str, token: &str) -> Answer {
+async fn release(client: Client, path: &str, token: &str) -> TestResponse {
     client
         .call(Method::DELETE, path, &[("if-match", token)], "")
         .await
@@ -21,15 +21,15 @@ async fn claim(client: Client) -> String {
 
 #[tokio::test]
 async fn a_lock_is_taken_with_a_new_session_in_one_step() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    let answer = client
+    let response = client
         .post(
             CLAIMS,
             r#"{"ttl":"30s","name":"billing-7","meta":{"pod":"a"}}"#,
         )
         .await;
-    let claim = answer.expect(201);
+    let claim = response.expect(201);
     let session = claim["session"].as_str().unwrap();
     assert_eq!(
         (&claim["lock"], &claim["state"]),
@@ -46,15 +46,18 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
     for absent in ["position", "holder", "holds"] {
         assert!(claim.get(absent).is_none(), "{absent}");
     }
-    assert_eq!(answer.header("location"), format!("{CLAIMS}/{session}"));
-    assert_eq!(answer.header("etag"), format!("\"{}\"", claim["token"]));
+    assert_eq!(response.header("location"), format!("{CLAIMS}/{session}"));
+    assert_eq!(response.header("etag"), format!("\"{}\"", claim["token"]));
     assert_eq!(
-        answer.header("revision"),
+        response.header("revision"),
         claim["token"].to_string(),
         "one step is one revision"
     );
 
-    let again = client.put(answer.header("location"), "").await.expect(200);
+    let again = client
+        .put(response.header("location"), "")
+        .await
+        .expect(200);
     assert_eq!(again["token"], claim["token"], "a repetition is safe");
     assert_eq!(again["meta"], json!({"pod": "a"}));
 
@@ -64,7 +67,7 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
     assert_eq!(lock["holder"]["meta"], json!({"pod": "a"}));
     assert_eq!(
         lock["holder"]["token"], claim["token"],
-        "the answer has both token and holder"
+        "the response has both token and holder"
     );
     member.stop().await;
 }
@@ -72,7 +75,7 @@ async fn a_lock_is_taken_with_a_new_session_in_one_step() {
 /// 300 short locks must not leave 300 sessions.
 #[tokio::test]
 async fn a_session_that_is_opened_for_a_claim_ends_with_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let open = async || {
         client.get("/v1/sessions").await.expect(200)["items"]
@@ -118,7 +121,7 @@ async fn a_session_that_is_opened_for_a_claim_ends_with_it() {
 
 #[tokio::test]
 async fn a_released_lock_goes_to_the_next_client() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = claim(client).await;
     let second = claim(client).await;
@@ -138,7 +141,7 @@ async fn a_released_lock_goes_to_the_next_client() {
     assert_eq!(queued["holder"]["token"], held["token"]);
 
     let path = second.clone();
-    let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"30s"}"#).await });
+    let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"1m"}"#).await });
     release(client, &first, "\"1\"")
         .await
         .problem(412, "fencing-token-stale");
@@ -166,7 +169,7 @@ async fn a_released_lock_goes_to_the_next_client() {
 
 #[tokio::test]
 async fn k06_a_repeated_release_leaves_a_newer_claim_alone() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let claim = claim(client).await;
     let first = client.put(&claim, "").await.expect(201);
@@ -185,16 +188,16 @@ async fn k06_a_repeated_release_leaves_a_newer_claim_alone() {
 
 #[tokio::test]
 async fn a_refused_attempt_leaves_no_trace() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let holder = client.put(&claim(client).await, "").await.expect(201);
     let other = claim(client).await;
     let revision = member.handle().revision();
-    for answer in [
+    for response in [
         client.put(&other, "").await,
         client.post(CLAIMS, r#"{"ttl":"5s"}"#).await,
     ] {
-        let problem = answer.problem(409, "lock-held");
+        let problem = response.problem(409, "lock-held");
         assert_eq!(
             (&problem["holder"]["session"], &problem["retryable"]),
             (&holder["session"], &false.into())
@@ -205,8 +208,8 @@ async fn a_refused_attempt_leaves_no_trace() {
 }
 
 #[tokio::test]
-async fn a_wait_that_ends_keeps_the_place_only_if_asked_to() {
-    let member = Member::start().await;
+async fn a_wait_that_ends_keeps_the_position_only_if_asked_to() {
+    let member = RestMember::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
     let mine = claim(client).await;
@@ -217,7 +220,7 @@ async fn a_wait_that_ends_keeps_the_place_only_if_asked_to() {
     assert!(busy["holder"].is_object());
     client.until_waiting("orders", 0).await;
     client
-        .put(&mine, r#"{"wait":"20ms","keep_place":true}"#)
+        .put(&mine, r#"{"wait":"20ms","keep_position":true}"#)
         .await
         .expect(202);
     assert_eq!(client.get(&mine).await.expect(200)["position"], 1);
@@ -230,7 +233,7 @@ async fn a_wait_that_ends_keeps_the_place_only_if_asked_to() {
 /// A claim does not hold the lock just because its predecessor is gone.
 #[tokio::test]
 async fn a_waiting_claim_holds_when_all_before_it_are_gone() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let claims = [
         claim(client).await,
@@ -240,7 +243,7 @@ async fn a_waiting_claim_holds_when_all_before_it_are_gone() {
     for (claim, status) in claims.iter().zip([201, 202, 202]) {
         client.put(claim, KEEP).await.expect(status);
     }
-    let last = format!("{}?wait=30s", claims[2]);
+    let last = format!("{}?wait=1m", claims[2]);
     let waiting = tokio::spawn(async move { client.get(&last).await });
     client.delete(&claims[1]).await.expect(204);
     assert_eq!(client.get(&claims[2]).await.expect(200)["position"], 1);
@@ -250,13 +253,13 @@ async fn a_waiting_claim_holds_when_all_before_it_are_gone() {
 }
 
 #[tokio::test]
-async fn a_client_that_hangs_up_gives_its_place_back_unless_it_keeps_it() {
-    let member = Member::start().await;
+async fn a_client_that_hangs_up_gives_its_position_back_unless_it_keeps_it() {
+    let member = RestMember::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
     let waiting = tokio::spawn(async move {
         client
-            .post(CLAIMS, r#"{"ttl":"5m","wait":"5m","keep_place":true}"#)
+            .post(CLAIMS, r#"{"ttl":"5m","wait":"5m","keep_position":true}"#)
             .await
     });
     client.until_waiting("orders", 1).await;
@@ -265,7 +268,7 @@ async fn a_client_that_hangs_up_gives_its_place_back_unless_it_keeps_it() {
     let mine = claim(client).await;
     for (document, left) in [
         (r#"{"wait":"5m"}"#, 0),
-        (r#"{"wait":"5m","keep_place":true}"#, 1),
+        (r#"{"wait":"5m","keep_position":true}"#, 1),
     ] {
         let path = mine.clone();
         let waiting = tokio::spawn(async move { client.put(&path, document).await });
@@ -288,8 +291,8 @@ async fn a_client_that_hangs_up_gives_its_place_back_unless_it_keeps_it() {
 }
 
 #[tokio::test]
-async fn a_waiter_whose_session_ends_is_answered_at_once() {
-    let member = Member::start().await;
+async fn a_waiter_whose_session_ends_is_served_at_once() {
+    let member = RestMember::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
     let session = client.session().await;
@@ -309,10 +312,10 @@ async fn a_waiter_whose_session_ends_is_answered_at_once() {
 }
 
 #[tokio::test]
-async fn a_line_can_be_full() {
-    let member = Member::start().await;
+async fn a_wait_queue_can_be_full() {
+    let member = RestMember::start().await;
     let client = member.client;
-    let one = r#"{"keep_place":true,"max_waiting":1}"#;
+    let one = r#"{"keep_position":true,"max_waiting":1}"#;
     for status in [201, 202] {
         client.put(&claim(client).await, one).await.expect(status);
     }
@@ -323,7 +326,7 @@ async fn a_line_can_be_full() {
         (true, &false.into())
     );
     client
-        .put(&path, r#"{"keep_place":true,"max_waiting":2}"#)
+        .put(&path, r#"{"keep_position":true,"max_waiting":2}"#)
         .await
         .expect(202);
     member.stop().await;
@@ -331,13 +334,13 @@ async fn a_line_can_be_full() {
 
 #[tokio::test]
 async fn waiting_ends_when_the_member_stops() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
     let waiting =
         tokio::spawn(async move { client.post(CLAIMS, r#"{"ttl":"1m","wait":"5m"}"#).await });
     client.until_waiting("orders", 1).await;
-    member.begin_to_stop();
+    member.begin_shutdown();
     let stopped: Value = joined(waiting).await.problem(503, "not-ready");
     assert_eq!(stopped["retryable"], true);
     member.stop().await;

@@ -1,19 +1,20 @@
 //! The cluster's status: the health of its members, their traffic, and the identity of the caller.
 
-use std::time::Duration;
-
 use http::Method;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use testkit::Poller;
 
-use crate::support::{Issuer, Member, PATIENCE, log_in, seconds, secured};
+use crate::support::{Issuer, RestMember, log_in, seconds, secured};
 
 #[tokio::test]
 async fn a_member_reports_its_health_and_traffic() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let cluster = member.client.get("/v1/cluster").await.expect(200);
     let own = &cluster["members"][0];
-    assert_eq!((&own["answers"], &own["behind"]), (&json!(true), &json!(0)));
+    assert_eq!(
+        (&own["reachable"], &own["behind"]),
+        (&json!(true), &json!(0))
+    );
     assert!(own["store_bytes"].as_u64() > Some(0), "{own}");
     let disk =
         ["free_bytes", "total_bytes"].map(|field| own["disk"][field].as_u64().expect("a number"));
@@ -22,7 +23,7 @@ async fn a_member_reports_its_health_and_traffic() {
         .map(|time| time.as_str().expect("a time").to_owned());
     assert!(times[0] <= times[1], "{cluster}");
     assert_eq!(
-        (own.get("round_trip"), own.get("silent_since")),
+        (own.get("round_trip"), own.get("unreachable_since")),
         (None, None),
         "a member does not call itself"
     );
@@ -31,7 +32,7 @@ async fn a_member_reports_its_health_and_traffic() {
 
 #[tokio::test]
 async fn requests_are_counted() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let sum = |counts: &Value| {
         counts
@@ -42,15 +43,14 @@ async fn requests_are_counted() {
             .sum::<u64>()
     };
     client.put("/v1/kv/a", "1").await.expect(201);
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     // A data point covers five seconds. Earlier ones are empty.
     let traffic = loop {
         let traffic = client.get("/v1/cluster/traffic").await.expect(200);
         if sum(&traffic["writes"]) > 0 && sum(&traffic["requests"]) > 0 {
             break traffic;
         }
-        assert!(Instant::now() < deadline, "{traffic}");
-        sleep(Duration::from_millis(100)).await;
+        poller.wait(&traffic.to_string()).await;
     };
     for counts in ["requests", "writes", "failed", "p99"] {
         assert_eq!(
@@ -62,7 +62,7 @@ async fn requests_are_counted() {
     let cluster = client.get("/v1/cluster").await.expect(200);
     assert_eq!(
         (&traffic["step"], &traffic["members"]),
-        (&json!("5s"), &json!([cluster["answered_by"]]))
+        (&json!("5s"), &json!([cluster["served_by"]]))
     );
     assert_eq!(sum(&traffic["failed"]), 0, "{traffic}");
     let p99: Vec<&Value> = traffic["p99"]
@@ -80,7 +80,7 @@ async fn requests_are_counted() {
 
 #[tokio::test]
 async fn callers_can_read_their_identity() {
-    let open = Member::start().await;
+    let open = RestMember::start().await;
     assert_eq!(
         open.client.get("/v1/me").await.expect(200),
         json!({"authentication": false})
@@ -88,20 +88,20 @@ async fn callers_can_read_their_identity() {
     open.stop().await;
 
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
-    let ask = async |token: &str| {
+    let request = async |token: &str| {
         client
             .call(Method::GET, "/v1/me", &[("authorization", token)], "")
             .await
             .expect(200)
     };
-    let svc = ask(&log_in(&member, "svc").await).await;
+    let svc = request(&log_in(&member, "svc").await).await;
     assert_eq!(
         svc,
         json!({"authentication": true, "user": "svc", "roles": ["svc"]})
     );
-    let mut subject = ask(&issuer.token("ci-7", "locks:read kv:read")).await;
+    let mut subject = request(&issuer.token("ci-7", "locks:read kv:read")).await;
     let expires_at = subject["expires_at"].take();
     assert!(expires_at.as_str().expect("a time").ends_with('Z'));
     assert!(

@@ -3,11 +3,11 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Member, joined};
+use crate::support::{Client, RestMember, TestResponse, joined};
 
 const SET: &str = "/v1/configs/shop/prod";
 
-async fn put_item(client: Client, env: &str, key: &str, value: &'static str) -> Answer {
+async fn put_item(client: Client, env: &str, key: &str, value: &'static str) -> TestResponse {
     let path = format!("/v1/configs/shop/{env}/draft/{key}");
     client
         .call(Method::PUT, &path, &[("content-type", "text/plain")], value)
@@ -25,7 +25,7 @@ async fn publish(client: Client, env: &str, changes: Value) -> Value {
 
 #[tokio::test]
 async fn an_item_keeps_its_bytes_and_media_type() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let written = put_item(client, "prod", "pool/max.size", "50").await;
     let document = written.expect(201);
@@ -94,7 +94,7 @@ async fn an_item_keeps_its_bytes_and_media_type() {
 
 #[tokio::test]
 async fn several_items_change_together_or_not_at_all() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let edit = async |headers: &[(&str, &str)], changes: Value| {
         let headers = [&[("content-type", "application/json")][..], headers].concat();
@@ -115,7 +115,10 @@ async fn several_items_change_together_or_not_at_all() {
         draft.json()["values"],
         json!({"a": 1, "old": {"b": [1, 2]}})
     );
-    let changes = json!([{"op": "add", "path": "/a", "value": 1}, {"op": "add", "path": "/old", "value": {"b": [1, 2]}}]);
+    let changes = json!([
+        {"op": "add", "path": "/a", "value": 1},
+        {"op": "add", "path": "/old", "value": {"b": [1, 2]}}
+    ]);
     assert_eq!(draft.json()["changes"], changes);
     let etag = draft.header("etag");
     let done = edit(
@@ -163,7 +166,7 @@ async fn several_items_change_together_or_not_at_all() {
 
 #[tokio::test]
 async fn a_draft_without_its_edits_is_the_live_release() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put(&format!("{SET}/schema"), r#"{"type":"object"}"#)
@@ -188,7 +191,7 @@ async fn a_draft_without_its_edits_is_the_live_release() {
 
 #[tokio::test]
 async fn a_release_reaches_its_readers_in_one_step() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     put_item(client, "prod", "pool", "50").await;
     client.get(SET).await.problem(404, "config-not-found");
@@ -244,7 +247,7 @@ async fn a_release_reaches_its_readers_in_one_step() {
 
 #[tokio::test]
 async fn layers_lie_upon_each_other() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "base", json!({"a": "base", "b": "base"})).await;
     publish(client, "prod", json!({"b": "prod", "c": "prod"})).await;
@@ -281,7 +284,7 @@ async fn layers_lie_upon_each_other() {
 
 #[tokio::test]
 async fn a_label_moves_and_has_the_revision() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let unlabelled = json!({"changes": {"a": "2"}, "label": null}).to_string();
@@ -344,7 +347,7 @@ async fn a_label_moves_and_has_the_revision() {
 
 #[tokio::test]
 async fn a_schema_is_kept_with_the_release_that_satisfied_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = format!("{SET}/schema");
     let releases = format!("{SET}/releases");
@@ -418,7 +421,7 @@ async fn a_schema_is_kept_with_the_release_that_satisfied_it() {
 
 #[tokio::test]
 async fn a_reader_waits_until_there_is_something_else() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let etag = client.get(SET).await.header("etag").to_owned();
@@ -435,16 +438,16 @@ async fn a_reader_waits_until_there_is_something_else() {
             .await
     });
     publish(client, "base", json!({"b": "1"})).await;
-    let answer = joined(waiting).await;
-    assert_eq!(answer.status, 200);
-    assert!(answer.header("etag").starts_with("\"base:1,prod:1."));
-    assert_eq!(answer.json()["values"], json!({"a": "1", "b": "1"}));
+    let response = joined(waiting).await;
+    assert_eq!(response.status, 200);
+    assert!(response.header("etag").starts_with("\"base:1,prod:1."));
+    assert_eq!(response.json()["values"], json!({"a": "1", "b": "1"}));
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_reader_waits_for_the_first_release() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .get(&format!("{SET}?wait=1ms"))
@@ -462,7 +465,7 @@ async fn a_reader_waits_for_the_first_release() {
 
 #[tokio::test]
 async fn a_secret_is_sealed_where_it_is_kept() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let secret = client
         .call(
@@ -554,9 +557,15 @@ async fn a_secret_is_sealed_where_it_is_kept() {
 
 #[tokio::test]
 async fn flags_are_evaluated_as_openfeature_asks() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    let flag = |on: &str| json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": on});
+    let flag = |on: &str| {
+        json!({
+            "state": "ENABLED",
+            "variants": {"on": true, "off": false},
+            "defaultVariant": on
+        })
+    };
     publish(
         client,
         "prod",
@@ -583,10 +592,10 @@ async fn flags_are_evaluated_as_openfeature_asks() {
     let number = client
         .post(&format!("{flags}/pool"), context)
         .await
-        .expect(422);
+        .expect(400);
     assert_eq!(
         number["errorDetails"],
-        "a flag is an object with `state`, `variants` and `defaultVariant`"
+        "a flag is a boolean, or an object with `state`, `variants` and `defaultVariant`"
     );
     assert_eq!(
         client
@@ -632,18 +641,26 @@ async fn flags_are_evaluated_as_openfeature_asks() {
         true
     );
     // A client that starts the stream at the announced cursor gets the changes before it connected.
-    let mut news = client.events(Method::GET, &stream, &[]).await;
-    assert_eq!(news.next().await.data, json!({"type": "refetchEvaluation"}));
+    let mut update = client.events(Method::GET, &stream, &[]).await;
+    assert_eq!(
+        update.next().await.data,
+        json!({"type": "refetchEvaluation"})
+    );
     member.stop().await;
 }
 
 #[tokio::test]
 async fn flags_go_by_their_rules() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let share = json!({"fractional": [["on", 1], ["off", 1]]});
     let rule = json!({"if": [{"in": [{"var": "zone"}, ["a", "b"]]}, "on", share]});
-    let flag = json!({"state": "ENABLED", "variants": {"on": 1, "off": 0}, "defaultVariant": "off", "targeting": rule});
+    let flag = json!({
+        "state": "ENABLED",
+        "variants": {"on": 1, "off": 0},
+        "defaultVariant": "off",
+        "targeting": rule
+    });
     publish(client, "prod", json!({"checkout": flag})).await;
     let path = format!("{SET}/ofrep/v1/evaluate/flags/checkout");
     let value = async |context: Value| {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Client, Member};
+use crate::support::{Client, RestMember};
 
 const SET: &str = "/v1/configs/shop/prod";
 
@@ -14,7 +14,12 @@ async fn publish(client: Client, request: Value) {
 }
 
 async fn report(client: Client, session: &str, name: &str, version: u64, zone: &str) -> Value {
-    let report = json!({"session": session, "version": version, "status": "applied", "labels": {"zone": zone}});
+    let report = json!({
+        "session": session,
+        "version": version,
+        "status": "applied",
+        "labels": {"zone": zone}
+    });
     client
         .put(&format!("{SET}/clients/{name}"), &report.to_string())
         .await
@@ -23,7 +28,7 @@ async fn report(client: Client, session: &str, name: &str, version: u64, zone: &
 
 #[tokio::test]
 async fn a_client_is_behind_its_own_expected_release() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({})).await;
@@ -88,7 +93,7 @@ async fn a_client_is_behind_its_own_expected_release() {
 
 #[tokio::test]
 async fn a_step_waits_for_nine_in_ten_of_its_clients() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({})).await;
@@ -102,7 +107,11 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
         )
         .await;
     }
-    let steps = json!([{"selector": {"zone": "a"}}, {"selector": {"zone": "none"}, "min_acks": 3}, {"percent": 100}]);
+    let steps = json!([
+        {"selector": {"zone": "a"}},
+        {"selector": {"zone": "none"}, "min_acks": 3},
+        {"percent": 100}
+    ]);
     publish(client, json!({"rollout": {"steps": steps}})).await;
     let rollout = client.get(&format!("{SET}/rollout")).await.expect(200);
     let needed: Vec<_> = rollout["steps"]
@@ -117,7 +126,7 @@ async fn a_step_waits_for_nine_in_ten_of_its_clients() {
 
 #[tokio::test]
 async fn the_first_step_reaches_a_client_even_in_a_small_fleet() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({})).await;
@@ -139,7 +148,7 @@ async fn the_first_step_reaches_a_client_even_in_a_small_fleet() {
 
 #[tokio::test]
 async fn pages_show_one_revision() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     publish(client, json!({})).await;
@@ -170,7 +179,7 @@ async fn pages_show_one_revision() {
 /// A rollout would count the two as one client.
 #[tokio::test]
 async fn two_processes_cannot_report_under_one_name() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({})).await;
     let old = client.session().await;
@@ -201,7 +210,7 @@ async fn two_processes_cannot_report_under_one_name() {
 /// A rollback makes the client report an older release, and operators still look for the reason.
 #[tokio::test]
 async fn a_failure_stays_until_a_newer_release_is_applied() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for _ in 0..3 {
         publish(client, json!({})).await;
@@ -231,7 +240,7 @@ async fn a_failure_stays_until_a_newer_release_is_applied() {
 
 #[tokio::test]
 async fn a_session_reports_only_in_its_namespace() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({})).await;
     let elsewhere = client

@@ -3,11 +3,11 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Client, Member};
+use crate::support::{Client, RestMember, TestResponse};
 
 const SET: &str = "/v1/configs/shop/prod";
 
-async fn publish(client: Client, request: Value) -> Answer {
+async fn publish(client: Client, request: Value) -> TestResponse {
     client
         .post(&format!("{SET}/releases"), &request.to_string())
         .await
@@ -40,7 +40,7 @@ async fn draft(client: Client) -> Value {
 /// Lines 14 to 18 of the acceptance test of the API.
 #[tokio::test]
 async fn a_configuration_is_edited_published_changed_and_taken_back() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let edited = edit(client, json!({"pool.size": 50, "colour": "red"})).await;
     assert_eq!(
@@ -48,7 +48,8 @@ async fn a_configuration_is_edited_published_changed_and_taken_back() {
         [2, 0, 0]
     );
     let missing = client.get(SET).await.problem(404, "config-not-found");
-    let next_step = "nothing is published yet; publish the draft with \"quorate config publish shop/prod\" or POST /v1/configs/shop/prod/releases";
+    let next_step = "nothing is published yet; publish the draft with \"quorate config publish \
+        shop/prod\" or POST /v1/configs/shop/prod/releases";
     assert_eq!(missing["detail"], next_step);
 
     let first = publish(client, json!({"message": "first"}))
@@ -139,7 +140,7 @@ async fn a_configuration_is_edited_published_changed_and_taken_back() {
 
 #[tokio::test]
 async fn the_list_has_counts_for_each_configuration() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let listed = async || client.get("/v1/configs").await.expect(200)["items"][0].clone();
     edit(client, json!({"a": 1, "b": 1})).await;
@@ -153,7 +154,11 @@ async fn the_list_has_counts_for_each_configuration() {
         (&json!(2), &json!(0))
     );
 
-    let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off"});
+    let flag = json!({
+        "state": "ENABLED",
+        "variants": {"on": true, "off": false},
+        "defaultVariant": "off"
+    });
     edit(client, json!({"beta": flag})).await;
     publish(client, json!({"message": "first"}))
         .await
@@ -197,7 +202,7 @@ async fn the_list_has_counts_for_each_configuration() {
 
 #[tokio::test]
 async fn history_outlives_compaction() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for value in ["1", "2", "3"] {
         publish(client, json!({"message": value, "changes": {"a": value}}))
@@ -265,7 +270,7 @@ async fn history_outlives_compaction() {
 
 #[tokio::test]
 async fn changes_refer_to_the_live_release() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"changes": {"a": 1, "b": 1}}))
         .await
@@ -307,7 +312,7 @@ async fn changes_refer_to_the_live_release() {
 
 #[tokio::test]
 async fn a_release_follows_the_one_that_was_meant() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = format!("{SET}/releases");
     let publish_if = async |name: &str, value: &str| {
@@ -330,7 +335,7 @@ async fn a_release_follows_the_one_that_was_meant() {
 
 #[tokio::test]
 async fn exactly_the_reviewed_draft_is_published() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     edit(client, json!({"a": 1, "b": 1})).await;
     let review = async || client.get(&format!("{SET}/draft")).await.expect(200)["revision"].clone();
@@ -369,7 +374,7 @@ async fn exactly_the_reviewed_draft_is_published() {
 /// The third extra check of the acceptance test.
 #[tokio::test]
 async fn a_value_that_a_client_could_not_use_does_not_come_back() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     edit(client, json!({"timeout": 5, "colour": "red"})).await;
     publish(client, json!({})).await.expect(201);
@@ -411,7 +416,7 @@ async fn a_value_that_a_client_could_not_use_does_not_come_back() {
 
 #[tokio::test]
 async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"changes": {"a": 1}}))
         .await
@@ -446,7 +451,7 @@ async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
 
 #[tokio::test]
 async fn one_request_takes_the_place_of_a_rollout() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     edit(client, json!({"checkout": true, "pool": 1})).await;
     publish(client, json!({})).await.expect(201);
@@ -496,7 +501,7 @@ async fn one_request_takes_the_place_of_a_rollout() {
 
 #[tokio::test]
 async fn a_rollout_proceeds_by_the_reports_of_clients() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"changes": {"a": "1"}}))
         .await
@@ -527,7 +532,12 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     assert_eq!(read("&client=web-2").await, json!({"a": "1"}));
     let session = client.session().await;
     let report = async |name: &str, version: u64, status: &str| {
-        let body = json!({"session": session, "version": version, "status": status, "labels": {"zone": "a"}});
+        let body = json!({
+            "session": session,
+            "version": version,
+            "status": status,
+            "labels": {"zone": "a"}
+        });
         client
             .put(&format!("{SET}/clients/{name}"), &body.to_string())
             .await

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
-use crate::support::{Client, Events, Member};
+use crate::support::{Client, Events, RestMember};
 
 const SET: &str = "/v1/configs/shop/prod";
 
@@ -32,7 +32,7 @@ async fn follow(client: Client) -> Events {
 
 #[tokio::test]
 async fn a_step_bakes_before_the_next_begins() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = follow(client).await;
     let session = client.session().await;
@@ -76,7 +76,7 @@ async fn a_step_bakes_before_the_next_begins() {
 
 #[tokio::test]
 async fn a_release_waits_for_its_time_and_can_be_called_off() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = follow(client).await;
     publish(

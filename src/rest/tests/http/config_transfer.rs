@@ -96,7 +96,10 @@ async fn an_import_adds_to_a_draft_or_replaces_it() {
     put(client, &format!("{SET}/draft/a"), b"2").await;
     put(client, &format!("{SET}/draft/d"), b"1").await;
     let dry = import("mode=replace&dry_run=true").await;
-    let changes = json!([{"op": "replace", "path": "/a", "old": "2", "value": "1"}, {"op": "remove", "path": "/d", "old": "1"}]);
+    let changes = json!([
+        {"op": "replace", "path": "/a", "old": "2", "value": "1"},
+        {"op": "remove", "path": "/d", "old": "1"}
+    ]);
     assert_eq!((&dry["changes"], &dry["edited"]), (&changes, &Value::Null));
     assert_eq!(import("mode=merge").await["edited"]["replaced"], 1);
     let draft = async || {

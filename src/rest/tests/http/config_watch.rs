@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Client, EPOCH, Events, Member, seconds};
+use crate::support::{Client, EPOCH, Events, RestMember, seconds};
 
 const SET: &str = "/v1/configs/shop/prod";
 
 async fn publish(client: Client, env: &str, changes: Value) -> i64 {
     let request = json!({"changes": changes}).to_string();
-    let answer = client
+    let response = client
         .post(&format!("/v1/configs/shop/{env}/releases"), &request)
         .await;
-    answer.expect(201);
-    answer.header("revision").parse().expect("a revision")
+    response.expect(201);
+    response.header("revision").parse().expect("a revision")
 }
 
 async fn watch(client: Client, query: &str, headers: &[(&str, &str)]) -> Events {
@@ -45,7 +45,7 @@ fn changes(data: &Value) -> Vec<(&str, &str, &Value)> {
 
 #[tokio::test]
 async fn a_release_is_one_event_for_all_its_changes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let base = publish(client, "base", json!({"a": "base", "b": "base"})).await;
     let first = publish(client, "prod", json!({"b": "1", "c": "1"})).await;
@@ -93,7 +93,7 @@ async fn a_release_is_one_event_for_all_its_changes() {
 
 #[tokio::test]
 async fn a_resumed_stream_has_exactly_the_changes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = publish(client, "prod", json!({"a": "1"})).await;
     let mut expected = Vec::new();
@@ -131,7 +131,7 @@ async fn a_resumed_stream_has_exactly_the_changes() {
 
 #[tokio::test]
 async fn a_cursor_that_compaction_has_passed_is_a_reset() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = publish(client, "prod", json!({"a": "1"})).await;
     let last = publish(client, "prod", json!({"a": "2"})).await;
@@ -166,7 +166,7 @@ async fn a_cursor_that_compaction_has_passed_is_a_reset() {
 
 #[tokio::test]
 async fn a_cursor_of_another_history_is_a_reset() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     for (cursor, reason) in [
@@ -186,7 +186,7 @@ async fn a_cursor_of_another_history_is_a_reset() {
 
 #[tokio::test]
 async fn drafts_and_other_labels_cause_no_events() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
@@ -215,7 +215,7 @@ async fn drafts_and_other_labels_cause_no_events() {
 
 #[tokio::test]
 async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let mut first = watch(client, "client=web-1&client_labels=zone:a", &[]).await;
@@ -251,7 +251,7 @@ async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
 
 #[tokio::test]
 async fn a_slow_client_gets_the_newest_state_once() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = publish(client, "prod", json!({"a": "0"})).await;
     // More than the queue and the buffers of the connection hold.
@@ -267,20 +267,20 @@ async fn a_slow_client_gets_the_newest_state_once() {
         )
         .await;
     }
-    let mut told = vec![id(first)];
+    let mut event = vec![id(first)];
     let mut coalesced = false;
-    while told.last() != Some(&id(last)) {
+    while event.last() != Some(&id(last)) {
         let release = events.expect("release").await;
         coalesced |= release.data["coalesced"] == true;
-        told.push(release.id);
+        event.push(release.id);
     }
-    assert!(coalesced && told.len() < 40, "{told:?}");
+    assert!(coalesced && event.len() < 40, "{event:?}");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn releases_and_events_count_as_followed_keys() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     publish(client, "prod", json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
@@ -303,7 +303,7 @@ async fn releases_and_events_count_as_followed_keys() {
 
 #[tokio::test]
 async fn lines_of_json_are_the_same_events() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = publish(client, "prod", json!({"a": "1"})).await;
     let mut lines = watch(client, "", &[("accept", "application/x-ndjson")]).await;
@@ -317,11 +317,11 @@ async fn lines_of_json_are_the_same_events() {
 
 #[tokio::test]
 async fn a_stopping_member_sends_goaway_with_a_delay() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
-    member.begin_to_stop();
+    member.begin_shutdown();
     let goaway = events.expect("goaway").await;
     assert!(
         seconds(&goaway.data["retry_after"]) <= 3.0,

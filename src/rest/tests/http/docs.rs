@@ -13,7 +13,7 @@ use crate::support::RestMember;
 const ROLLOUT: &str =
     r#"{"changes":{"pool.size":60},"rollout":{"steps":[{"percent":100,"min_acks":1}]}}"#;
 
-/// Fencing tokens and loans of messages have no fixed examples: they come from the last answer that
+/// Fencing tokens and delivery ids have no fixed examples: they come from the last response that
 /// has one.
 #[tokio::test]
 async fn every_write_succeeds_with_the_values_that_the_page_fills_in() {

@@ -513,7 +513,7 @@ async fn the_first_event_of_a_stream_counts_for_the_user() {
     let member = RestMember::start().await;
     let path = format!("{SHARDS}/events");
     forge_leader(&member, vec![b'v'; 100_000], Vec::new()).await;
-    // The limit has room for the request, and the keys then exceed it.
+    // The limit leaves capacity for the request, and the keys then exceed it.
     let most = member
         .handle()
         .reserve_followed(

@@ -1,12 +1,12 @@
-//! Records that a tenant has forged through the etcd API: no answer grows without a bound.
+//! Records that a tenant has forged through the etcd API: no response grows without a bound.
 
 use model::{Identity, Op, PutRequest, TxnRequest};
 use serde_json::{Value, json};
 
-use crate::support::Member;
+use crate::support::RestMember;
 
 /// Writes a key below the default namespace.
-async fn forge(member: &Member, key: &str, value: &str) {
+async fn forge(member: &RestMember, key: &str, value: &str) {
     let key = format!("/default/{key}").into();
     let value = value.to_owned().into();
     let success = vec![Op::Put(PutRequest {
@@ -42,7 +42,7 @@ fn length(list: &Value) -> usize {
 }
 
 /// The numbers of entries in `field` on all pages. `path` has a query.
-async fn pages(member: &Member, path: &str, field: &str) -> Vec<usize> {
+async fn pages(member: &RestMember, path: &str, field: &str) -> Vec<usize> {
     let mut lengths = Vec::new();
     let mut next = path.to_owned();
     loop {
@@ -57,7 +57,7 @@ async fn pages(member: &Member, path: &str, field: &str) -> Vec<usize> {
 
 #[tokio::test]
 async fn a_record_that_is_too_large_is_unreadable() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     forge(
         &member,
         "locks/x/1f",
@@ -80,7 +80,7 @@ async fn a_record_that_is_too_large_is_unreadable() {
 
 #[tokio::test]
 async fn the_largest_records_of_the_api_are_readable() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let labels = (0..64).map(|label| {
         (
             format!("{label:02}{}", "\"".repeat(230)),
@@ -114,7 +114,7 @@ async fn the_largest_records_of_the_api_are_readable() {
 
 #[tokio::test]
 async fn a_page_of_large_claims_ends_early() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let record = format!(r#"{{"meta":{{"m":{}}}}}"#, objects(2000));
     for number in 1..=10 {
         forge(&member, &format!("locks/x/{number}"), &record).await;
@@ -133,7 +133,7 @@ async fn a_page_of_large_claims_ends_early() {
 
 #[tokio::test]
 async fn lists_of_large_values_end_early() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for key in ["a/1", "b/1", "c/1", "c/2", "c/3", "c/4"] {
         forge(&member, &format!("elections/{key}"), &control_characters()).await;
     }
@@ -161,7 +161,7 @@ async fn lists_of_large_values_end_early() {
 
 #[tokio::test]
 async fn a_group_shows_a_part_of_its_large_members() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for number in 1..=9 {
         forge(
             &member,
@@ -177,7 +177,7 @@ async fn a_group_shows_a_part_of_its_large_members() {
 
 #[tokio::test]
 async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for key in ["a", "b"] {
         forge(
             &member,
@@ -218,8 +218,8 @@ async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
 }
 
 #[tokio::test]
-async fn exports_count_schemas_and_imports_count_their_answers() {
-    let member = Member::start().await;
+async fn exports_count_schemas_and_imports_count_their_responses() {
+    let member = RestMember::start().await;
     // The estimate does not need valid JSON, so the test does not spend time on parsing.
     forge(&member, "config/other/prod/schema", &"{".repeat(500_000)).await;
     member

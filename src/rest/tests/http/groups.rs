@@ -2,13 +2,13 @@
 
 use http::Method;
 
-use crate::support::Member;
+use crate::support::RestMember;
 
 const WORKERS: &str = "/v1/groups/workers";
 
 #[tokio::test]
 async fn each_event_has_all_members() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = client
         .events(Method::GET, &format!("{WORKERS}/events"), &[])
@@ -93,23 +93,23 @@ async fn each_event_has_all_members() {
 
 #[tokio::test]
 async fn a_session_that_is_opened_for_a_member_ends_with_the_membership() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let members = format!("{WORKERS}/members");
-    let answer = client.post(&members, r#"{"ttl":"1m","value":"a"}"#).await;
-    let joined = answer.expect(201);
+    let response = client.post(&members, r#"{"ttl":"1m","value":"a"}"#).await;
+    let joined = response.expect(201);
     assert_eq!(
         (&joined["group"], &joined["value"], &joined["ttl"]),
         (&"workers".into(), &"a".into(), &"60s".into())
     );
     let session = joined["session"].as_str().expect("a session");
-    assert_eq!(answer.header("location"), format!("{members}/{session}"));
+    assert_eq!(response.header("location"), format!("{members}/{session}"));
     let group = client.get(WORKERS).await.expect(200);
     assert_eq!(
         (&group["size"], &group["members"][0]["create_revision"]),
         (&1.into(), &joined["create_revision"])
     );
-    client.delete(answer.header("location")).await.expect(204);
+    client.delete(response.header("location")).await.expect(204);
     client
         .get(&format!("/v1/sessions/{session}"))
         .await

@@ -6,11 +6,11 @@ use http::Method;
 use model::{Identity, KeyRange, LeaseId, RangeRequest};
 use node::{ClaimRequest, SessionRequest};
 
-use crate::support::{Answer, Client, KEEP, Member, joined};
+use crate::support::{Client, KEEP, RestMember, TestResponse, joined};
 
 const ORDERS: &str = "/v1/locks/orders";
 
-async fn call(client: Client, method: Method, path: &str, document: &'static str) -> Answer {
+async fn call(client: Client, method: Method, path: &str, document: &'static str) -> TestResponse {
     client
         .call(
             method,
@@ -23,8 +23,8 @@ async fn call(client: Client, method: Method, path: &str, document: &'static str
 
 /// The second request can arrive at another member: the log, through which both go, decides.
 #[tokio::test]
-async fn a_place_that_another_request_has_reported_is_kept() {
-    let member = Member::start().await;
+async fn a_position_that_another_request_has_reported_is_kept() {
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put(&format!("{ORDERS}/claims/{}", client.session().await), "")
@@ -54,7 +54,7 @@ async fn a_place_that_another_request_has_reported_is_kept() {
 
 #[tokio::test]
 async fn an_unreported_place_is_released() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let lease = LeaseId::new(i64::from_str_radix(&client.session().await, 16).unwrap());
@@ -66,19 +66,19 @@ async fn an_unreported_place_is_released() {
     let claim = handle.locks().claim(
         Identity::default(),
         ClaimRequest {
-            keep_place: false,
+            keep_position: false,
             ..lock
         },
     );
     assert!(futures::poll!(pin!(claim)).is_pending());
     let next = format!("{ORDERS}/claims/{}", client.session().await);
-    client.put(&next, r#"{"wait":"20s"}"#).await.expect(201);
+    client.put(&next, r#"{"wait":"1m"}"#).await.expect(201);
     member.stop().await;
 }
 
 #[tokio::test]
-async fn a_question_about_a_past_claim_ends_no_later_one() {
-    let member = Member::start().await;
+async fn a_request_about_a_past_claim_ends_no_later_one() {
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let holder = client.session().await;
@@ -115,7 +115,7 @@ async fn a_question_about_a_past_claim_ends_no_later_one() {
 
 #[tokio::test]
 async fn a_session_lives_as_long_as_a_request_waits_for_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let holds = format!("{ORDERS}/claims/{}", client.session().await);
     client.put(&holds, "").await.expect(201);
@@ -135,7 +135,7 @@ async fn a_session_lives_as_long_as_a_request_waits_for_it() {
     client.put(&polled, KEEP).await.expect(202);
     let waiting = tokio::spawn(async move { client.put(&path, r#"{"wait":"1m"}"#).await });
     client.until_waiting("orders", 2).await;
-    let document = r#"{"ttl":"3s","wait":"1m","keep_place":true}"#;
+    let document = r#"{"ttl":"3s","wait":"1m","keep_position":true}"#;
     let opened =
         tokio::spawn(async move { client.post(&format!("{ORDERS}/claims"), document).await });
     assert_eq!(
@@ -160,7 +160,7 @@ async fn a_session_lives_as_long_as_a_request_waits_for_it() {
 
 #[tokio::test]
 async fn a_session_that_holds_twice_has_one_token_and_releases_with_the_last_hold() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = format!("{ORDERS}/claims/{}", client.session().await);
     let first = client.put(&path, r#"{"hold":"outer"}"#).await.expect(201);
@@ -189,7 +189,7 @@ async fn a_session_that_holds_twice_has_one_token_and_releases_with_the_last_hol
 
 #[tokio::test]
 async fn a_claim_can_change_its_metadata() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let path = format!("{ORDERS}/claims/{}", client.session().await);
     call(client, Method::PATCH, &path, r#"{"meta":{"pod":"b"}}"#)
@@ -230,7 +230,7 @@ async fn a_claim_can_change_its_metadata() {
 
 #[tokio::test]
 async fn a_session_gets_the_reason_for_which_another_client_broke_its_claim() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     let path = format!("{ORDERS}/claims/{session}");
@@ -268,7 +268,7 @@ async fn a_session_gets_the_reason_for_which_another_client_broke_its_claim() {
 
 #[tokio::test]
 async fn a_poll_returns_with_a_change_and_not_before() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = format!("{ORDERS}/claims/{}", client.session().await);
     let second = format!("{ORDERS}/claims/{}", client.session().await);
@@ -289,7 +289,7 @@ async fn a_poll_returns_with_a_change_and_not_before() {
         client
             .call(
                 Method::GET,
-                &format!("{path}?wait=30s"),
+                &format!("{path}?wait=1m"),
                 &[("if-none-match", tag.as_str())],
                 "",
             )
@@ -302,7 +302,7 @@ async fn a_poll_returns_with_a_change_and_not_before() {
 
 #[tokio::test]
 async fn k03_a_holder_that_was_paused_cannot_write_what_its_lock_guards() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -369,7 +369,7 @@ fn by_key(session: &str) -> RangeRequest {
 
 #[tokio::test]
 async fn every_write_can_depend_on_a_lock() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let token = client
         .post(&format!("{ORDERS}/claims"), r#"{"ttl":"60s"}"#)
@@ -438,7 +438,7 @@ async fn every_write_can_depend_on_a_lock() {
 /// A client that sends the header relies on it.
 #[tokio::test]
 async fn no_operation_ignores_if_lock() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let api = client.get("/openapi.json").await.expect(200);
     for (path, item) in api["paths"].as_object().expect("paths") {
@@ -462,10 +462,10 @@ async fn no_operation_ignores_if_lock() {
                 takes_it |= name == "If-Lock";
             }
             let method: Method = method.to_ascii_uppercase().parse().expect("a method");
-            let answer = client
+            let response = client
                 .call(method.clone(), &url, &[("if-lock", "malformed")], "")
                 .await;
-            let detail = answer.problem(400, "invalid-request")["detail"].to_string();
+            let detail = response.problem(400, "invalid-request")["detail"].to_string();
             let expected = if takes_it {
                 "If-Lock must have the form"
             } else {

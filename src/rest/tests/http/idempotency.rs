@@ -24,7 +24,7 @@ async fn post(client: Client, key: &str, path: &str, document: &str) -> TestResp
         .await
 }
 
-/// If a client could end the lease of the stored answers, requests would be executed twice.
+/// If a client could end the lease of the stored responses, requests would be executed twice.
 #[tokio::test]
 async fn no_client_touches_the_lease_that_keeps_the_responses() {
     let member = RestMember::start().await;
@@ -110,7 +110,7 @@ async fn no_client_touches_the_lease_that_keeps_the_responses() {
     member.stop().await;
 }
 
-/// A lost answer leaves the client in doubt about the effect.
+/// A lost response leaves the client in doubt about the effect.
 #[tokio::test]
 async fn a_repeated_request_has_one_effect_and_one_response() {
     let member = RestMember::start().await;
@@ -176,7 +176,7 @@ async fn a_repeated_request_has_one_effect_and_one_response() {
     member.stop().await;
 }
 
-/// Root can rewrite the stored answers, and so can every client without authentication.
+/// Root can rewrite the stored responses, and so can every client without authentication.
 #[tokio::test]
 async fn a_kept_response_that_does_not_fit_the_request_is_refused() {
     let member = RestMember::start().await;
@@ -242,7 +242,7 @@ async fn a_kept_response_that_does_not_fit_the_request_is_refused() {
     member.stop().await;
 }
 
-/// Only the lost answer had the session's id, so the client cannot ask for the session.
+/// Only the lost response had the session's id, so the client cannot ask for the session.
 #[tokio::test]
 async fn a_position_with_a_session_of_its_own_is_shown_as_it_stands() {
     let member = RestMember::start().await;
@@ -287,7 +287,7 @@ async fn a_position_with_a_session_of_its_own_is_shown_as_it_stands() {
     member.stop().await;
 }
 
-/// A released place must not reappear as held.
+/// A released claim must not reappear as held.
 #[tokio::test]
 async fn a_claim_that_was_refused_is_tried_again_under_its_key() {
     let member = RestMember::start().await;
@@ -387,8 +387,8 @@ async fn a_refusal_is_no_response_to_keep() {
     member.stop().await;
 }
 
-/// A client that disconnected can still get the message that it has taken, but not after its loan
-/// has ended.
+/// A client that disconnected can still get the message that it has taken, but not after its
+/// delivery has ended.
 #[tokio::test]
 async fn a_consumer_that_lost_the_response_finds_its_message() {
     let member = RestMember::start().await;
@@ -438,7 +438,13 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
 async fn a_repetition_ignores_later_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    let draft = |value: i32| json!({"sets": [{"app": "shop", "env": "prod", "values": {"a": value.to_string()}}]});
+    let draft = |value: i32| {
+        json!({"sets": [{
+            "app": "shop",
+            "env": "prod",
+            "values": {"a": value.to_string()}
+        }]})
+    };
     let imported = post(
         client,
         "import",

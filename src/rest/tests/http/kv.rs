@@ -4,14 +4,14 @@ use http::Method;
 use model::{Identity, LeaseId, Revision};
 use serde_json::json;
 
-use crate::support::{EPOCH, Member, joined};
+use crate::support::{EPOCH, RestMember, joined};
 
 const KEY: &str = "/v1/kv/app/color";
 const JSON: (&str, &str) = ("accept", "application/json");
 
 #[tokio::test]
 async fn stored_bytes_stay_bytes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let value: Vec<u8> = (0..=255).collect();
     let written = client
@@ -39,7 +39,7 @@ async fn stored_bytes_stay_bytes() {
 
 #[tokio::test]
 async fn a_document_has_revisions_and_lease() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     client.call(Method::PUT, KEY, &[], "blue").await.expect(201);
@@ -83,7 +83,7 @@ async fn a_document_has_revisions_and_lease() {
 
 #[tokio::test]
 async fn a_key_can_expire() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let put = async |query: &str, header: (&str, &str)| {
         client
@@ -97,9 +97,6 @@ async fn a_key_can_expire() {
         (&true.into(), &"2s".into()),
         "raised to the shortest TTL"
     );
-    put("?ttl=30s", ("if-none-match", "*"))
-        .await
-        .problem(412, "version-conflict");
     put("?ttl=30s&session=1f", JSON)
         .await
         .problem(400, "invalid-request");
@@ -114,6 +111,9 @@ async fn a_key_can_expire() {
     gone.problem(404, "key-not-found");
 
     let limited = put("?ttl=30s", JSON).await.expect(201);
+    put("?ttl=30s", ("if-none-match", "*"))
+        .await
+        .problem(412, "version-conflict");
     let document = client
         .call(Method::GET, "/v1/kv/cache", &[JSON], "")
         .await
@@ -148,7 +148,7 @@ async fn a_key_can_expire() {
 
 #[tokio::test]
 async fn conditions_hold_or_nothing_is_written() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let put = async |header: (&str, &str), value: &'static str| {
         client.call(Method::PUT, KEY, &[header], value).await
@@ -220,7 +220,7 @@ async fn conditions_hold_or_nothing_is_written() {
 
 #[tokio::test]
 async fn a_list_is_a_snapshot_with_the_cursor_for_a_watch() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for number in 0..5 {
         client
@@ -271,8 +271,8 @@ async fn a_list_is_a_snapshot_with_the_cursor_for_a_watch() {
 }
 
 #[tokio::test]
-async fn a_level_of_the_tree_has_keys_and_folders() {
-    let member = Member::start().await;
+async fn a_cluster_version_of_the_tree_has_keys_and_folders() {
+    let member = RestMember::start().await;
     let client = member.client;
     for key in ["a/x/1", "a/x/2/3", "a/y", "a/z/1", "a", "b/1"] {
         client
@@ -341,7 +341,7 @@ async fn a_level_of_the_tree_has_keys_and_folders() {
 
 #[tokio::test]
 async fn compacted_revisions_are_gone() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client
         .call(Method::PUT, "/v1/kv/a", &[], "1")
@@ -378,7 +378,7 @@ async fn compacted_revisions_are_gone() {
 
 #[tokio::test]
 async fn head_is_get_without_the_body() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     member
         .client
         .call(Method::PUT, KEY, &[], "blue")
@@ -394,7 +394,7 @@ async fn head_is_get_without_the_body() {
 
 #[tokio::test]
 async fn a_reader_sees_no_less_than_it_saw_elsewhere() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let written = client.call(Method::PUT, KEY, &[], "1").await.expect(201)["mod_revision"]
         .as_i64()
@@ -420,7 +420,7 @@ async fn a_reader_sees_no_less_than_it_saw_elsewhere() {
 
 #[tokio::test]
 async fn a_long_poll_ends_with_the_next_change() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = tokio::spawn(async move { client.get(&format!("{KEY}?wait=5m")).await });
     let written = client.call(Method::PUT, KEY, &[], "1").await;

@@ -2,14 +2,14 @@
 
 use http::Method;
 
-use crate::support::{Member, joined};
+use crate::support::{RestMember, joined};
 
 const LATCH: &str = "/v1/latches/start";
 const COUNTER: &str = "/v1/counters/stock";
 
 #[tokio::test]
 async fn an_open_latch_lets_waiting_clients_continue() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client.get(LATCH).await.problem(404, "not-found");
     client
@@ -58,7 +58,7 @@ async fn an_open_latch_lets_waiting_clients_continue() {
 
 #[tokio::test]
 async fn a_latch_that_is_taken_away_is_not_an_open_one() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client.put(LATCH, r#"{"count":1}"#).await.expect(201);
     let waiting = tokio::spawn(async move { client.get(&format!("{LATCH}?wait=1m")).await });
@@ -80,7 +80,7 @@ async fn a_latch_that_is_taken_away_is_not_an_open_one() {
 
 #[tokio::test]
 async fn a_counter_is_added_to_within_bounds() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let zero = client.get(COUNTER).await;
     assert_eq!(
@@ -128,16 +128,16 @@ async fn a_counter_is_added_to_within_bounds() {
 
 #[tokio::test]
 async fn a_counter_is_set_where_it_was_expected() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let set = move |header: Option<(&'static str, String)>, document: &'static str| async move {
         let mut headers = vec![("content-type", "application/json")];
         headers.extend(header.as_ref().map(|(name, value)| (*name, value.as_str())));
         client.call(Method::PUT, COUNTER, &headers, document).await
     };
-    let answer = set(Some(("if-none-match", "*".to_owned())), r#"{"value":5}"#).await;
-    answer.expect(200);
-    let tag = answer.header("etag").to_owned();
+    let response = set(Some(("if-none-match", "*".to_owned())), r#"{"value":5}"#).await;
+    response.expect(200);
+    let tag = response.header("etag").to_owned();
     let conflict = set(Some(("if-none-match", "*".to_owned())), r#"{"value":6}"#)
         .await
         .problem(412, "version-conflict");

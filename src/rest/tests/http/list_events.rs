@@ -6,7 +6,7 @@ use http::Method;
 use model::{Identity, LeaseId, Op, PutRequest, Revision, TxnRequest};
 use serde_json::{Value, json};
 
-use crate::support::{Client, Event, Events, Issuer, KEEP, Member, log_in, secured};
+use crate::support::{Client, Event, Events, Issuer, KEEP, RestMember, log_in, secured};
 
 async fn follow(client: Client, query: &str) -> Events {
     client
@@ -46,7 +46,7 @@ fn names(items: &Value) -> Vec<&str> {
 
 #[tokio::test]
 async fn a_list_of_locks_is_followed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let second = client.session().await;
@@ -91,7 +91,7 @@ async fn a_list_of_locks_is_followed() {
 
 #[tokio::test]
 async fn elections_and_sessions_are_followed_as_well() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut elections = follow(client, "kind=elections").await;
     let mut sessions = follow(client, "kind=sessions").await;
@@ -103,9 +103,9 @@ async fn elections_and_sessions_are_followed_as_well() {
         .await
         .expect(201);
     let session = opened["id"].as_str().expect("a text");
-    let told = change(&mut sessions).await;
+    let event = change(&mut sessions).await;
     assert_eq!(
-        (names(&told.data["items"]), &told.data["items"][0]["id"]),
+        (names(&event.data["items"]), &event.data["items"][0]["id"]),
         (vec!["billing-7"], &opened["id"])
     );
     client
@@ -131,7 +131,7 @@ async fn elections_and_sessions_are_followed_as_well() {
 
 #[tokio::test]
 async fn a_long_list_comes_in_parts_and_changes_are_gathered() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let handle = member.handle();
     let (_, lease, _) = handle
         .leases()
@@ -172,13 +172,13 @@ async fn a_long_list_comes_in_parts_and_changes_are_gathered() {
     assert_eq!(listed, expected);
 
     take(600..2000).await;
-    let mut told = BTreeSet::new();
+    let mut notice = BTreeSet::new();
     let mut count = 0;
-    while told.len() < 1400 {
+    while notice.len() < 1400 {
         let event = change(&mut events).await;
         let items = names(&event.data["items"]);
         assert!(items.len() <= 500);
-        told.extend(items.into_iter().map(str::to_owned));
+        notice.extend(items.into_iter().map(str::to_owned));
         count += 1;
     }
     assert!(count < 70, "fewer events than revisions: {count}");
@@ -187,7 +187,7 @@ async fn a_long_list_comes_in_parts_and_changes_are_gathered() {
 
 #[tokio::test]
 async fn many_unsent_names_count_for_the_user() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let handle = member.handle();
     let mut events = follow(member.client, "kind=locks").await;
     events.expect("snapshot").await;
@@ -228,7 +228,7 @@ async fn many_unsent_names_count_for_the_user() {
 
 #[tokio::test]
 async fn a_cursor_that_is_of_no_use_begins_the_list_again() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     client
@@ -274,7 +274,7 @@ async fn a_cursor_that_is_of_no_use_begins_the_list_again() {
 #[tokio::test]
 async fn a_list_requires_the_permission_to_read_it() {
     let issuer = Issuer::of("default");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let get = async |token: &str, path: &str| {
         client

@@ -3,7 +3,7 @@
 use http::Method;
 use model::{Identity, LeaseId};
 
-use crate::support::{Client, Events, KEEP, Member, joined};
+use crate::support::{Client, Events, KEEP, RestMember, joined};
 
 const ORDERS: &str = "/v1/locks/orders";
 
@@ -13,7 +13,7 @@ async fn open(client: Client, document: &str) -> String {
 }
 
 /// Lets a session expire, as if its client had died.
-fn let_end(member: &Member, session: &str) {
+fn let_end(member: &RestMember, session: &str) {
     let lease = LeaseId::new(i64::from_str_radix(session, 16).expect("an id"));
     drop(
         member
@@ -34,7 +34,7 @@ async fn follow(client: Client, session: &str) -> Events {
 
 #[tokio::test]
 async fn a_lock_whose_holder_died_is_granted_when_its_delay_is_over() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let waiting = client.session().await;
     let dying = open(client, r#"{"ttl":"60s","lock_delay":"1s"}"#).await;
@@ -56,7 +56,7 @@ async fn a_lock_whose_holder_died_is_granted_when_its_delay_is_over() {
 
 #[tokio::test]
 async fn a_dead_holder_holds_nothing_and_its_lock_can_be_freed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let waiting = format!("{ORDERS}/claims/{}", client.session().await);
     let dying = open(client, r#"{"ttl":"60s","lock_delay":"60s"}"#).await;
@@ -93,7 +93,7 @@ async fn a_dead_holder_holds_nothing_and_its_lock_can_be_freed() {
         .delete(&format!("{path}?force=true"))
         .await
         .expect(204);
-    let granted = client.get(&format!("{waiting}?wait=20s")).await.expect(200);
+    let granted = client.get(&format!("{waiting}?wait=1m")).await.expect(200);
     assert_eq!(granted["state"], "held");
     member.stop().await;
 }

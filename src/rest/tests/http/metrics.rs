@@ -1,15 +1,16 @@
 //! Metrics of the REST API.
 
 use http::Method;
+use testkit::Poller;
 use tokio::time::Instant;
 
-use crate::support::{Client, Member, PATIENCE, joined};
+use crate::support::{Client, RestMember, joined};
 
 const CLAIM: &str = r#"method="PUT",route="/v1/locks/{name}/claims/{session}""#;
 
 async fn page(client: Client) -> String {
-    let answer = client.ask(Method::GET, "/metrics", &[], "").await;
-    String::from_utf8(answer.body.into()).expect("text")
+    let response = client.send_request(Method::GET, "/metrics", &[], "").await;
+    String::from_utf8(response.body.into()).expect("text")
 }
 
 /// The value of a series, if it exists.
@@ -22,22 +23,21 @@ fn number(page: &str, series: &str) -> Option<f64> {
 
 /// Returns when a series has this value.
 async fn until(client: Client, series: &str, expected: f64) {
-    let deadline = Instant::now() + PATIENCE;
+    let poller = Poller::start();
     loop {
         let page = page(client).await;
         if number(&page, series).is_some_and(|number| (number - expected).abs() < 0.5) {
             return;
         }
-        assert!(
-            Instant::now() < deadline,
-            "{series} shall be {expected}\n{page}"
-        );
+        poller
+            .wait(&format!("{series} shall be {expected}\n{page}"))
+            .await;
     }
 }
 
 #[tokio::test]
 async fn a_request_that_waits_for_a_lock_is_not_slow() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let claim = async || format!("/v1/locks/orders/claims/{}", client.session().await);
     let holds = claim().await;
@@ -81,7 +81,7 @@ async fn a_request_that_waits_for_a_lock_is_not_slow() {
 
 #[tokio::test]
 async fn no_name_that_a_client_chose_is_a_label() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .get("/v1/ns/zebra/sessions/1f")

@@ -2,8 +2,9 @@
 
 use http::Method;
 use serde_json::Value;
+use testkit::Poller;
 
-use crate::support::{Answer, Client, Member, PATIENCE, joined};
+use crate::support::{Client, RestMember, TestResponse, joined};
 
 const JOBS: &str = "/v1/queues/jobs";
 
@@ -17,34 +18,37 @@ async fn send(client: Client, text: &'static str) -> Value {
         .expect(201)
 }
 
-async fn take(client: Client, document: &str) -> Answer {
+async fn take(client: Client, document: &str) -> TestResponse {
     client.post(&format!("{JOBS}/claims"), document).await
 }
 
-fn claim(loan: &Value) -> String {
-    format!("{JOBS}/claims/{}", loan["claim"].as_str().expect("a text"))
+fn claim(delivery: &Value) -> String {
+    format!(
+        "{JOBS}/claims/{}",
+        delivery["claim"].as_str().expect("a text")
+    )
 }
 
 async fn until(client: Client, is_so: impl Fn(&Value) -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let poller = Poller::start();
     loop {
         let state = client.get(JOBS).await.expect(200);
         if is_so(&state) {
             return;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{state}");
+        poller.wait(&state.to_string()).await;
     }
 }
 
 #[tokio::test]
 async fn messages_are_taken_in_order_and_settled() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     take(client, TTL).await.expect(204);
     let sent = send(client, "one").await;
     send(client, "two").await;
-    let answer = take(client, TTL).await;
-    let first = answer.expect(201);
+    let response = take(client, TTL).await;
+    let first = response.expect(201);
     assert_eq!(
         (&first["value"], &first["attempt"]),
         (&"one".into(), &1.into())
@@ -54,14 +58,14 @@ async fn messages_are_taken_in_order_and_settled() {
         (&"60s".into(), &"40s".into())
     );
     assert_eq!(
-        (&first["message"], answer.header("location")),
+        (&first["message"], response.header("location")),
         (&sent["message"], &*claim(&first))
     );
     let second = take(client, TTL).await.expect(201);
     assert!(second["token"].as_i64() > first["token"].as_i64());
     let state = client.get(JOBS).await.expect(200);
     assert_eq!(
-        (&state["messages"], &state["on_loan"], &state["delayed"]),
+        (&state["messages"], &state["in_flight"], &state["delayed"]),
         (&2.into(), &2.into(), &0.into())
     );
     client.delete(&claim(&first)).await.expect(204);
@@ -89,7 +93,7 @@ async fn messages_are_taken_in_order_and_settled() {
 
 #[tokio::test]
 async fn a_message_comes_back_when_its_consumer_ends() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     send(client, "job").await;
@@ -119,8 +123,8 @@ async fn a_message_comes_back_when_its_consumer_ends() {
 }
 
 #[tokio::test]
-async fn a_loan_ends_by_itself() {
-    let member = Member::start().await;
+async fn a_delivery_ends_by_itself() {
+    let member = RestMember::start().await;
     let client = member.client;
     send(client, "job").await;
     take(client, r#"{"ttl":"1s"}"#).await.expect(201);
@@ -161,7 +165,7 @@ async fn a_loan_ends_by_itself() {
 
 #[tokio::test]
 async fn each_message_goes_to_one_waiting_consumer() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let consumers: Vec<_> = (0..6)
         .map(|_| {
@@ -194,7 +198,7 @@ async fn each_message_goes_to_one_waiting_consumer() {
 
 #[tokio::test]
 async fn a_consumer_that_hangs_up_takes_nothing() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let waiting = tokio::spawn(async move { take(client, r#"{"ttl":"1m","wait":"1m"}"#).await });
     while member.handle().watch_counters().watchers.get() == 0 {
@@ -212,7 +216,7 @@ async fn a_consumer_that_hangs_up_takes_nothing() {
 
 #[tokio::test]
 async fn a_message_becomes_a_dead_letter_after_too_many_attempts() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let set = client.put(JOBS, r#"{"max_attempts":1}"#).await.expect(200);
     assert_eq!(
@@ -220,9 +224,9 @@ async fn a_message_becomes_a_dead_letter_after_too_many_attempts() {
         (&1.into(), &"jobs.dead".into())
     );
     send(client, "poison").await;
-    let loan = take(client, TTL).await.expect(201);
+    let delivery = take(client, TTL).await.expect(201);
     client
-        .post(&format!("{}/nack", claim(&loan)), r#"{"delay":"1s"}"#)
+        .post(&format!("{}/nack", claim(&delivery)), r#"{"delay":"1s"}"#)
         .await
         .expect(204);
     until(client, |state| state["delayed"] == 0).await;
@@ -233,7 +237,7 @@ async fn a_message_becomes_a_dead_letter_after_too_many_attempts() {
         .expect(201);
     assert_eq!(
         (&dead["value"], &dead["message"]),
-        (&"poison".into(), &loan["message"])
+        (&"poison".into(), &delivery["message"])
     );
     assert!(
         client
@@ -248,7 +252,7 @@ async fn a_message_becomes_a_dead_letter_after_too_many_attempts() {
 
 #[tokio::test]
 async fn invalid_requests_are_refused() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for document in [
         r#"{"session":"1","ttl":"1m"}"#,
@@ -267,9 +271,9 @@ async fn invalid_requests_are_refused() {
         .call(Method::POST, &format!("{JOBS}/messages?delay=x"), &[], "m")
         .await
         .problem(400, "invalid-request");
-    for loan in ["x", ".1", "1.0", "1.x"] {
+    for delivery in ["x", ".1", "1.0", "1.x"] {
         client
-            .delete(&format!("{JOBS}/claims/{loan}"))
+            .delete(&format!("{JOBS}/claims/{delivery}"))
             .await
             .problem(400, "invalid-request");
     }

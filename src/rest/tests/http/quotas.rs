@@ -3,8 +3,9 @@
 use http::Method;
 use model::{Identity, Quota, SetQuota};
 use serde_json::{Value, json};
+use testkit::Poller;
 
-use crate::support::{Client, Issuer, Member, secured};
+use crate::support::{Client, Issuer, RestMember, secured};
 use crate::tenants::User;
 
 async fn set(client: Client, namespace: &str, quota: &Value) -> Value {
@@ -19,7 +20,7 @@ async fn set(client: Client, namespace: &str, quota: &Value) -> Value {
 
 #[tokio::test]
 async fn a_tenant_is_limited_by_its_quota_and_gets_advice() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     client
         .put("/v1/ns/pay/counters/a", r#"{"value":1}"#)
@@ -52,7 +53,7 @@ async fn a_tenant_is_limited_by_its_quota_and_gets_advice() {
     let headers = [("content-type", "application/json")];
     assert_eq!(
         client
-            .ask(Method::POST, "/v3/kv/put", &headers, put)
+            .send_request(Method::POST, "/v3/kv/put", &headers, put)
             .await
             .status,
         429
@@ -90,7 +91,7 @@ async fn a_tenant_is_limited_by_its_quota_and_gets_advice() {
 
 #[tokio::test]
 async fn headers_have_the_write_rate_without_keepalives() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     set(
@@ -134,7 +135,7 @@ async fn headers_have_the_write_rate_without_keepalives() {
 
 #[tokio::test]
 async fn streams_and_waiters_are_counted_while_they_last() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     set(client, "default", &json!({"streams": 1, "waiters": 0})).await;
     let path = "/v1/elections/a/events";
@@ -155,19 +156,21 @@ async fn streams_and_waiters_are_counted_while_they_last() {
         json!(["waiters"])
     );
     drop(first);
-    let deadline = tokio::time::Instant::now() + crate::support::PATIENCE;
-    while client.ask(Method::HEAD, path, &[], "").await.status == 429 {
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "the slot has to become free"
-        );
+    let poller = Poller::start();
+    while client
+        .send_request(Method::HEAD, path, &[], "")
+        .await
+        .status
+        == 429
+    {
+        poller.wait("the slot has to become free").await;
     }
     member.stop().await;
 }
 
 #[tokio::test]
 async fn namespaces_are_found_by_their_keys() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     for key in [
         "/pay-old/a",
@@ -218,7 +221,7 @@ async fn namespaces_are_found_by_their_keys() {
 /// Taking a message writes one more key, but it is the way to free space.
 #[tokio::test]
 async fn a_queue_is_emptied_although_its_namespace_is_full() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     set(client, "pay", &json!({"keys": 4})).await;
     let jobs = "/v1/ns/pay/queues/jobs";
@@ -233,14 +236,14 @@ async fn a_queue_is_emptied_although_its_namespace_is_full() {
     }
     assert!(sent > 0);
     for _ in 0..sent {
-        let loan = client
+        let delivery = client
             .post(&format!("{jobs}/claims"), r#"{"ttl":"1m"}"#)
             .await
             .expect(201);
         client
             .delete(&format!(
                 "{jobs}/claims/{}",
-                loan["claim"].as_str().expect("a text")
+                delivery["claim"].as_str().expect("a text")
             ))
             .await
             .expect(204);
@@ -272,9 +275,9 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
         .expect("the cluster may");
     let count = r#"{"value":1}"#;
     for name in ["svc", "reader", "nobody"] {
-        let stranger = User::of(&member, name).await;
+        let outsider = User::of(&member, name).await;
         for _ in 0..3 {
-            stranger
+            outsider
                 .call(Method::PUT, "/v1/ns/alice/counters/a", count)
                 .await
                 .problem(403, "permission-denied");
@@ -293,7 +296,7 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
 #[tokio::test]
 async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
     let issuer = Issuer::of("pay");
-    let member = secured(issuer.believed()).await;
+    let member = secured(issuer.access_tokens()).await;
     let quota = Quota {
         writes_per_second: Some(1),
         waiters: Some(4),

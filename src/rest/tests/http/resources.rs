@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::{Client, KEEP, Member, log_in, secured};
+use crate::support::{Client, KEEP, RestMember, log_in, secured};
 
 const NONE: [&str; 0] = [];
 
@@ -77,7 +77,7 @@ async fn fill(client: Client) -> String {
 
 #[tokio::test]
 async fn everything_with_a_name_is_found() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = fill(client).await;
     let all = client.get("/v1/resources").await.expect(200);
@@ -129,7 +129,7 @@ async fn everything_with_a_name_is_found() {
 
 #[tokio::test]
 async fn names_are_searched_in_any_case() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = fill(client).await;
     let invoices = [
@@ -177,7 +177,7 @@ async fn names_are_searched_in_any_case() {
 
 #[tokio::test]
 async fn pages_go_on_where_the_last_one_ended_as_of_its_revision() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = fill(client).await;
     let all = client.get("/v1/resources").await.expect(200);
@@ -217,14 +217,14 @@ async fn a_search_finds_only_readable_resources() {
     let client = member.client;
     let svc = log_in(&member, "svc").await;
     let alice = log_in(&member, "alice").await;
-    let ask = async |token: &str, method, path: &str, document: &'static str| {
+    let request = async |token: &str, method, path: &str, document: &'static str| {
         let headers = [
             ("authorization", token),
             ("content-type", "application/json"),
         ];
         client.call(method, path, &headers, document).await
     };
-    ask(
+    request(
         &svc,
         Method::POST,
         "/v1/locks/pay/claims",
@@ -232,16 +232,16 @@ async fn a_search_finds_only_readable_resources() {
     )
     .await
     .expect(201);
-    let seen = ask(&svc, Method::GET, "/v1/resources?kind=locks", "")
+    let seen = request(&svc, Method::GET, "/v1/resources?kind=locks", "")
         .await
         .expect(200);
     assert_eq!(labels(&seen), ["locks pay"]);
     for query in ["", "?kind=locks", "?kind=sessions,kv"] {
-        let refused = ask(&alice, Method::GET, &format!("/v1/resources{query}"), "").await;
+        let refused = request(&alice, Method::GET, &format!("/v1/resources{query}"), "").await;
         refused.problem(403, "permission-denied");
     }
     assert_eq!(
-        ask(&alice, Method::GET, "/v1/ns/alice/resources", "")
+        request(&alice, Method::GET, "/v1/ns/alice/resources", "")
             .await
             .expect(200)["items"],
         json!([])

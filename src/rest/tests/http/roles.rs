@@ -133,7 +133,11 @@ async fn a_refusal_names_all_that_a_role_has_to_grant() {
         for prefix in detail.split('"').skip(1).step_by(2) {
             let mut end = prefix.as_bytes().to_vec();
             *end.last_mut().expect("a prefix") += 1;
-            let perm = json!({"permType": access, "key": STANDARD.encode(prefix), "range_end": STANDARD.encode(end)});
+            let perm = json!({
+                "permType": access,
+                "key": STANDARD.encode(prefix),
+                "range_end": STANDARD.encode(end)
+            });
             change(
                 client,
                 &root,

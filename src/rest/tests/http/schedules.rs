@@ -2,8 +2,9 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use testkit::Poller;
 
-use crate::support::{Client, Member, PATIENCE, joined};
+use crate::support::{Client, RestMember, joined};
 
 const TICK: &str = "/v1/schedules/tick";
 const RECORD: &str = "/v1/kv/%2Fdefault%2Fschedules%2Ftick";
@@ -30,19 +31,19 @@ async fn let_time_come(client: Client) {
 
 /// Returns when the schedule has run.
 async fn until(client: Client, is_so: impl Fn(&Value) -> bool) -> Value {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let poller = Poller::start();
     loop {
         let state = client.get(TICK).await.expect(200);
         if is_so(&state) {
             return state;
         }
-        assert!(tokio::time::Instant::now() < deadline, "{state}");
+        poller.wait(&state.to_string()).await;
     }
 }
 
 #[tokio::test]
 async fn a_worker_gets_a_message_when_the_schedule_is_due() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let set = client
         .put(TICK, r#"{"cron":"0 0 1 1 *"}"#)
@@ -78,12 +79,12 @@ async fn a_worker_gets_a_message_when_the_schedule_is_due() {
     let waiting =
         tokio::spawn(async move { client.post(claims, r#"{"ttl":"30s","wait":"1m"}"#).await });
     let_time_come(client).await;
-    let loan = joined(waiting).await.expect(201);
+    let delivery = joined(waiting).await.expect(201);
     assert_eq!(
-        (&loan["value"], &loan["attempt"]),
+        (&delivery["value"], &delivery["attempt"]),
         (&"1970-01-01T00:01:00.000Z".into(), &1.into())
     );
-    let state = until(client, |state| state["last_at"] == loan["value"]).await;
+    let state = until(client, |state| state["last_at"] == delivery["value"]).await;
     assert_eq!(
         state["next_at"], set["next_at"],
         "missed due times are skipped"
@@ -95,7 +96,7 @@ async fn a_worker_gets_a_message_when_the_schedule_is_due() {
     client
         .delete(&format!(
             "{claims}/{}",
-            loan["claim"].as_str().expect("a text")
+            delivery["claim"].as_str().expect("a text")
         ))
         .await
         .expect(204);
@@ -109,7 +110,7 @@ async fn a_worker_gets_a_message_when_the_schedule_is_due() {
 
 #[tokio::test]
 async fn a_paused_schedule_waits_until_it_is_resumed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let berlin = r#"{"cron":"0 3 1 1 *","time_zone":"Europe/Berlin","queue":"jobs"}"#;
     let set = client.put(TICK, berlin).await.expect(201);
@@ -152,7 +153,7 @@ async fn a_paused_schedule_waits_until_it_is_resumed() {
 
 #[tokio::test]
 async fn an_invalid_time_is_refused_by_name() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for (document, named) in [
         ("", "five fields"),
         (r#"{"cron":"0 25 * * *"}"#, "the hour"),

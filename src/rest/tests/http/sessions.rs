@@ -6,7 +6,7 @@ use http::Method;
 use model::{Identity, LeaseId, PutRequest};
 use serde_json::{Value, json};
 
-use crate::support::{Client, KEEP, Member, seconds};
+use crate::support::{Client, KEEP, RestMember, seconds};
 
 async fn open(client: Client, document: &str) -> String {
     let opened = client.post("/v1/sessions", document).await.expect(201);
@@ -15,22 +15,22 @@ async fn open(client: Client, document: &str) -> String {
 
 #[tokio::test]
 async fn a_session_is_opened_shown_and_closed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
-    let answer = client
+    let response = client
         .post(
             "/v1/sessions",
             r#"{"ttl":"60s","name":"billing-7","labels":{"zone":"a"}}"#,
         )
         .await;
-    let session = answer.expect(201);
+    let session = response.expect(201);
     let id = session["id"].as_str().unwrap();
     let path = format!("/v1/sessions/{id}");
-    assert_eq!(answer.header("location"), path);
+    assert_eq!(response.header("location"), path);
     let lease = i64::from_str_radix(id, 16).unwrap();
     assert_eq!(session["lease_id"], lease.to_string());
-    let life = json!({"ttl": "60s", "keepalive_interval": "20s", "client_deadline": "40s"});
-    for (field, expected) in life.as_object().unwrap() {
+    let lifetime = json!({"ttl": "60s", "keepalive_interval": "20s", "client_deadline": "40s"});
+    for (field, expected) in lifetime.as_object().unwrap() {
         assert_eq!(session[field], *expected);
     }
     assert_eq!(session["epoch"], crate::support::EPOCH);
@@ -56,7 +56,7 @@ async fn a_session_is_opened_shown_and_closed() {
             .post(&format!("{path}/keepalive"), "")
             .await
             .expect(200),
-        life
+        lifetime
     );
     client.delete(&path).await.expect(204);
     client.delete(&path).await.expect(204);
@@ -75,7 +75,7 @@ async fn a_session_is_opened_shown_and_closed() {
 
 #[tokio::test]
 async fn a_session_needs_no_document() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let session = member
         .client
         .call(Method::POST, "/v1/sessions", &[], "")
@@ -90,8 +90,8 @@ async fn a_session_needs_no_document() {
 }
 
 #[tokio::test]
-async fn a_keepalive_changes_the_ttl_for_good() {
-    let member = Member::start().await;
+async fn a_keepalive_changes_the_ttl_permanently() {
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"60s"}"#).await;
     let keepalive = format!("/v1/sessions/{session}/keepalive");
@@ -123,7 +123,7 @@ async fn a_keepalive_changes_the_ttl_for_good() {
 
 #[tokio::test]
 async fn a_ttl_is_raised_to_the_least_there_is() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let session = member
         .client
         .post("/v1/sessions", r#"{"ttl":"500ms"}"#)
@@ -145,7 +145,7 @@ async fn a_ttl_is_raised_to_the_least_there_is() {
 
 #[tokio::test]
 async fn opening_the_same_session_again_is_safe() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let document = r#"{"ttl":"2m","name":"a"}"#;
     let first = client.put("/v1/sessions/1f", document).await.expect(201);
@@ -170,7 +170,7 @@ async fn opening_the_same_session_again_is_safe() {
 
 #[tokio::test]
 async fn sessions_are_listed_page_by_page() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut opened = BTreeSet::new();
     for _ in 0..5 {
@@ -201,7 +201,7 @@ async fn sessions_are_listed_page_by_page() {
 
 #[tokio::test]
 async fn sessions_are_found_by_name_and_label() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let a = open(client, r#"{"ttl":"5m","name":"a","labels":{"zone":"x"}}"#).await;
     let b = open(client, r#"{"ttl":"5m","name":"b","labels":{"zone":"y"}}"#).await;
@@ -226,7 +226,7 @@ async fn sessions_are_found_by_name_and_label() {
 
 #[tokio::test]
 async fn the_name_of_a_session_is_shown_beside_it() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = client.session().await;
     let named = open(client, r#"{"ttl":"5m","name":"billing-7"}"#).await;
@@ -239,7 +239,7 @@ async fn the_name_of_a_session_is_shown_beside_it() {
             .put(&format!("/v1/{kind}/a/{claims}/{first}"), "")
             .await
             .expect(201);
-        // A candidate always keeps its place.
+        // A candidate always keeps its position.
         let body = if kind == "elections" { "" } else { KEEP };
         client
             .put(&format!("/v1/{kind}/a/{claims}/{named}"), body)
@@ -256,9 +256,9 @@ async fn the_name_of_a_session_is_shown_beside_it() {
         ("elections/a", "candidates"),
         ("groups/a", "members"),
     ] {
-        let thing = client.get(&format!("/v1/{path}")).await.expect(200);
+        let resource = client.get(&format!("/v1/{path}")).await.expect(200);
         assert_eq!(
-            (&thing[list][0]["session"], &thing[list][0]["name"]),
+            (&resource[list][0]["session"], &resource[list][0]["name"]),
             (&json!(named), &json!("billing-7")),
             "{path}"
         );
@@ -274,7 +274,7 @@ async fn the_name_of_a_session_is_shown_beside_it() {
 
 #[tokio::test]
 async fn a_batch_of_keepalives_has_the_remaining_times() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let a = open(client, r#"{"ttl":"5m","name":"a"}"#).await;
@@ -285,7 +285,7 @@ async fn a_batch_of_keepalives_has_the_remaining_times() {
         .await
         .unwrap();
     let of_etcd = format!("{:x}", lease.get());
-    let asked = format!("/v1/sessions?ids={b},1f,{of_etcd},{a}");
+    let request = format!("/v1/sessions?ids={b},1f,{of_etcd},{a}");
     let ids = |page: &Value| -> Vec<String> {
         page["items"]
             .as_array()
@@ -295,7 +295,7 @@ async fn a_batch_of_keepalives_has_the_remaining_times() {
             .collect()
     };
     assert_eq!(
-        ids(&client.get(&asked).await.expect(200)),
+        ids(&client.get(&request).await.expect(200)),
         [b.clone(), a.clone()],
         "the lease of the etcd client has no key in this namespace yet"
     );
@@ -305,7 +305,7 @@ async fn a_batch_of_keepalives_has_the_remaining_times() {
         ..PutRequest::default()
     };
     handle.put(Identity::default(), put).await.unwrap();
-    let page = client.get(&asked).await.expect(200);
+    let page = client.get(&request).await.expect(200);
     assert_eq!(ids(&page), [b.clone(), of_etcd, a.clone()]);
     for (session, ttl) in page["items"]
         .as_array()
@@ -344,7 +344,7 @@ async fn a_batch_of_keepalives_has_the_remaining_times() {
 
 #[tokio::test]
 async fn many_sessions_are_kept_alive_in_one_request() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"30s"}"#).await;
     let body = format!(r#"{{"ids":["{session}","1f"]}}"#);
@@ -353,7 +353,10 @@ async fn many_sessions_are_kept_alive_in_one_request() {
         .await
         .expect(200)["results"]
         .clone();
-    let expected = json!([{"id": session, "state": "alive", "ttl": "30s"}, {"id": "1f", "state": "not-found"}]);
+    let expected = json!([
+        {"id": session, "state": "alive", "ttl": "30s"},
+        {"id": "1f", "state": "not-found"}
+    ]);
     assert_eq!(results, expected);
     client
         .post("/v1/sessions:keepalive", r#"{"ids":["x"]}"#)

@@ -3,17 +3,17 @@
 use http::Method;
 use model::{Identity, LeaseId, PutRequest};
 
-use crate::support::{Client, KEEP, Member, joined};
+use crate::support::{Client, KEEP, RestMember, joined};
 
-/// A reader that keeps its place.
-const WAITING_READER: &str = r#"{"mode":"shared","keep_place":true}"#;
+/// A reader that keeps its position.
+const WAITING_READER: &str = r#"{"mode":"shared","keep_position":true}"#;
 
 /// The path of a new session's claim.
-async fn claim_path(client: Client, thing: &str) -> String {
-    format!("/v1/{thing}/claims/{}", client.session().await)
+async fn claim_path(client: Client, resource: &str) -> String {
+    format!("/v1/{resource}/claims/{}", client.session().await)
 }
 
-async fn patch(client: Client, path: &str, document: &'static str) -> crate::support::Answer {
+async fn patch(client: Client, path: &str, document: &'static str) -> crate::support::TestResponse {
     client
         .call(
             Method::PATCH,
@@ -26,7 +26,7 @@ async fn patch(client: Client, path: &str, document: &'static str) -> crate::sup
 
 #[tokio::test]
 async fn readers_share_and_a_writer_is_alone() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let a = claim_path(client, "rw-locks/catalog").await;
     let b = claim_path(client, "rw-locks/catalog").await;
@@ -70,7 +70,7 @@ async fn readers_share_and_a_writer_is_alone() {
         .problem(409, "claim-conflict");
 
     let waiting = writer.clone();
-    let waiting = tokio::spawn(async move { client.put(&waiting, r#"{"wait":"30s"}"#).await });
+    let waiting = tokio::spawn(async move { client.put(&waiting, r#"{"wait":"1m"}"#).await });
     client.delete(&a).await.expect(204);
     assert_eq!(client.get(&writer).await.expect(200)["position"], 1);
     client.delete(&b).await.expect(204);
@@ -81,7 +81,7 @@ async fn readers_share_and_a_writer_is_alone() {
 
 #[tokio::test]
 async fn a_writer_lets_readers_in_and_takes_the_lock_back_when_they_left() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let writer = claim_path(client, "rw-locks/catalog").await;
     let reader = claim_path(client, "rw-locks/catalog").await;
@@ -90,7 +90,7 @@ async fn a_writer_lets_readers_in_and_takes_the_lock_back_when_they_left() {
     client.put(&reader, WAITING_READER).await.expect(202);
     client.put(&next, KEEP).await.expect(202);
     let path = reader.clone();
-    let waiting = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
+    let waiting = tokio::spawn(async move { client.get(&format!("{path}?wait=1m")).await });
     let down = patch(client, &writer, r#"{"mode":"shared"}"#)
         .await
         .expect(200);
@@ -127,7 +127,7 @@ async fn a_writer_lets_readers_in_and_takes_the_lock_back_when_they_left() {
 /// The session's event stream has the new token.
 #[tokio::test]
 async fn a_reader_that_becomes_the_writer_has_a_new_token() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let session = client.session().await;
     let claim = format!("/v1/rw-locks/catalog/claims/{session}");
@@ -153,7 +153,7 @@ async fn a_reader_that_becomes_the_writer_has_a_new_token() {
 /// Clients that may write keys can store invalid records, which the member reads.
 #[tokio::test]
 async fn a_record_that_no_claim_would_write_ends_no_member() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
     let session = client.session().await;
@@ -181,7 +181,7 @@ async fn a_record_that_no_claim_would_write_ends_no_member() {
 
 #[tokio::test]
 async fn a_semaphore_serves_whole_claims_first_come_first_served() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let claim = claim_path(client, "semaphores/workers").await;
     client
@@ -207,7 +207,7 @@ async fn a_semaphore_serves_whole_claims_first_come_first_served() {
     let large = claim_path(client, "semaphores/workers").await;
     let small = claim_path(client, "semaphores/workers").await;
     client
-        .put(&large, r#"{"permits":2,"keep_place":true}"#)
+        .put(&large, r#"{"permits":2,"keep_position":true}"#)
         .await
         .expect(202);
     client.put(&small, KEEP).await.expect(202);
@@ -218,8 +218,8 @@ async fn a_semaphore_serves_whole_claims_first_come_first_served() {
     );
     let path = large.clone();
     let other = small.clone();
-    let large_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
-    let small_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=30s")).await });
+    let large_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=1m")).await });
+    let small_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=1m")).await });
     let raised = client
         .put("/v1/semaphores/workers", r#"{"limit":5}"#)
         .await
@@ -255,7 +255,7 @@ async fn a_semaphore_serves_whole_claims_first_come_first_served() {
 
 #[tokio::test]
 async fn a_set_is_taken_all_or_none_and_without_deadlock() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let alone = claim_path(client, "locks/a").await;
     client.put(&alone, "").await.expect(201);
@@ -270,8 +270,8 @@ async fn a_set_is_taken_all_or_none_and_without_deadlock() {
         "free",
         "none is taken"
     );
-    let ab = r#"{"locks":["a","b"],"keep_place":true}"#;
-    let ba = r#"{"locks":["b","a"],"keep_place":true}"#;
+    let ab = r#"{"locks":["a","b"],"keep_position":true}"#;
+    let ba = r#"{"locks":["b","a"],"keep_position":true}"#;
     let queued = client.put(&one, ab).await.expect(202);
     assert_eq!(
         (&queued["locks"], &queued["lock_set"]),
@@ -281,8 +281,8 @@ async fn a_set_is_taken_all_or_none_and_without_deadlock() {
     client.put(&one, ba).await.problem(409, "claim-conflict");
     let path = one.clone();
     let other = two.clone();
-    let one_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=30s")).await });
-    let two_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=30s")).await });
+    let one_waits = tokio::spawn(async move { client.get(&format!("{path}?wait=1m")).await });
+    let two_waits = tokio::spawn(async move { client.get(&format!("{other}?wait=1m")).await });
     client.delete(&alone).await.expect(204);
     let token = joined(one_waits).await.expect(200)["token"].clone();
     for lock in ["a", "b"] {

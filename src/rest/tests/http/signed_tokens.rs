@@ -52,8 +52,15 @@ async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
     assert!(ends > begun);
     assert_eq!(
         claims,
-        json!({"lock": "/default/locks/orders", "mode": "exclusive", "token": held["token"], "session": first,
-            "epoch": EPOCH, "iat": begun, "exp": ends})
+        json!({
+            "lock": "/default/locks/orders",
+            "mode": "exclusive",
+            "token": held["token"],
+            "session": first,
+            "epoch": EPOCH,
+            "iat": begun,
+            "exp": ends
+        })
     );
 
     let queued = client.put(&claim(&second), KEEP).await.expect(202);

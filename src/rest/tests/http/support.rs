@@ -554,7 +554,11 @@ impl Issuer {
             .expect("after 1970")
             .as_secs();
         let claims = json!({
-            "iss": ISSUER, "sub": subject, "aud": "quorate", "exp": now.saturating_add_signed(seconds), "scope": scope,
+            "iss": ISSUER,
+            "sub": subject,
+            "aud": "quorate",
+            "exp": now.saturating_add_signed(seconds),
+            "scope": scope,
             "coord": [prefix],
         });
         let head = Header {

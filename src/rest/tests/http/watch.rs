@@ -5,13 +5,15 @@ use http::Method;
 use model::{DeleteRequest, Identity, KeyRange, Op, PutRequest, Revision, TxnRequest};
 use serde_json::Value;
 
-use crate::support::{Client, EPOCH, Event, Member};
+use crate::support::{Client, EPOCH, Event, RestMember};
 
 async fn put(client: Client, key: &str, value: &'static str) -> i64 {
-    let answer = client
+    let response = client
         .call(Method::PUT, &format!("/v1/kv/{key}"), &[], value)
         .await;
-    answer.json()["mod_revision"].as_i64().expect("a revision")
+    response.json()["mod_revision"]
+        .as_i64()
+        .expect("a revision")
 }
 
 fn op(number: usize, value: &'static str) -> Op {
@@ -23,7 +25,7 @@ fn op(number: usize, value: &'static str) -> Op {
     })
 }
 
-async fn txn(member: &Member, success: Vec<Op>) -> Revision {
+async fn txn(member: &RestMember, success: Vec<Op>) -> Revision {
     let txn = TxnRequest {
         success,
         ..TxnRequest::default()
@@ -51,7 +53,7 @@ fn id(revision: i64) -> String {
 
 #[tokio::test]
 async fn a_stream_has_the_list_and_then_its_changes() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     put(client, "a/1", "x").await;
     let other = put(client, "b", "x").await;
@@ -90,7 +92,7 @@ async fn a_stream_has_the_list_and_then_its_changes() {
 
 #[tokio::test]
 async fn a_revision_is_one_event() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let mut events = member.client.watch("prefix=a/", &[]).await;
     events.expect("snapshot").await;
     let revision = txn(&member, (0..3).map(|number| op(number, "x")).collect()).await;
@@ -105,7 +107,7 @@ async fn a_revision_is_one_event() {
 
 #[tokio::test]
 async fn a_client_goes_on_where_it_was() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = put(client, "k", "1").await;
     let mut revisions = Vec::new();
@@ -157,7 +159,7 @@ async fn reset(client: Client, cursor: &str) -> Event {
 
 #[tokio::test]
 async fn compacted_changes_cause_a_reset() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = put(client, "k", "1").await;
     put(client, "k", "2").await;
@@ -189,7 +191,7 @@ async fn compacted_changes_cause_a_reset() {
 
 #[tokio::test]
 async fn a_cursor_of_another_history_gets_a_reset() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let last = put(client, "k", "1").await;
     let future = id(last + 1);
@@ -232,7 +234,7 @@ async fn whole(
 
 #[tokio::test]
 async fn a_large_event_comes_in_parts() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let written: Vec<usize> = (0..1280).collect();
     let mut revision = Revision::ZERO;
     for chunk in written.chunks(128) {
@@ -269,7 +271,7 @@ async fn a_large_event_comes_in_parts() {
 
 #[tokio::test]
 async fn a_large_snapshot_counts_for_the_user() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     for (key, bytes) in [("small", 10), ("large", 20_000)] {
         let put = PutRequest {
             key: format!("/a/{key}").into(),
@@ -306,7 +308,7 @@ async fn a_large_snapshot_counts_for_the_user() {
 
 #[tokio::test]
 async fn too_many_keys_are_not_a_snapshot_but_can_be_followed() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let numbers: Vec<usize> = (0..=50_000).collect();
     for chunk in numbers.chunks(128) {
@@ -335,7 +337,7 @@ async fn too_many_keys_are_not_a_snapshot_but_can_be_followed() {
 /// Without progress events, the client's cursor would be compacted although it had missed nothing.
 #[tokio::test]
 async fn a_quiet_watch_gets_progress() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let mut events = member.client.watch("key=k", &[]).await;
     events.expect("snapshot").await;
     let revision = put(member.client, "other", "x").await;
@@ -349,7 +351,7 @@ async fn a_quiet_watch_gets_progress() {
 
 #[tokio::test]
 async fn lines_of_json_have_the_same_events() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let first = put(client, "k", "1").await;
     let mut lines = client
@@ -373,10 +375,10 @@ async fn lines_of_json_have_the_same_events() {
 
 #[tokio::test]
 async fn a_stream_ends_with_a_word_when_the_member_stops() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let mut events = member.client.watch("prefix=", &[]).await;
     events.expect("snapshot").await;
-    member.begin_to_stop();
+    member.begin_shutdown();
     events.expect("goaway").await;
     assert!(events.is_over().await);
     member.stop().await;
@@ -384,7 +386,7 @@ async fn a_stream_ends_with_a_word_when_the_member_stops() {
 
 #[tokio::test]
 async fn a_slow_client_gets_every_change_and_delays_no_other() {
-    let member = Member::start().await;
+    let member = RestMember::start().await;
     let client = member.client;
     let mut events = client.watch("prefix=a/", &[]).await;
     events.expect("snapshot").await;

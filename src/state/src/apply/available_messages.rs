@@ -1,4 +1,4 @@
-//! Available messages of work queues: those that are not on loan and not delayed. The index is
+//! Available messages of work queues: those that are not in flight and not delayed. The index is
 //! derived from the keys, so that taking a message does not read the others.
 //!
 //! An index is built by one scan when a consumer first takes a message, and is updated with every

@@ -189,7 +189,7 @@ impl Machine {
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),
             Command::Alarm(change) => self.change_alarms(change).map_err(ReadError::from),
             Command::Downgrade { target } => {
-                // A copy, because the fact outlives the log entry.
+                // A copy, because the metadata entry outlives the log entry.
                 let target = target.map(|target| Bytes::copy_from_slice(&target));
                 Ok(Outcome::Downgrade {
                     before: downgrade::change(&mut self.metadata, target),
@@ -428,10 +428,10 @@ impl Machine {
         Ok(Outcome::QuotaSet)
     }
 
-    /// A build that does not support the new level ends here, because it may not understand the
-    /// following entries.
+    /// A build that does not support the new cluster version ends here, because it may not
+    /// understand the following entries.
     fn raise_cluster_version(&mut self, cluster_version: ClusterVersion) -> Result<Outcome, Fault> {
-        // An old log may contain a level that this build no longer supports.
+        // An old log may contain a cluster version that this build no longer supports.
         let cluster_version = cluster_version.max(ClusterVersion::OLDEST);
         cluster_version.check_data()?;
         self.head.cluster_version = self.head.cluster_version.max(cluster_version);

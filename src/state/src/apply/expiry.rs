@@ -34,8 +34,8 @@ const DELAYED_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// with similar names.
 const SESSION_RECORDS_MAX: usize = 16;
 
-/// Maximum size of the values that are examined as records of claims on several lines. Parsing them
-/// can take 0.2 s.
+/// Maximum size of the values that are examined as records of claims on several wait queues.
+/// Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Number of keys on ending leases that use up the budget of a command, with [`ENDED_LEASE_KEYS`]
@@ -53,29 +53,29 @@ const FURTHER_KEYS_MAX: i64 = if cfg!(test) {
     DataSize::USER_LEASE_KEYS_MAX
 };
 
-/// Weight of the lines that the end of a lease examines, from which they make that end long.
+/// Weight of the wait queues that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 25;
 
 /// Maximum [weight](DataSize::weight) of a lease that a command without a
-/// [turn](model::Proposal::has_turn) revokes. The lines that such a command examines for the lock
-/// delay have the same limit.
+/// [turn](model::Proposal::has_turn) revokes. The wait queues that such a command examines for the
+/// lock delay have the same limit.
 ///
 /// A member estimates both before it proposes the command. But a single write can lengthen the ends
 /// of all leases that wait behind it.
 pub(crate) const SHORT_END_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 200;
 
-/// Maximum weight of an expired session and all lines that its end examines. The session counts
-/// twice, because its locks are rewritten.
+/// Maximum weight of an expired session and all wait queues that its end examines. The session
+/// counts twice, because its locks are rewritten.
 const EXAMINED_WEIGHT_MAX: i64 = WAIT_QUEUE_WEIGHT_MAX / 4;
 
-/// Weight of the search for a line. The end of a session examines at most 2,000 lines.
+/// Weight of the search for a wait queue. The end of a session examines at most 2,000 wait queues.
 const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
 
-/// Length in bytes of the prefix of a line that counts as one more search.
+/// Length in bytes of the prefix of a wait queue that counts as one more search.
 const SEARCH_BYTES: usize = 256;
 
-/// The estimated work for the lines that the end of a lease with these keys examines, in
-/// thousandths of [`LONG_LINES_WEIGHT`]. These lines are the claims of its delayed locks. The
+/// The estimated work for the wait queues that the end of a lease with these keys examines, in
+/// thousandths of [`LONG_LINES_WEIGHT`]. These wait queues are the claims of its delayed locks. The
 /// result is 1,000 only if they are certainly long.
 pub(crate) fn lines_per_mille(
     batch: &WriteBatch<'_>,
@@ -99,7 +99,8 @@ pub(crate) fn lines_per_mille(
         if certain >= LONG_LINES_WEIGHT {
             return 1000;
         }
-        // The first sum misses a line that is smaller than a block. Many such scans take long too.
+        // The first sum misses a wait queue that is smaller than a block. Many such scans take long
+        // too.
         if !is_followed {
             possible += SEARCH_WEIGHT + shared.key_counts.read().size_around(&range).weight();
         }
@@ -178,14 +179,14 @@ pub(crate) fn end_without_key(
     Ok(())
 }
 
-/// The weight that an expiry may examine in several lines. Half of it is reserved in equal
-/// shares, because the lines have different writers. So a long line cannot use up the share of a
-/// later one.
+/// The weight that an expiry may examine in several wait queues. Half of it is reserved in equal
+/// shares, because the wait queues have different writers. So a long wait queue cannot use up the
+/// share of a later one.
 struct LineBudget {
     left: i64,
-    /// Reserved weight of each line.
+    /// Reserved weight of each wait queue.
     share: i64,
-    /// Sum of the shares of the remaining lines.
+    /// Sum of the shares of the remaining wait queues.
     reserved: i64,
 }
 
@@ -200,7 +201,7 @@ impl LineBudget {
         }
     }
 
-    /// Returns the next line, or `None` if it is too heavy.
+    /// Returns the next wait queue, or `None` if it is too heavy.
     fn examine_next<'q>(
         &mut self,
         batch: &WriteBatch<'_>,
@@ -295,9 +296,9 @@ fn lock_delay(
     Ok(None)
 }
 
-/// The keys of the locks that the session held: those at the front of their lines, without those of
-/// claims on several lines that still waited. A claim counts as held if its line or its record is
-/// too long to read.
+/// The keys of the locks that the session held: those at the front of their wait queues, without
+/// those of claims on several wait queues that still waited. A claim counts as held if its wait
+/// queue or its record is too long to read.
 fn held(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,

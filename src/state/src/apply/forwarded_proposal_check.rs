@@ -20,7 +20,8 @@ pub enum ForwardError {
 ///
 /// # Errors
 ///
-/// [`ForwardError`]: do not log it.
+/// [`ForwardError`]: the proposal is not acceptable from another member. Do not append it to the
+/// log.
 pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
     let malformed = |error: &dyn std::fmt::Display| ForwardError::Malformed(error.to_string());
     let proposal = Proposal::decode(encoded.clone()).map_err(|error| malformed(&error))?;
@@ -38,8 +39,8 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         _ => None,
     };
     let is_a_followers = match command {
-        // Gives up a place whose client never learned of it or has lost the right to it, or deletes
-        // a stored answer.
+        // Gives up a position whose client never learned of it or has lost the right to it, or
+        // deletes a stored response.
         Command::Recipe(_) => matches!(
             recipe,
             Some(recipes::Command::TakeBack(_) | recipes::Command::GiveUp(_))
@@ -53,7 +54,7 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         | Command::Cluster(ClusterRecord::Removal { .. }) => true,
         _ => false,
     };
-    // No client requests it, and an unsupported level would stop all members.
+    // No client requests it, and an unsupported cluster version would stop all members.
     let is_the_leaders = matches!(command, Command::RaiseClusterVersion(_));
     let is_refused = is_the_leaders || proposal.identity.is_cluster() && !is_a_followers;
     if is_refused {

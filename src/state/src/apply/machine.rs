@@ -3,7 +3,7 @@
 //!
 //! It owns the writable side of the state: revisions, leases, queues, memtables. It has no clock,
 //! randomness or thread; its owner runs the jobs that it hands out. Two machines with the same
-//! entries give the same answers and the same hash, whenever they flush.
+//! entries give the same responses and the same hash, whenever they flush.
 //!
 //! `commands.rs` executes the commands. Readers see a group of entries at once, after its end.
 //!
@@ -14,27 +14,27 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{AppliedBatch, AuthChange, Change, LeaseChange, Level, LogId, Rights};
+use model::{AppliedBatch, AuthChange, Change, ClusterVersion, LeaseChange, LogId, Rights};
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
 use crate::apply::queues::Queues;
 use crate::budget::Budget;
 use crate::compaction::CleanupJob;
-use crate::facts::FactTable;
-use crate::facts::alarm::Alarms;
-use crate::facts::auth::Auth;
 use crate::flush::FlushJob;
 use crate::format::Head;
 use crate::history_bytes::HistoryBytes;
 use crate::layers::{Layers, ReadView, Shared};
 use crate::memtable::FlushMetadata;
+use crate::metadata::MetadataTable;
+use crate::metadata::alarm::Alarms;
+use crate::metadata::auth::Auth;
 use crate::read::count;
 use crate::snapshot::export::Export;
 use crate::snapshot::import::Imported;
 use crate::snapshot::resident::Resident;
 use crate::storage::Storage;
-use crate::storage::place::StorePlace;
+use crate::storage::location::StoreLocation;
 use crate::{Fault, Reader};
 
 /// Maximum factor by which the limit of a memtable [rises](Machine::is_full) during a flush.
@@ -65,8 +65,8 @@ pub struct Machine {
     pub(super) history_bytes: HistoryBytes,
     membership: Bytes,
     pub(super) queues: Queues,
-    pub(super) facts: FactTable,
-    /// The alarms, decoded from the facts.
+    pub(super) metadata: MetadataTable,
+    /// The alarms, decoded from the metadata.
     pub(super) alarms: Alarms,
     pub(super) auth: Arc<Auth>,
     options: Options,
@@ -102,14 +102,15 @@ impl Group {
 }
 
 impl Machine {
-    /// Opens the current state of `place`, or begins an empty one. The duration depends on the
+    /// Opens the current state of `location`, or begins an empty one. The duration depends on the
     /// number of leases, not of keys. Next, apply the entries after [`Machine::applied`].
     ///
     /// # Errors
     ///
-    /// [`Fault::ForeignData`], [`Fault::UnsupportedLevel`], [`Fault::Damaged`], [`Fault::Storage`].
-    pub fn open(place: Arc<dyn StorePlace>, options: Options) -> Result<Self, Fault> {
-        let storage = place.open()?;
+    /// [`Fault::ForeignData`], [`Fault::UnsupportedClusterVersion`], [`Fault::Damaged`],
+    /// [`Fault::Storage`].
+    pub fn open(location: Arc<dyn StoreLocation>, options: Options) -> Result<Self, Fault> {
+        let storage = location.open()?;
         let resident = Resident::open(&*storage)?;
         Self::of(storage, resident, options)
     }
@@ -119,7 +120,8 @@ impl Machine {
     ///
     /// # Errors
     ///
-    /// As [`Self::install`], but any state may be replaced.
+    /// [`Fault::Superseded`]: a later import has begun, and nothing has changed. Any other fault:
+    /// end the process; the next start finds the old or the new state.
     pub fn open_imported(imported: Imported, options: Options) -> Result<Self, Fault> {
         let (storage, resident) = imported.publish()?;
         Self::of(storage, resident, options)
@@ -131,14 +133,14 @@ impl Machine {
             membership,
             cursor,
             leases,
-            facts,
+            metadata,
             tenants,
             key_counts,
         } = resident;
-        let alarms = Alarms::of(&facts)?;
-        let auth = Arc::new(Auth::load(&facts)?);
-        let facts = FactTable::new(facts);
-        let readable = (Arc::clone(facts.facts()), Arc::clone(&auth));
+        let alarms = Alarms::of(&metadata)?;
+        let auth = Arc::new(Auth::load(&metadata)?);
+        let metadata = MetadataTable::new(metadata);
+        let readable = (Arc::clone(metadata.metadata()), Arc::clone(&auth));
         let shared = Arc::new(Shared::new(
             storage, &head, cursor, leases, readable, tenants, key_counts,
         ));
@@ -153,7 +155,7 @@ impl Machine {
             history_bytes,
             membership,
             queues,
-            facts,
+            metadata,
             alarms,
             auth,
             options,
@@ -173,9 +175,9 @@ impl Machine {
     ///
     /// # Errors
     ///
-    /// [`Fault::OutOfOrder`]: it is older than the applied entries. [`Fault::Superseded`]: another import was begun
-    /// after it. In both cases nothing has changed. Any other: end the process; the next start
-    /// finds one of the two states.
+    /// [`Fault::OutOfOrder`]: it is older than the applied entries. [`Fault::Superseded`]: another
+    /// import was begun after it. In both cases nothing has changed. Any other: end the process;
+    /// the next start finds one of the two states.
     pub fn install(&mut self, imported: Imported) -> Result<(), Fault> {
         if imported.applied().map(|id| id.index) < self.head.applied.map(|id| id.index) {
             let log_id = imported.applied().unwrap_or_default();
@@ -191,14 +193,17 @@ impl Machine {
                 membership,
                 cursor,
                 leases,
-                facts,
+                metadata,
                 tenants,
                 key_counts,
             },
         ) = imported.publish()?;
-        self.alarms = Alarms::of(&facts)?;
-        (self.auth, self.facts) = (Arc::new(Auth::load(&facts)?), FactTable::new(facts));
-        let readable = (Arc::clone(self.facts.facts()), Arc::clone(&self.auth));
+        self.alarms = Alarms::of(&metadata)?;
+        (self.auth, self.metadata) = (
+            Arc::new(Auth::load(&metadata)?),
+            MetadataTable::new(metadata),
+        );
+        let readable = (Arc::clone(self.metadata.metadata()), Arc::clone(&self.auth));
         self.shared = Arc::new(Shared::new(
             storage, &head, cursor, leases, readable, tenants, key_counts,
         ));
@@ -213,7 +218,7 @@ impl Machine {
     ///
     /// # Errors
     ///
-    /// [`Fault`].
+    /// The store cannot be read or is damaged. End the process.
     pub fn export(&self) -> Result<Export, Fault> {
         Export::new(&*self.shared.storage)
     }
@@ -233,10 +238,10 @@ impl Machine {
         Reader::new(Arc::clone(&self.published))
     }
 
-    /// The facts, for changes without a command.
+    /// The metadata, for changes without a command.
     #[cfg(test)]
-    pub(crate) fn facts_mut(&mut self) -> &mut FactTable {
-        &mut self.facts
+    pub(crate) fn metadata_mut(&mut self) -> &mut MetadataTable {
+        &mut self.metadata
     }
 
     /// The state that a reader would see now.
@@ -252,10 +257,10 @@ impl Machine {
         (self.head.applied, self.membership.clone())
     }
 
-    /// The level of the cluster.
+    /// The cluster version.
     #[must_use]
-    pub const fn level(&self) -> Level {
-        self.head.level
+    pub const fn cluster_version(&self) -> ClusterVersion {
+        self.head.cluster_version
     }
 
     /// Applies a group of entries and makes it visible as a whole. Entries must follow each other
@@ -264,8 +269,8 @@ impl Machine {
     ///
     /// # Errors
     ///
-    /// [`Fault`]: the machine has applied a part of the group and must not be used again. [`Fault::OutOfOrder`] also
-    /// for an empty group.
+    /// [`Fault`]: the machine has applied a part of the group and must not be used again.
+    /// [`Fault::OutOfOrder`] also for an empty group.
     pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Applied, Fault> {
         // Restrictions for readers must not matter here: only the log decides.
         let mut view = ReadView::at(&self.shared, self.head.revision);
@@ -330,9 +335,11 @@ impl Machine {
 
     /// Shows the applied group to readers.
     fn publish(&self) {
-        // A reader that sees the group's revision must also find its facts.
-        if !Arc::ptr_eq(&self.shared.facts.load(), self.facts.facts()) {
-            self.shared.facts.store(Arc::clone(self.facts.facts()));
+        // A reader that sees the group's revision must also find its metadata.
+        if !Arc::ptr_eq(&self.shared.metadata.load(), self.metadata.metadata()) {
+            self.shared
+                .metadata
+                .store(Arc::clone(self.metadata.metadata()));
             self.shared.auth.store(Arc::clone(&self.auth));
         }
         self.shared.publish(&self.head, self.history_bytes.get());
@@ -369,7 +376,7 @@ impl Machine {
         let flushing = layers.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
         layers.active.bytes()
             + self.shared.leases.read().unflushed_bytes()
-            + self.facts.unflushed_bytes()
+            + self.metadata.unflushed_bytes()
             >= (flushing - flushing / 4).clamp(
                 flush_bytes,
                 RAISED_LIMIT_FACTOR_MAX.saturating_mul(flush_bytes),
@@ -394,7 +401,7 @@ impl Machine {
             head: self.head,
             membership: self.membership.clone(),
             leases: self.shared.leases.write().take_unflushed(),
-            facts: self.facts.take_unflushed(),
+            metadata: self.metadata.take_unflushed(),
             tenants: self.shared.tenants.write().take_unflushed(),
             key_counts: self.shared.key_counts.write().take_unflushed(),
         });

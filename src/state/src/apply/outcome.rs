@@ -48,7 +48,7 @@ pub struct Reply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Outcome of an entry without a command, of a note about the cluster, and of a change of its
-    /// level.
+    /// cluster version.
     Nothing,
     /// Outcome of a put.
     Put(PutResponse),

@@ -26,13 +26,13 @@ use crate::read::range::cost;
 /// is not enough, all.
 const QUEUES_MAX: usize = 16_384;
 
-/// Maximum [weight](weight_in_line) of the keys of a queue. Clients can write any keys under a
+/// Maximum [weight](weight_in_queue) of the keys of a queue. Clients can write any keys under a
 /// prefix, and all writes wait while they are read.
-pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
+pub(crate) const WAIT_QUEUE_WEIGHT_MAX: i64 = COST_MAX as i64;
 
-/// A queue, and the [weight](weight_in_line) of its keys.
+/// A queue, and the [weight](weight_in_queue) of its keys.
 #[derive(Debug, Default)]
-pub(crate) struct Line {
+pub(crate) struct WaitQueue {
     pub(crate) queue: Queue,
     pub(crate) weight: i64,
     /// Estimated memory of the queue in bytes.
@@ -42,7 +42,7 @@ pub(crate) struct Line {
 /// The index of contenders.
 #[derive(Debug)]
 pub(crate) struct Queues {
-    by_prefix: PrefixMap<Line>,
+    by_prefix: PrefixMap<WaitQueue>,
     discarded: Discarded,
     /// A key of each queue that the present command has built.
     built: Vec<Bytes>,
@@ -74,29 +74,30 @@ impl Queues {
         batch: &WriteBatch<'_>,
         prefix: &Bytes,
         weight_max: i64,
-    ) -> Result<&Line, ReadError> {
+    ) -> Result<&WaitQueue, ReadError> {
         if self.by_prefix.get(prefix).is_none() {
             let range = KeyRange::prefix(prefix.clone());
-            let mut line = Ok(Line::default());
+            let mut wait_queue = Ok(WaitQueue::default());
             work_on(
                 scan_weight(batch.view(), &range),
                 self.long_work,
-                &mut || line = scan(batch, &range, weight_max),
+                &mut || wait_queue = scan(batch, &range, weight_max),
             );
-            let line = line?;
-            self.discarded.free(line.queue.len());
+            let wait_queue = wait_queue?;
+            self.discarded.free(wait_queue.queue.len());
             self.built.extend(
-                line.queue
-                    .nth(line.queue.len() / 2)
+                wait_queue
+                    .queue
+                    .nth(wait_queue.queue.len() / 2)
                     .map(|contender| contender.key.clone()),
             );
-            self.by_prefix.count_growth(line.memory);
-            self.by_prefix.insert(prefix, line);
+            self.by_prefix.count_growth(wait_queue.memory);
+            self.by_prefix.insert(prefix, wait_queue);
         }
         self.by_prefix.mark_as_used(prefix);
         self.by_prefix
             .get(prefix)
-            .filter(|line| line.weight <= weight_max)
+            .filter(|wait_queue| wait_queue.weight <= weight_max)
             .ok_or(Rejection::RequestTooLarge.into())
     }
 
@@ -167,18 +168,18 @@ impl Queues {
         self.for_each_prefix_of(
             key,
             |prefix,
-             Line {
+             WaitQueue {
                  queue,
                  weight,
                  memory,
              }| {
-                *weight -= event.previous.as_ref().map_or(0, weight_in_line);
+                *weight -= event.previous.as_ref().map_or(0, weight_in_queue);
                 *memory = memory
                     .saturating_sub(event.previous.as_ref().map_or(0, |_| memory_of_key(key)));
                 let before = first(queue);
                 match event.kind {
                     EventKind::Put => {
-                        *weight += weight_in_line(&event.kv);
+                        *weight += weight_in_queue(&event.kv);
                         *memory += memory_of_key(key);
                         queue.join(&event.kv);
                     }
@@ -193,14 +194,14 @@ impl Queues {
     }
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
-    fn for_each_prefix_of(&mut self, key: &Bytes, visit: impl FnMut(&Bytes, &mut Line)) {
+    fn for_each_prefix_of(&mut self, key: &Bytes, visit: impl FnMut(&Bytes, &mut WaitQueue)) {
         let removed = self.by_prefix.visit(key, visit);
         self.discard(removed);
     }
 
-    fn discard(&mut self, removed: Vec<(Bytes, Line)>) {
-        for (prefix, line) in removed {
-            self.discarded.add(line.queue.into_contenders());
+    fn discard(&mut self, removed: Vec<(Bytes, WaitQueue)>) {
+        for (prefix, wait_queue) in removed {
+            self.discarded.add(wait_queue.queue.into_contenders());
             self.heads.change(&prefix, None, 0);
         }
     }
@@ -211,26 +212,27 @@ impl Queues {
         while let Some(key) = self.built.pop() {
             self.for_each_prefix_of(&key, |_, _| {});
         }
-        let evicted = self.by_prefix.evict(|line| line.memory);
+        let evicted = self.by_prefix.evict(|wait_queue| wait_queue.memory);
         self.discard(evicted);
         self.messages.evict();
         if self.by_prefix.len() >= QUEUES_MAX {
-            self.by_prefix.retain(|line| !line.queue.is_empty());
+            self.by_prefix
+                .retain(|wait_queue| !wait_queue.queue.is_empty());
         }
         if self.by_prefix.len() >= QUEUES_MAX {
             self.discarded.add(
                 self.by_prefix
                     .take_all()
-                    .flat_map(|line| line.queue.into_contenders()),
+                    .flat_map(|wait_queue| wait_queue.queue.into_contenders()),
             );
             self.heads.clear();
         }
     }
 }
 
-/// The weight of a key in a line: the [cost] of reading it. It is at least the key's
+/// The weight of a key in a wait queue: the [cost] of reading it. It is at least the key's
 /// [weight](crate::DataSize::weight) in estimates.
-fn weight_in_line(kv: &KeyValue) -> i64 {
+fn weight_in_queue(kv: &KeyValue) -> i64 {
     cost(kv) as i64
 }
 
@@ -241,7 +243,7 @@ pub(crate) fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
 }
 
 /// The contenders before the command of `batch`, unless they are heavier than `weight_max`.
-fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Line, ReadError> {
+fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<WaitQueue, ReadError> {
     // The whole blocks are a part of the range, so the scan would refuse it too.
     if batch
         .view()
@@ -257,16 +259,16 @@ fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Lin
     let mut contenders = Vec::new();
     let mut weight = 0;
     let mut memory = 0;
-    for found in batch.scan_line(range) {
+    for found in batch.scan_wait_queue(range) {
         let kv = found?.into_kv()?;
-        weight += weight_in_line(&kv);
+        weight += weight_in_queue(&kv);
         if weight > weight_max {
             return Err(Rejection::RequestTooLarge.into());
         }
         memory += memory_of_key(&kv.key);
         contenders.push(Contender::of(&kv));
     }
-    Ok(Line {
+    Ok(WaitQueue {
         queue: contenders.into(),
         weight,
         memory,
@@ -281,7 +283,7 @@ mod tests {
     #[test]
     fn a_queue_that_outgrows_the_memory_is_dropped_at_the_end_of_a_command() {
         let mut queues = Queues::new(Arc::default(), |work| work());
-        queues.by_prefix.insert(b"a/", Line::default());
+        queues.by_prefix.insert(b"a/", WaitQueue::default());
         let fitting = MEMORY_BYTES_MAX / memory_of_key(b"a/00000");
         for (numbers, is_kept) in [(0..fitting, true), (fitting..2 * fitting, false)] {
             let kv = |number| KeyValue {

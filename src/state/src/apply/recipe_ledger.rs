@@ -20,19 +20,19 @@ use model::{
 use recipes::{Ledger, Owner, Queue, RECORDS_MAX, contender_key};
 
 use crate::ReadError;
-use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
+use crate::apply::queues::{Queues, WAIT_QUEUE_WEIGHT_MAX};
 use crate::apply::write_batch::WriteBatch;
-use crate::budget::{COST_MAX, LINE_COST, LINE_SEARCH_COST};
-use crate::facts::auth::Auth;
-use crate::facts::lease::refuse_key_of_members;
-use crate::facts::permission::Caller;
+use crate::budget::{COST_MAX, WAIT_QUEUE_COST, WAIT_QUEUE_SEARCH_COST};
+use crate::metadata::auth::Auth;
+use crate::metadata::lease::refuse_key_of_members;
+use crate::metadata::permission::Caller;
 
-/// Maximum cost of all that a limited command reads: its keys, its ranges, its lines, and the keys
-/// that it replaces.
+/// Maximum cost of all that a limited command reads: its keys, its ranges, its wait queues, and the
+/// keys that it replaces.
 const LIMITED_COST_MAX: usize = COST_MAX / 2;
 
-/// The same for a command that releases something. A client must be able to leave a line that is
-/// too long to join.
+/// The same for a command that releases something. A client must be able to leave a wait queue that
+/// is too long to join.
 const RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;
 
 /// The ledger of one command.
@@ -48,8 +48,8 @@ pub(crate) struct BatchLedger<'a, 'd> {
     /// The last lease to which the caller may attach keys. The result does not change during a
     /// command.
     pub(crate) permitted: LeaseId,
-    /// The prefixes of the lines that were charged, if the command is [limited](Self::limit).
-    pub(crate) charged_lines: Option<BTreeSet<Bytes>>,
+    /// The prefixes of the wait queues that were charged, if the command is [limited](Self::limit).
+    pub(crate) charged_wait_queues: Option<BTreeSet<Bytes>>,
 }
 
 impl BatchLedger<'_, '_> {
@@ -61,7 +61,7 @@ impl BatchLedger<'_, '_> {
         } else {
             LIMITED_COST_MAX
         });
-        self.charged_lines = Some(BTreeSet::new());
+        self.charged_wait_queues = Some(BTreeSet::new());
     }
 
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
@@ -114,33 +114,33 @@ impl Ledger for BatchLedger<'_, '_> {
         self.caller
             .rights
             .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
-        // A line costs the same whether or not this member has it in memory.
+        // A wait queue costs the same whether or not this member has it in memory.
         let is_charged = self
-            .charged_lines
+            .charged_wait_queues
             .as_mut()
             .is_some_and(|charged| charged.insert(prefix.clone()));
         if is_charged {
-            self.batch.charge(LINE_SEARCH_COST);
+            self.batch.charge(WAIT_QUEUE_SEARCH_COST);
             self.batch.check_cost()?;
         }
         let weight_max = if is_charged {
-            (self.batch.cost_left() / LINE_COST) as i64
+            (self.batch.cost_left() / WAIT_QUEUE_COST) as i64
         } else {
-            LINE_WEIGHT_MAX
+            WAIT_QUEUE_WEIGHT_MAX
         };
-        let line = self.queues.get(self.batch, prefix, weight_max)?;
+        let wait_queue = self.queues.get(self.batch, prefix, weight_max)?;
         if is_charged {
-            let weight = usize::try_from(line.weight).unwrap_or(0);
-            self.batch.charge(LINE_COST * weight);
-            // Only the stored answers are read as the member. They must not stop the largest
+            let weight = usize::try_from(wait_queue.weight).unwrap_or(0);
+            self.batch.charge(WAIT_QUEUE_COST * weight);
+            // Only the stored responses are read as the member. They must not stop the largest
             // barrier or work queue.
             if self.caller.rights.is_all() {
                 self.batch
                     .budget()
-                    .refund(LINE_COST * weight.min(RECORDS_MAX));
+                    .refund(WAIT_QUEUE_COST * weight.min(RECORDS_MAX));
             }
         }
-        Ok(&line.queue)
+        Ok(&wait_queue.queue)
     }
 
     fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, ReadError> {
@@ -188,7 +188,7 @@ impl Ledger for BatchLedger<'_, '_> {
                 return Ok(self.permit_lease(lease)?);
             }
             Owner::OfKey(key) => key,
-            Owner::FirstInLine(prefix) => {
+            Owner::FirstInQueue(prefix) => {
                 let Some(contender) = self.contenders(prefix)?.head() else {
                     return Ok(());
                 };
@@ -204,14 +204,14 @@ impl Ledger for BatchLedger<'_, '_> {
     }
 
     fn permit_to_take_part(&self, key: &[u8]) -> Result<(), ReadError> {
-        Ok(self.caller.rights.may_take_part(key)?)
+        Ok(self.caller.rights.may_participate(key)?)
     }
 
     fn permit_claim(&self, key: &[u8], is_claim: impl FnOnce() -> bool) -> Result<(), ReadError> {
         let rights = self.caller.rights;
         let may_write = rights.may_with_key(Right::Write, key);
         let permitted = if may_write.is_err() && is_claim() {
-            rights.may_take_part(key)
+            rights.may_participate(key)
         } else {
             may_write
         };

@@ -3,8 +3,8 @@
 
 use model::Proposal;
 
-/// Whether an encoded proposal ends a lease or releases a claim, a place or a message. Nothing is
-/// decoded. Bytes that are no proposal release nothing.
+/// Whether an encoded proposal ends a lease or releases a claim, a position or a message. Nothing
+/// is decoded. Bytes that are no proposal release nothing.
 #[must_use]
 pub fn is_release(proposal: &[u8]) -> bool {
     Proposal::is_release(proposal, recipes::Command::is_release)
@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_are_told_from_claims() {
+    fn releases_are_distinguished_from_claims() {
         let recipe = |command: recipes::Command| proposal(Command::Recipe(command.encode()));
         let release = Release {
             key: "lk/6".into(),

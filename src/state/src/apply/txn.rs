@@ -14,13 +14,13 @@ use model::{
 use crate::apply::write_batch::WriteBatch;
 use crate::budget::{Budget, COST_MAX};
 use crate::layers::ReadView;
-use crate::read::range::{self, Answer, Keys, KeysAt, ReadBounds, cost};
+use crate::read::range::{self, CostedResponse, Keys, KeysAt, ReadBounds, cost};
 use crate::{Fault, ReadError};
 
-/// Maximum size in bytes of the answers to all ranges of a transaction with several ranges.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum size in bytes of the responses to all ranges of a transaction with several ranges.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Maximum size in bytes of the answer to each range.
+/// Maximum size in bytes of the response to each range.
 const RANGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large
@@ -40,7 +40,7 @@ const COUNT_COST: usize = COST_MAX / 100;
 /// within one transaction.
 #[derive(Default)]
 struct TxnCost {
-    answer_bytes: usize,
+    response_bytes: usize,
     /// [Cost](cost) of the keys in ranges.
     cost: usize,
     /// [Cost](cost) of the keys that were read one by one.
@@ -79,7 +79,7 @@ impl TxnCost {
         budget.spend(cost);
     }
 
-    /// Answers a range, or refuses it.
+    /// Serves a range, or refuses it.
     fn range(
         &mut self,
         keys: &impl Keys,
@@ -92,17 +92,17 @@ impl TxnCost {
             cost_max: budget.left(),
             bytes_max: RANGE_BYTES_MAX,
         };
-        let Answer { response, cost } =
+        let CostedResponse { response, cost } =
             range::read(keys, range, header, bounds)?.ok_or(Rejection::RequestTooLarge)?;
-        let answer_bytes: usize = response
+        let response_bytes: usize = response
             .kvs
             .iter()
             .map(|kv| kv.key.len() + kv.value.len())
             .sum();
-        if self.answer_bytes > 0 && self.answer_bytes + answer_bytes > ANSWER_BYTES_MAX {
+        if self.response_bytes > 0 && self.response_bytes + response_bytes > RESPONSE_BYTES_MAX {
             return Err(Rejection::RequestTooLarge.into());
         }
-        self.answer_bytes += answer_bytes;
+        self.response_bytes += response_bytes;
         // Counting the keys of an older revision can take as long as reading them.
         let counted = if range.revision > Revision::ZERO {
             response.count
@@ -120,8 +120,8 @@ impl TxnCost {
     }
 }
 
-/// Executes a transaction, or refuses it as a whole. If it writes, [`answer_past`] has to complete
-/// the response.
+/// Executes a transaction, or refuses it as a whole. If it writes, [`read_past_ranges`] has to
+/// complete the response.
 pub(crate) fn execute(
     batch: &mut WriteBatch<'_>,
     txn: &TxnRequest,
@@ -142,19 +142,19 @@ pub(crate) fn execute(
     Ok(response)
 }
 
-/// Answers the ranges of a given revision in a transaction that has written. They change nothing
-/// and can take long, so only the member that answers the client reads them, after the transaction.
-/// An answer that would be too large, or whose revision was compacted meanwhile, has no keys and
+/// Serves the ranges of a given revision in a transaction that has written. They change nothing and
+/// can take long, so only the member that responds to the client reads them, after the transaction.
+/// A response that would be too large, or whose revision was compacted meanwhile, has no keys and
 /// shows that there are more.
-pub(crate) fn answer_past(
+pub(crate) fn read_past_ranges(
     view: &ReadView,
     txn: &TxnRequest,
     response: &mut TxnResponse,
 ) -> Result<(), Fault> {
-    answer_past_within(view, txn, response, &mut TxnCost::default())
+    read_past_ranges_within(view, txn, response, &mut TxnCost::default())
 }
 
-fn answer_past_within(
+fn read_past_ranges_within(
     view: &ReadView,
     txn: &TxnRequest,
     response: &mut TxnResponse,
@@ -167,23 +167,23 @@ fn answer_past_within(
     };
     for pair in ops.iter().zip(&mut response.responses) {
         match pair {
-            (Op::Range(range), OpResponse::Range(answer)) if range.revision > Revision::ZERO => {
+            (Op::Range(range), OpResponse::Range(response)) if range.revision > Revision::ZERO => {
                 let read = view.resolve(range.revision).map_err(ReadError::from);
                 match read.and_then(|at| {
                     spent.range(
                         &KeysAt { view, at },
                         range,
-                        answer.revision,
+                        response.revision,
                         &Budget::unlimited(),
                     )
                 }) {
-                    Ok(found) => *answer = found,
+                    Ok(found) => *response = found,
                     Err(ReadError::Rejected(_)) => {}
                     Err(ReadError::Fault(fault)) => return Err(fault),
                 }
             }
             (Op::Txn(txn), OpResponse::Txn(response)) => {
-                answer_past_within(view, txn, response, spent)?
+                read_past_ranges_within(view, txn, response, spent)?
             }
             _ => {}
         }

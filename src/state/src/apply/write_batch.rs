@@ -38,17 +38,17 @@ pub(crate) struct WriteBatch<'a> {
     view: &'a ReadView,
     leases: &'a RwLock<LeaseTable>,
     events: Vec<Event>,
-    /// Places of the events of each wide delete. Their keys ascend.
+    /// Positions of the events of each wide delete. Their keys ascend.
     runs: Vec<Range<usize>>,
-    /// Places of all other events.
+    /// Positions of all other events.
     singles: Vec<usize>,
-    /// Those places by key, up to the last search among many keys.
+    /// Those positions by key, up to the last search among many keys.
     index: RefCell<BTreeMap<Bytes, usize>>,
     /// The store before the command, as far as scans and counts have recorded it.
     parts: RefCell<ReadParts>,
     /// The ranges of wide deletes, as parts without keys.
     deleted: ReadParts,
-    /// The ranges of the lines whose scans have recorded nothing, as parts without keys.
+    /// The ranges of the wait queues whose scans have recorded nothing, as parts without keys.
     unrecorded: RefCell<ReadParts>,
     /// Keys as they were before the command, if it [reads ahead](Self::read_ahead).
     looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
@@ -59,8 +59,8 @@ pub(crate) struct WriteBatch<'a> {
     /// The cost from which a recipe is refused.
     cost_max: usize,
     budget: Budget,
-    /// Weight of the lines that the ends of leases may still examine before the command needs a
-    /// turn.
+    /// Weight of the wait queues that the ends of leases may still examine before the command needs
+    /// a turn.
     pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
@@ -244,7 +244,7 @@ impl<'a> WriteBatch<'a> {
             .chain(in_runs)
     }
 
-    /// Makes room for the writes of this many keys, one by one.
+    /// Makes space for the writes of this many keys, one by one.
     pub(crate) fn reserve(&mut self, keys: usize) {
         self.events.reserve(keys);
         self.singles.reserve(keys);
@@ -549,11 +549,11 @@ impl<'a> WriteBatch<'a> {
         self.parts.borrow().unread(range)
     }
 
-    /// The keys of a line before the command.
+    /// The keys of a wait queue before the command.
     ///
-    /// Lines can be nested, and a command does not pay for their garbage. So a scan records what it
-    /// reads. The copies double the time of a long scan. That is why the first scan of a part
-    /// records nothing if the part has more keys than garbage.
+    /// Wait queues can be nested, and a command does not pay for their garbage. So a scan records
+    /// what it reads. The copies double the time of a long scan. That is why the first scan of a
+    /// part records nothing if the part has more keys than garbage.
     pub(crate) fn scan_wait_queue(&self, range: &KeyRange) -> Merge<'_> {
         let shared = &self.view.shared;
         let mut unrecorded = self.unrecorded.borrow_mut();

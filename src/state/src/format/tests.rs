@@ -127,7 +127,7 @@ fn records_survive_a_round_trip() {
         }
     }
     let head = Head {
-        level: Level::OLDEST,
+        cluster_version: ClusterVersion::OLDEST,
         applied: Some(LogId {
             term: Term::new(3),
             index: LogIndex::new(0),
@@ -187,12 +187,12 @@ fn damaged_records_are_faults_not_panics() {
 }
 
 #[test]
-fn nothing_is_read_after_a_level_that_is_not_supported() {
-    let newer = Level::NEWEST.next().get().to_be_bytes();
+fn nothing_is_read_after_a_cluster_version_that_is_not_supported() {
+    let newer = ClusterVersion::NEWEST.next().get().to_be_bytes();
     assert!(matches!(
         Head::decode(&newer),
-        Err(Fault::UnsupportedLevel(_))
+        Err(Fault::UnsupportedClusterVersion(_))
     ));
-    let own = Level::NEWEST.get().to_be_bytes();
+    let own = ClusterVersion::NEWEST.get().to_be_bytes();
     assert!(matches!(Head::decode(&own), Err(Fault::Damaged("head"))));
 }

@@ -88,19 +88,19 @@ pub(crate) fn split(
     Ok(())
 }
 
-/// The number of keys in `range` at `at`; none if that takes much more than `looks_max` reads of
+/// The number of keys in `range` at `at`; none if that takes much more than `visits_max` reads of
 /// keys and events. At an older revision it can take as many reads as there were keys.
 pub(crate) fn count(
     view: &ReadView,
     range: &KeyRange,
     at: Revision,
-    looks_max: usize,
+    visits_max: usize,
 ) -> Result<Option<i64>, Fault> {
-    let looks_max = i64::try_from(looks_max)
+    let visits_max = i64::try_from(visits_max)
         .unwrap_or(i64::MAX)
         .max(2 * BLOCK_KEYS_MAX);
-    count_by(view, range, at, looks_max, |edge| {
-        read(view, edge, at, looks_max)
+    count_by(view, range, at, visits_max, |edge| {
+        read(view, edge, at, visits_max)
     })
 }
 
@@ -109,10 +109,10 @@ pub(crate) fn count_by(
     view: &ReadView,
     range: &KeyRange,
     at: Revision,
-    looks_max: i64,
+    visits_max: i64,
     mut read: impl FnMut(&KeyRange) -> Result<Option<i64>, Fault>,
 ) -> Result<Option<i64>, Fault> {
-    let Some((blocks, keys)) = sum_blocks(view, range, at, looks_max)? else {
+    let Some((blocks, keys)) = sum_blocks(view, range, at, visits_max)? else {
         return read(range);
     };
     let before = KeyRange::Span {
@@ -130,12 +130,12 @@ pub(crate) fn count_by(
 }
 
 /// The blocks within `range` and their number of keys at `at`, if that costs less than reading the
-/// keys, and at most `looks_max` events.
+/// keys, and at most `visits_max` events.
 fn sum_blocks(
     view: &ReadView,
     range: &KeyRange,
     at: Revision,
-    looks_max: i64,
+    visits_max: i64,
 ) -> Result<Option<(KeyRange, i64)>, Fault> {
     let blocks = view.shared.key_counts.read().within(range);
     let Some(Blocks {
@@ -168,7 +168,7 @@ fn sum_blocks(
             .map(step)
             .sum::<i64>();
         events += change.events.len() as i64;
-        if events > keys_now.min(looks_max) {
+        if events > keys_now.min(visits_max) {
             return Ok(None);
         }
     }

@@ -1,15 +1,15 @@
 //! Checksums by which members detect that they differ.
 //!
 //! A checksum covers the state that a reader can see, in a fixed order: the keys as of the compact
-//! revision, then every later event; and separately leases, facts and quotas. It does not depend on
-//! the place of the data, in a memtable or in the store, nor on the times of flushes.
+//! revision, then every later event; and separately leases, metadata and quotas. It does not depend
+//! on the location of the data, in a memtable or in the store, nor on the times of flushes.
 
 use std::sync::Arc;
 
 use model::{Event, EventKind, KeyRange, KeyValue, Revision};
 
-use crate::facts::lease::LeaseTable;
 use crate::layers::{ReadView, Shared};
+use crate::metadata::lease::LeaseTable;
 use crate::read::history;
 use crate::read::scan::Merge;
 use crate::{Fault, ReadError};
@@ -27,9 +27,9 @@ pub struct HashKv {
     pub revision: Revision,
 }
 
-/// The checksum of keys and history as of `asked`, or of the latest revision if that is zero.
-pub(crate) fn hash_kv(view: &ReadView, asked: Revision) -> Result<HashKv, ReadError> {
-    let hash_revision = view.resolve(asked)?;
+/// The checksum of keys and history as of `requested`, or of the latest revision if that is zero.
+pub(crate) fn hash_kv(view: &ReadView, requested: Revision) -> Result<HashKv, ReadError> {
+    let hash_revision = view.resolve(requested)?;
     let compact_revision = view.compact_revision;
     let mut digest = Digest(NOTHING);
     if compact_revision > Revision::ZERO {
@@ -53,7 +53,7 @@ pub(crate) fn hash_kv(view: &ReadView, asked: Revision) -> Result<HashKv, ReadEr
     })
 }
 
-/// The checksum of the whole state: keys, history, leases, facts and quotas with their usage.
+/// The checksum of the whole state: keys, history, leases, metadata and quotas with their usage.
 pub(crate) fn hash_all(shared: &Arc<Shared>) -> Result<u32, Fault> {
     // The machine would wait for the locks of leases and quotas, and reading all keys takes long.
     let mut digest = Digest(match hash_kv(&ReadView::open(shared), Revision::ZERO) {
@@ -62,7 +62,7 @@ pub(crate) fn hash_all(shared: &Arc<Shared>) -> Result<u32, Fault> {
         Err(ReadError::Rejected(_)) => unreachable!("the latest revision can always be read"),
     });
     digest.leases(&shared.leases.read());
-    for (name, value) in shared.facts.load().under(&[]) {
+    for (name, value) in shared.metadata.load().under(&[]) {
         digest.bytes(name);
         digest.bytes(value);
     }
@@ -91,7 +91,7 @@ impl Digest {
                 self.number(1);
             }
             self.bytes(&info.key.unwrap_or_default());
-            leases.look_at_keys(id, |keys| keys.iter().for_each(|key| self.bytes(key)));
+            leases.with_keys(id, |keys| keys.iter().for_each(|key| self.bytes(key)));
         }
     }
 

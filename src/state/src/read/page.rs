@@ -37,14 +37,14 @@ pub struct Page {
     pub revision: Revision,
 }
 
-/// Reads the first page of `range` as of `asked`, or of the latest revision if that is zero.
+/// Reads the first page of `range` as of `requested`, or of the latest revision if that is zero.
 pub(crate) fn page(
     view: &ReadView,
     range: &KeyRange,
-    asked: Revision,
+    requested: Revision,
     bounds: PageBounds,
 ) -> Result<Page, ReadError> {
-    let at = view.resolve(asked)?;
+    let at = view.resolve(requested)?;
     let mut page = Page {
         kvs: Vec::new(),
         bytes: 0,

@@ -42,9 +42,9 @@ pub(crate) trait Keys {
     /// The keys of a range in ascending order.
     fn scan<'s>(&'s self, range: &KeyRange) -> Merge<'s>;
 
-    /// Number of keys in a range; none if that takes much more than `looks_max` reads of keys and
+    /// Number of keys in a range; none if that takes much more than `visits_max` reads of keys and
     /// events.
-    fn count(&self, range: &KeyRange, looks_max: usize) -> Result<Option<i64>, Fault>;
+    fn count(&self, range: &KeyRange, visits_max: usize) -> Result<Option<i64>, Fault>;
 }
 
 /// The keys of a view at a revision.
@@ -62,13 +62,13 @@ impl Keys for KeysAt<'_> {
         Merge::open(self.view, range, self.at)
     }
 
-    fn count(&self, range: &KeyRange, looks_max: usize) -> Result<Option<i64>, Fault> {
-        count::count(self.view, range, self.at, looks_max)
+    fn count(&self, range: &KeyRange, visits_max: usize) -> Result<Option<i64>, Fault> {
+        count::count(self.view, range, self.at, visits_max)
     }
 }
 
 /// A response and its cost.
-pub(crate) struct Answer {
+pub(crate) struct CostedResponse {
     pub(crate) response: RangeResponse,
     /// The sum of [`cost`] for all keys that were read, and the cost of a sort by value.
     pub(crate) cost: usize,
@@ -82,9 +82,9 @@ pub(crate) fn cost(kv: &KeyValue) -> usize {
 /// Bounds of a read.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadBounds {
-    /// Maximum [cost] of reading the keys. Beyond it there is no answer.
+    /// Maximum [cost] of reading the keys. Beyond it there is no response.
     pub(crate) cost_max: usize,
-    /// Maximum memory of the answer in bytes. Beyond it the request is refused.
+    /// Maximum memory of the response in bytes. Beyond it the request is refused.
     pub(crate) bytes_max: usize,
 }
 
@@ -95,13 +95,13 @@ impl ReadBounds {
     };
 }
 
-/// Answers a request, with `revision` in the header; none if reading the keys costs too much.
+/// Serves a request, with `revision` in the header; none if reading the keys costs too much.
 pub(crate) fn read(
     keys: &impl Keys,
     request: &RangeRequest,
     revision: Revision,
     bounds: ReadBounds,
-) -> Result<Option<Answer>, ReadError> {
+) -> Result<Option<CostedResponse>, ReadError> {
     if request.count_only {
         let count = match &request.range {
             KeyRange::Single(key) => Some(i64::from(keys.get(key)?.is_some())),
@@ -114,7 +114,7 @@ pub(crate) fn read(
             more: false,
             count,
         };
-        return Ok(Some(Answer { response, cost: 0 }));
+        return Ok(Some(CostedResponse { response, cost: 0 }));
     }
     let limit = usize::try_from(request.limit)
         .ok()
@@ -135,7 +135,7 @@ pub(crate) fn read(
         kvs.iter_mut().for_each(|kv| kv.value.clear());
     }
     let count = i64::try_from(keys_read).unwrap_or(i64::MAX) + keys_behind;
-    Ok(Some(Answer {
+    Ok(Some(CostedResponse {
         response: RangeResponse {
             revision,
             kvs,
@@ -153,7 +153,7 @@ struct Found {
     keys_read: usize,
     /// Number of keys after those that were read.
     keys_behind: i64,
-    /// See [`Answer::cost`].
+    /// See [`CostedResponse::cost`].
     cost: usize,
 }
 

@@ -33,7 +33,7 @@ struct Part {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys {
     all: Arc<Vec<KeyValue>>,
-    places: Range<usize>,
+    indexes: Range<usize>,
 }
 
 /// A piece of a range.
@@ -60,7 +60,7 @@ impl ReadParts {
             .collect();
         inside.iter().for_each(|first| drop(self.0.remove(first)));
         let keys = Keys {
-            places: 0..keys.len(),
+            indexes: 0..keys.len(),
             all: Arc::new(keys),
         };
         self.0.insert(start, Part { end, keys });
@@ -136,22 +136,22 @@ impl ReadParts {
 
 impl Keys {
     fn within(&self, range: &KeyRange) -> Self {
-        let keys = &self.all[self.places.clone()];
+        let keys = &self.all[self.indexes.clone()];
         let first = keys.partition_point(|kv| kv.key < *range.start());
         let count = keys[first..].partition_point(|kv| range.contains(&kv.key));
-        let start = self.places.start + first;
+        let start = self.indexes.start + first;
         Self {
             all: Arc::clone(&self.all),
-            places: start..start + count,
+            indexes: start..start + count,
         }
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.places.len()
+        self.indexes.len()
     }
 
     pub(crate) fn candidates(self) -> impl Iterator<Item = Candidate> {
-        self.places
+        self.indexes
             .map(move |at| Candidate::whole(self.all[at].clone()))
     }
 }
@@ -285,7 +285,8 @@ mod tests {
                 }
                 for piece in parts.pieces(&part) {
                     let Piece::Unread(piece) = piece else { continue };
-                    let found = (0..32).step_by(2).filter(|number| piece.contains(&key(*number))).map(kv);
+                    let found =
+                        (0..32).step_by(2).filter(|number| piece.contains(&key(*number))).map(kv);
                     parts.replace(piece.start().clone(), end_of(&piece), found.collect());
                 }
             }
@@ -293,15 +294,20 @@ mod tests {
             let mut unread = Vec::new();
             for piece in parts.pieces(&wanted) {
                 match piece {
-                    Piece::Read(keys) => found.extend(keys.candidates().map(|candidate| candidate.key)),
-                    Piece::Unread(piece) => unread.extend((0..32).map(key).filter(|key| piece.contains(key))),
+                    Piece::Read(keys) =>
+                        found.extend(keys.candidates().map(|candidate| candidate.key)),
+                    Piece::Unread(piece) =>
+                        unread.extend((0..32).map(key).filter(|key| piece.contains(key))),
                 }
             }
             let in_range = |number: &u8| wanted.contains(&key(*number));
-            let is_live = |number: &u8| number.is_multiple_of(2) && is_read[usize::from(*number)] && !is_deleted[usize::from(*number)];
+            let is_live = |number: &u8| number.is_multiple_of(2)
+                && is_read[usize::from(*number)]
+                && !is_deleted[usize::from(*number)];
             let expected = (0..32).filter(in_range).filter(is_live).map(key);
             prop_assert_eq!(found, expected.collect::<Vec<_>>());
-            let expected = (0..32).filter(in_range).filter(|number| !is_read[usize::from(*number)]).map(key);
+            let expected =
+                (0..32).filter(in_range).filter(|number| !is_read[usize::from(*number)]).map(key);
             prop_assert_eq!(unread, expected.collect::<Vec<_>>());
         }
     }

@@ -75,7 +75,7 @@ impl Reader {
         )
     }
 
-    /// The level of the cluster, as of the applied entries.
+    /// The cluster version, as of the applied entries.
     #[must_use]
     pub fn cluster_version(&self) -> ClusterVersion {
         self.shared.load().cluster_version()
@@ -115,16 +115,19 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`], or a fault.
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, ReadError> {
         self.range_up_to(request, usize::MAX)
     }
 
-    /// Reads a range whose answer takes at most `bytes_max` bytes of memory.
+    /// Reads a range whose response takes at most `bytes_max` bytes of memory.
     ///
     /// # Errors
     ///
-    /// As [`Self::range`]; [`Rejection::RequestTooLarge`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. [`Rejection::RequestTooLarge`]: the response exceeds
+    /// `bytes_max`; read a smaller range. A fault: the store cannot be read; end the process.
     pub fn range_up_to(
         &self,
         request: &RangeRequest,
@@ -145,7 +148,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn range_within(
         &self,
         request: &RangeRequest,
@@ -166,7 +170,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn page(
         &self,
         range: &KeyRange,
@@ -196,8 +201,8 @@ impl Reader {
         self.shared.load().leases.read().size(id)
     }
 
-    /// The estimated work for the lines of locks that the end of a lease examines,
-    /// from 0 to 1,000 for long lines. The call takes time in proportion to the keys of the lease.
+    /// The estimated work for the wait queues of locks that the end of a lease examines, from 0 to
+    /// 1,000 for long wait queues. The call takes time in proportion to the keys of the lease.
     #[must_use]
     pub fn lines_per_mille_of_end(&self, id: LeaseId) -> i64 {
         let view = self.view();
@@ -207,11 +212,12 @@ impl Reader {
         })
     }
 
-    /// Answers a read-only transaction at one revision.
+    /// Serves a read-only transaction at one revision.
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     ///
     /// # Panics
     ///
@@ -226,13 +232,13 @@ impl Reader {
         txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request)
     }
 
-    /// Answers the ranges of a given revision in a transaction that has written: the machine leaves
+    /// Serves the ranges of a given revision in a transaction that has written: the machine leaves
     /// them out. A response that would be too large, or whose revision was compacted meanwhile, has
     /// no keys and shows that there are more.
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// The store cannot be read or is damaged. End the process.
     pub fn read_past_ranges(
         &self,
         request: &TxnRequest,
@@ -245,7 +251,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn get_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, ReadError> {
         let view = self.view();
         let at = view.resolve(revision)?;
@@ -256,7 +263,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`ReadError::Fault`].
+    /// The store cannot be read or is damaged. End the process.
     pub fn lease_of(&self, key: &[u8]) -> Result<LeaseId, ReadError> {
         Ok(self
             .get_at(key, Revision::ZERO)?
@@ -303,17 +310,18 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// As [`Self::range`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn hash_kv(&self, revision: Revision) -> Result<HashKv, ReadError> {
         hash::hash_kv(&self.view(), revision)
     }
 
-    /// A checksum of the whole state, including leases, facts and quotas. Members can compare it if
-    /// they have applied the same entries and are applying none.
+    /// A checksum of the whole state, including leases, metadata and quotas. Members can compare it
+    /// if they have applied the same entries and are applying none.
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// The store cannot be read or is damaged. End the process.
     pub fn hash(&self) -> Result<u32, Fault> {
         hash::hash_all(&self.shared.load())
     }
@@ -382,7 +390,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`].
+    /// [`Rejection::PermissionDenied`]: the client may not renew this lease. Refuse the keepalive.
     pub fn permit_renewal(
         &self,
         id: LeaseId,
@@ -417,8 +425,8 @@ impl Reader {
         self.shared.load().leases.read().has_key(id, key)
     }
 
-    /// Time since which the contender created at `first` is the first of the line of `prefix`, in
-    /// milliseconds since
+    /// Time since which the contender created at `first` is the first of the wait queue of
+    /// `prefix`, in milliseconds since
     /// 1970. Only members that have been running since then have it.
     #[must_use]
     pub fn first_since(&self, prefix: &[u8], first: Revision) -> Option<u64> {
@@ -469,7 +477,7 @@ impl Reader {
             .collect()
     }
 
-    /// The present facts.
+    /// The present metadata.
     #[must_use]
     pub fn metadata(&self) -> Arc<Metadata> {
         self.shared.load().metadata.load_full()
@@ -479,7 +487,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// The store cannot be read or is damaged. End the process.
     pub fn export(&self) -> Result<Export, Fault> {
         Export::new(&*self.shared.load().storage)
     }
@@ -488,7 +496,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// A stored record cannot be decoded, so the store is damaged. End the process.
     pub fn alarms(&self) -> Result<Vec<Alarm>, Fault> {
         alarm::list(&self.metadata())
     }
@@ -509,7 +517,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// A stored record cannot be decoded, so the store is damaged. End the process.
     pub fn successions(&self) -> Result<Vec<Succession>, Fault> {
         cluster_record::successions(&self.metadata())
     }
@@ -539,7 +547,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
     pub fn compact_storage(&self) -> Result<(), Fault> {
         self.shared.load_full().merge(|storage| storage.compact())
     }
@@ -573,7 +582,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// A fault.
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
     pub fn remove_garbage(&self) -> Result<(), Fault> {
         self.shared
             .load_full()

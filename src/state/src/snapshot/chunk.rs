@@ -10,8 +10,8 @@
 //!
 //! Records may cross the boundaries of chunks, so no chunk exceeds the requested size. The checksum
 //! is the CRC-32C of the whole stream up to the end of the chunk, so it also reveals missing,
-//! repeated and reordered chunks. The level in the head of the store (`format.rs`) covers this form
-//! too. Integers are big-endian.
+//! repeated and reordered chunks. The cluster version in the head of the store (`format.rs`) covers
+//! this form too. Integers are big-endian.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 

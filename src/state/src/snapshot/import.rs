@@ -10,7 +10,7 @@ use crate::Fault;
 use crate::format::{self, Head};
 use crate::snapshot::chunk::{Decoder, StreamPosition};
 use crate::snapshot::resident::{Resident, ResidentLoader};
-use crate::storage::place::{StagedStore, StorePlace};
+use crate::storage::location::{StagedStore, StoreLocation};
 use crate::storage::{Edit, Storage};
 
 /// Size of records in memory at which they are written: that of a flush, so that tables have the
@@ -43,14 +43,16 @@ pub struct Import {
 }
 
 impl Import {
-    /// Begins an import. An earlier one into the same place is abandoned, unless it was installed.
+    /// Begins an import. An earlier one into the same location is abandoned, unless it was
+    /// installed.
     ///
     /// # Errors
     ///
-    /// [`Fault::Storage`].
-    pub fn new(place: &Arc<dyn StorePlace>) -> Result<Self, Fault> {
+    /// [`Fault::Storage`]: the new store cannot be created. The current state is unchanged; give up
+    /// this import.
+    pub fn new(location: &Arc<dyn StoreLocation>) -> Result<Self, Fault> {
         Ok(Self {
-            staging: place.stage()?,
+            staging: location.stage()?,
             decoder: Decoder::default(),
             loader: ResidentLoader::default(),
             group: Vec::new(),
@@ -84,9 +86,9 @@ impl Import {
     ///
     /// # Errors
     ///
-    /// [`Fault::MalformedChunk`], [`Fault::UnsupportedLevel`], [`Fault::ForeignData`], [`Fault::Damaged`]: the received
-    /// data cannot be used. [`Fault::Storage`]: it cannot be written. In each case the import has
-    /// failed; the current state is unchanged.
+    /// [`Fault::MalformedChunk`], [`Fault::UnsupportedClusterVersion`], [`Fault::ForeignData`],
+    /// [`Fault::Damaged`]: the received data cannot be used. [`Fault::Storage`]: it cannot be
+    /// written. In each case the import has failed; the current state is unchanged.
     pub fn write(&mut self, chunk: Bytes) -> Result<(), Fault> {
         if self.is_refused {
             return Err(Fault::MalformedChunk("it comes after one that was refused"));
@@ -133,7 +135,8 @@ impl Import {
     ///
     /// # Errors
     ///
-    /// As [`Self::write`]; [`Fault::MalformedChunk`] also when chunks are missing.
+    /// Chunks are missing or were refused ([`Fault::MalformedChunk`]), or the data cannot be used
+    /// or written. The current state is unchanged; begin a new import.
     pub fn finish(mut self) -> Result<Imported, Fault> {
         if self.is_refused {
             return Err(Fault::MalformedChunk("it was refused"));
@@ -151,13 +154,14 @@ impl RevisionBump {
     /// More revisions than clusters make within the life of a backup.
     pub const USUAL: Self = Self(1_000_000_000);
 
-    /// Raises the revision of the current store of `place`. No machine may have it open.
+    /// Raises the revision of the current store of `location`. No machine may have it open.
     ///
     /// # Errors
     ///
-    /// [`Fault`].
-    pub fn apply(self, place: &dyn StorePlace) -> Result<(), Fault> {
-        let storage = place.open()?;
+    /// The store cannot be opened, read or written. The revision may not have been raised, so do
+    /// not start a member on this store.
+    pub fn apply(self, location: &dyn StoreLocation) -> Result<(), Fault> {
+        let storage = location.open()?;
         let head = storage
             .view()
             .get(&format::HEAD_KEY)?
@@ -212,7 +216,7 @@ impl Imported {
         self.resident.membership.clone()
     }
 
-    /// Makes it the current store of its place.
+    /// Makes it the current store of its location.
     pub(crate) fn publish(self) -> Result<(Arc<dyn Storage>, Resident), Fault> {
         Ok((self.staging.publish()?, self.resident))
     }

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::{
-    AUTH_NAME_BYTES_MAX, Event, EventKind, KeyValue, LeaseId, Level, LogId, Permission, Revision,
-    Rights,
+    AUTH_NAME_BYTES_MAX, ClusterVersion, Event, EventKind, KeyValue, LeaseId, LogId, Permission,
+    Revision, Rights,
 };
 
-use crate::facts::auth::{Role, User};
-use crate::facts::auth_record::{self, ROLES, STORE, USERS};
 use crate::format::{self, Head, LeaseRecord, Position};
+use crate::metadata::auth::{Role, User};
+use crate::metadata::auth_record::{self, ROLES, STORE, USERS};
 use crate::read::key_counts;
 use crate::snapshot::chunk::Encoder;
 use crate::{DataSize, Fault};
@@ -63,7 +63,7 @@ impl Rebuild {
     /// Sets whether authentication is enabled, and the revision of the auth store.
     pub fn auth(&mut self, is_enabled: bool, revision: u64) {
         self.records.insert(
-            format::fact_key(STORE),
+            format::metadata_key(STORE),
             auth_record::store_record(is_enabled, revision),
         );
     }
@@ -82,7 +82,7 @@ impl Rebuild {
         let granted = permissions.map(|Permission { access, range }| {
             ((range.start().clone(), range.range_end()), access)
         });
-        self.fact(
+        self.metadata(
             ROLES,
             name,
             auth_record::role_record(&Role {
@@ -109,15 +109,15 @@ impl Rebuild {
             added: 0,
             since: 0,
         };
-        self.fact(USERS, name, auth_record::user_record(&user))
+        self.metadata(USERS, name, auth_record::user_record(&user))
     }
 
-    fn fact(&mut self, prefix: &[u8], name: &str, record: Bytes) -> Result<(), Fault> {
+    fn metadata(&mut self, prefix: &[u8], name: &str, record: Bytes) -> Result<(), Fault> {
         if name.is_empty() || name.len() > AUTH_NAME_BYTES_MAX {
             return Err(Fault::Damaged("the name of a user or a role"));
         }
         self.records.insert(
-            format::fact_key(&auth_record::name_under(prefix, name)),
+            format::metadata_key(&auth_record::name_under(prefix, name)),
             record,
         );
         Ok(())
@@ -196,7 +196,7 @@ impl Rebuild {
         }
         records.extend(key_counts::records(newest.values()));
         let head = Head {
-            level: Level::default(),
+            cluster_version: ClusterVersion::default(),
             applied: Some(applied),
             revision,
             compact_revision,

@@ -1,5 +1,5 @@
-//! The part of a store that is always in memory: head, membership, cleanup cursor, leases, facts,
-//! and namespaces with quotas.
+//! The part of a store that is always in memory: head, membership, cleanup cursor, leases,
+//! metadata, and namespaces with quotas.
 //!
 //! It is loaded record by record, in the order of the store, when a store is opened or arrives in
 //! chunks.
@@ -7,13 +7,13 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use model::{Level, Revision};
+use model::{ClusterVersion, Revision};
 
 use crate::Fault;
-use crate::facts::Facts;
-use crate::facts::lease::LeaseTable;
-use crate::facts::tenants::Tenants;
 use crate::format::{self, Cursor, Head};
+use crate::metadata::Metadata;
+use crate::metadata::lease::LeaseTable;
+use crate::metadata::tenants::Tenants;
 use crate::read::key_counts::KeyCounts;
 use crate::storage::{Storage, View};
 
@@ -24,7 +24,7 @@ pub(crate) struct Resident {
     pub(crate) membership: Bytes,
     pub(crate) cursor: Cursor,
     pub(crate) leases: LeaseTable,
-    pub(crate) facts: Facts,
+    pub(crate) metadata: Metadata,
     pub(crate) tenants: Tenants,
     pub(crate) key_counts: KeyCounts,
 }
@@ -46,7 +46,7 @@ impl Resident {
         // Written first: an interrupted first flush leaves data on the later partitions, and the
         // mark identifies it as ours.
         let head = Head {
-            level: Level::default(),
+            cluster_version: ClusterVersion::default(),
             applied: None,
             revision: Revision::FIRST,
             compact_revision: Revision::ZERO,
@@ -63,7 +63,7 @@ impl Resident {
             membership: Bytes::new(),
             cursor: Cursor::default(),
             leases: LeaseTable::default(),
-            facts: Facts::default(),
+            metadata: Metadata::default(),
             tenants: Tenants::default(),
             key_counts: KeyCounts::default(),
         })
@@ -91,7 +91,7 @@ pub(crate) struct ResidentLoader {
     membership: Bytes,
     cursor: Cursor,
     leases: LeaseTable,
-    facts: Facts,
+    metadata: Metadata,
     tenants: Tenants,
     key_counts: KeyCounts,
 }
@@ -109,8 +109,8 @@ impl ResidentLoader {
             self.membership = Bytes::copy_from_slice(record);
         } else if *key == format::CURSOR_KEY {
             self.cursor = Cursor::decode(record)?;
-        } else if format::is_fact(key) {
-            self.facts.load(key, record)?;
+        } else if format::is_metadata(key) {
+            self.metadata.load(key, record)?;
         } else if format::is_tenant(key) {
             self.tenants.load(key, record)?;
         } else if format::is_key_count(key) {
@@ -129,7 +129,7 @@ impl ResidentLoader {
             membership,
             cursor,
             leases,
-            facts,
+            metadata,
             tenants,
             key_counts,
         } = self;
@@ -139,7 +139,7 @@ impl ResidentLoader {
             membership,
             cursor,
             leases,
-            facts,
+            metadata,
             tenants,
             key_counts,
         })

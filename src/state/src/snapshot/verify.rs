@@ -14,7 +14,7 @@ pub struct SnapshotCheck {
     keys: u64,
 }
 
-/// Facts about a valid snapshot.
+/// Information about a valid snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotSummary {
     /// The last entry whose effects are included.
@@ -32,8 +32,8 @@ impl SnapshotCheck {
     ///
     /// # Errors
     ///
-    /// As [`Import::write`](crate::Import::write), except those of a storage. The validation has
-    /// failed.
+    /// The chunk is malformed, damaged, from another program, or of an unsupported cluster version.
+    /// Do not use the snapshot.
     pub fn read(&mut self, chunk: &[u8]) -> Result<(), Fault> {
         self.decoder.feed(chunk)?;
         while let Some((key, value)) = self.decoder.next()? {
@@ -52,7 +52,7 @@ impl SnapshotCheck {
         self.decoder.finish()?;
         let head = self.loader.finish()?.head;
         let format::Head {
-            level: _,
+            cluster_version: _,
             applied,
             revision,
             compact_revision,

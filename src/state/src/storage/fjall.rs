@@ -24,18 +24,16 @@ use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::compaction::filter::Factory;
 use fjall::config::{
-    BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy,
-    PinningPolicy, RestartIntervalPolicy,
+    BlockSizePolicy, CompressionPolicy, FilterPolicy, PartitioningPolicy, PinningPolicy,
+    RestartIntervalPolicy,
 };
-use fjall::{
-    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo,
-};
+use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::Fault;
-use crate::storage::fjall_place::Directory;
-use crate::storage::table_compaction::{MERGE_ROOM_BYTES, TableCompactions, deleted_tables};
-use crate::storage::tables::Tables;
+use crate::storage::fjall_internals::{self, Tables, deleted_tables};
+use crate::storage::fjall_location::Directory;
+use crate::storage::table_compaction::{MERGE_CAPACITY_BYTES, TableCompactions};
 use crate::storage::write_back::WriteBack;
 use crate::storage::{
     Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values,
@@ -62,7 +60,7 @@ const OPEN_FILES_MAX: usize = 256;
 
 /// Maximum size in bytes of a record that a scan of the history or the log copies. A record shares
 /// the memory of its block, and there a block can end with a value of several megabytes. No limit
-/// for the size of an answer would count that memory.
+/// for the size of a response would count that memory.
 const COPIED_BYTES_MAX: usize = 1024 * 1024;
 
 /// fjall's minimum. The journal is never used.
@@ -116,7 +114,8 @@ impl FjallStorage {
     ///
     /// # Errors
     ///
-    /// [`Fault::Storage`].
+    /// [`Fault::Storage`]: the store's files cannot be created. Do not use the directory as a
+    /// store.
     pub(crate) fn create(directory: Arc<Directory>) -> Result<Self, Fault> {
         let (database, compactions) = open_database(directory.path())?;
         Self::over(database, compactions, directory)
@@ -180,9 +179,8 @@ fn merged_options() -> KeyspaceCreateOptions {
         .index_block_partitioning_policy(partitioned_index())
 }
 
-/// Options for the newest versions. For point reads, they have filters, and blocks with a hash of
-/// their keys. The first two levels have small blocks. Merges into the other levels are larger, so
-/// these levels need smaller indexes.
+/// Options for the newest versions. For point reads, they have filters. The first two levels have
+/// small blocks. Merges into the other levels are larger, so these levels need smaller indexes.
 fn current_options() -> KeyspaceCreateOptions {
     merged_options()
         .data_block_size_policy(BlockSizePolicy::new([
@@ -190,7 +188,6 @@ fn current_options() -> KeyspaceCreateOptions {
             4 * 1024,
             large_values::BLOCK_BYTES_MAX,
         ]))
-        .data_block_hash_ratio_policy(HashRatioPolicy::all(0.75))
         .filter_block_pinning_policy(PinningPolicy::all(true))
         .compaction_strategy(merge_every(6))
 }
@@ -251,7 +248,7 @@ fn open_database(path: &Path) -> Result<(Database, PartitionCompactions), Fault>
 impl Storage for FjallStorage {
     fn view(&self) -> Arc<dyn View> {
         // The holder of the lock renews the view itself.
-        if self.newest.load().seqno != self.database.visible_seqno()
+        if self.newest.load().seqno != fjall_internals::change_count(&self.database)
             && let Some(renewal) = self.renewal.try_lock()
         {
             self.renew_view(renewal);
@@ -285,9 +282,7 @@ impl Storage for FjallStorage {
         }
         let partition = &self.partitions[number];
         let mut deleted = deleted_tables(partition);
-        partition
-            .tree
-            .drop_range(start..end)
+        fjall_internals::drop_tables(partition, start..end)
             .map_err(|error| self.directory.failed(error))?;
         deleted().into_iter().for_each(disk::file);
         Ok(())
@@ -304,14 +299,14 @@ impl Storage for FjallStorage {
     }
 
     fn tombstones(&self) -> u64 {
-        self.partitions[0].tree.tombstone_count()
+        fjall_internals::tombstones(&self.partitions[0])
     }
 
     fn disk_bytes(&self) -> u64 {
         self.partitions.iter().map(Keyspace::disk_space).sum()
     }
 
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_capacity(&self, bytes: u64) -> bool {
         disk::has_free_space(self.directory.path(), bytes)
     }
 
@@ -340,22 +335,13 @@ impl FjallStorage {
         drop((renewal, old));
     }
 
-    /// Lets the next merge delete the tables that earlier merges have replaced. fjall allows that
-    /// after each ingestion, and after this many snapshots were closed.
-    fn release_merged(&self) {
-        for _ in 0..10_000 {
-            drop(self.database.snapshot());
-        }
-    }
-
-    /// Merges all tables of a partition, if there is room.
+    /// Merges all tables of a partition, if there is free space.
     fn merge(&self, number: usize) -> Result<(), Fault> {
-        self.release_merged();
         let partition = &self.partitions[number];
         let compactions = &self.compactions[number];
-        if self.has_room(partition.disk_space() + MERGE_ROOM_BYTES) {
+        if self.has_capacity(partition.disk_space() + MERGE_CAPACITY_BYTES) {
             compactions
-                .run(|| partition.major_compact())
+                .run(|| fjall_internals::merge_all(&self.database, partition))
                 .map_err(|error| self.directory.failed(error))?;
             self.renew_view(self.renewal.lock());
         }
@@ -458,7 +444,7 @@ impl View for FjallView {
 
 impl FjallView {
     fn new(database: &Database, partitions: &Partitions, directory: &Arc<Directory>) -> Self {
-        let seqno = database.visible_seqno();
+        let seqno = fjall_internals::change_count(database);
         let tables = partitions.each_ref().map(Tables::of);
         Self {
             seqno,
@@ -528,13 +514,13 @@ fn clamp_end(bound: Bound<&[u8]>) -> Bound<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FjallPlace, StorePlace};
+    use crate::{FjallLocation, StoreLocation};
 
     #[test]
     fn a_range_discarded_during_a_requested_merge_is_deleted_after_it() {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path().join("state");
-        drop(FjallPlace::at(&root).unwrap().open().unwrap());
+        drop(FjallLocation::at(&root).unwrap().open().unwrap());
         let entries = std::fs::read_dir(&root)
             .unwrap()
             .map(|entry| entry.unwrap().path());
@@ -630,7 +616,7 @@ mod tests {
                 )))
                 .unwrap();
         }
-        let tables = storage.partitions[0].path().join("tables");
+        let tables = fjall_internals::tables_folder(&storage.partitions[0]);
         storage.compact_first().unwrap();
         drop(storage);
         assert_eq!(std::fs::read_dir(tables).unwrap().count(), 1);
@@ -647,14 +633,7 @@ mod tests {
             .ingest(&mut (0..900).map(|number| (key(number), Some(Bytes::new()))))
             .unwrap();
         storage.compact_first().unwrap();
-        let tables = storage.partitions[0].tree.current_version();
-        assert_eq!(
-            tables
-                .iter_tables()
-                .map(|table| table.metadata.data_block_count)
-                .sum::<u64>(),
-            100
-        );
+        assert_eq!(fjall_internals::data_blocks(&storage.partitions[0]), 100);
         assert!(storage.partitions[0].disk_space() > 900 * 1900);
     }
 

@@ -1,4 +1,4 @@
-//! Storage and its place in memory, for tests and simulations. They obey the same contracts, and
+//! Storage and its location in memory, for tests and simulations. They obey the same contracts, and
 //! disappear with the last handle.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::Fault;
-use crate::storage::place::{StagedStore, StorePlace};
+use crate::storage::location::{StagedStore, StoreLocation};
 use crate::storage::{Edit, Entries, Storage, View, is_empty};
 
 type Map = BTreeMap<Bytes, Bytes>;
@@ -71,7 +71,7 @@ impl Storage for MemoryStorage {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_capacity(&self, bytes: u64) -> bool {
         self.disk_bytes().saturating_add(bytes) <= self.limit.load(Ordering::Relaxed)
     }
 }
@@ -115,10 +115,10 @@ impl View for MemoryView {
     }
 }
 
-/// A place in memory. Clones are the same place, so a test can hand it from one simulated process
-/// to the next.
+/// A location in memory. Clones are the same location, so a test can hand it from one simulated
+/// process to the next.
 #[derive(Clone)]
-pub struct MemoryPlace {
+pub struct MemoryLocation {
     slot: Arc<Mutex<Slot>>,
 }
 
@@ -128,14 +128,14 @@ struct Slot {
     staged: u64,
 }
 
-impl MemoryPlace {
-    /// A place with an empty store.
+impl MemoryLocation {
+    /// A location with an empty store.
     #[must_use]
     pub fn new() -> Self {
         Self::over(Arc::new(MemoryStorage::new()))
     }
 
-    /// A place with this current store.
+    /// A location with this current store.
     #[must_use]
     pub fn over(storage: Arc<dyn Storage>) -> Self {
         Self {
@@ -147,13 +147,13 @@ impl MemoryPlace {
     }
 }
 
-impl Default for MemoryPlace {
+impl Default for MemoryLocation {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl StorePlace for MemoryPlace {
+impl StoreLocation for MemoryLocation {
     fn open(&self) -> Result<Arc<dyn Storage>, Fault> {
         let mut slot = self.slot.lock();
         slot.staged += 1;
@@ -164,21 +164,21 @@ impl StorePlace for MemoryPlace {
         let mut slot = self.slot.lock();
         slot.staged += 1;
         Ok(Box::new(MemoryStagedStore {
-            place: self.clone(),
+            location: self.clone(),
             number: slot.staged,
             map: Map::new(),
         }))
     }
 }
 
-impl std::fmt::Debug for MemoryPlace {
+impl std::fmt::Debug for MemoryLocation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MemoryPlace").finish_non_exhaustive()
+        f.debug_struct("MemoryLocation").finish_non_exhaustive()
     }
 }
 
 struct MemoryStagedStore {
-    place: MemoryPlace,
+    location: MemoryLocation,
     number: u64,
     map: Map,
 }
@@ -190,7 +190,7 @@ impl StagedStore for MemoryStagedStore {
     }
 
     fn publish(self: Box<Self>) -> Result<Arc<dyn Storage>, Fault> {
-        let mut slot = self.place.slot.lock();
+        let mut slot = self.location.slot.lock();
         if slot.staged != self.number {
             return Err(Fault::Superseded);
         }

@@ -12,16 +12,16 @@
 //! - No key begins with the byte 21, which belongs to the storage (`large_values.rs`).
 //!
 //! Partitions exist because the three kinds of data age differently: one is rewritten all the time,
-//! one grows at random places, one grows at its end. `fjall.rs` has the cost of merging them
+//! one grows at random positions, one grows at its end. `fjall.rs` has the cost of merging them
 //! together.
 
 pub(crate) mod fjall;
-pub(crate) mod fjall_place;
+mod fjall_internals;
+pub(crate) mod fjall_location;
 mod large_values;
+pub(crate) mod location;
 pub(crate) mod memory;
-pub(crate) mod place;
 pub(crate) mod table_compaction;
-mod tables;
 pub(crate) mod write_back;
 
 use std::ops::Bound;
@@ -70,7 +70,8 @@ pub trait Storage: Send + Sync {
     ///
     /// # Errors
     ///
-    /// [`Fault`].
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
     fn compact(&self) -> Result<(), Fault> {
         Ok(())
     }
@@ -79,7 +80,8 @@ pub trait Storage: Send + Sync {
     ///
     /// # Errors
     ///
-    /// [`Fault`].
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
     fn compact_first(&self) -> Result<(), Fault> {
         Ok(())
     }
@@ -92,8 +94,9 @@ pub trait Storage: Send + Sync {
     /// Bytes on disk.
     fn disk_bytes(&self) -> u64;
 
-    /// Whether the disk has room for this many bytes more. Without room, a write may fail.
-    fn has_room(&self, _bytes: u64) -> bool {
+    /// Whether the disk has free space for this many bytes more. Without free space, a write may
+    /// fail.
+    fn has_capacity(&self, _bytes: u64) -> bool {
         true
     }
 
@@ -120,7 +123,7 @@ pub trait View: Send + Sync {
     ///
     /// # Errors
     ///
-    /// [`Fault`].
+    /// The store cannot be read or is damaged. End the process.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault>;
 
     /// The entries between two bounds of any length; none if the bounds exclude each other.

@@ -2,10 +2,10 @@
 //! synced while they are written (`write_back`), and the space of merged tables is freed gradually.
 //!
 //! fjall deletes merged tables while it holds a lock that flushes and new views need. Deleting a
-//! table of 64 MiB can take as long as a hundred syncs (`reclaim`), and there are up to a dozen. So
-//! handles keep the old tables alive until the merge is over, and another thread deletes them. The
-//! store drops these handles when it closes. Otherwise a handle could delete a file while the store
-//! is opened again, or the file of a new table with the same number.
+//! table of 64 MiB can take as long as a hundred syncs (see the crate `disk`), and there are up to
+//! a dozen. So handles keep the old tables alive until the merge is over, and another thread
+//! deletes them. The store drops these handles when it closes. Otherwise a handle could delete a
+//! file while the store is opened again, or the file of a new table with the same number.
 //!
 //! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait
 //! while free space is low, and leave it to the log and to flushes.
@@ -24,20 +24,21 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use fjall::Keyspace;
 use fjall::compaction::filter::{
     CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict,
 };
-use fjall::{AbstractTree, Keyspace};
 use parking_lot::Mutex;
 use tracing::{Dispatch, dispatcher};
 
+use crate::storage::fjall_internals::deleted_tables;
 use crate::storage::write_back::WriteBack;
 
 /// Free space in bytes that merges leave on the disk.
-pub(crate) const MERGE_ROOM_BYTES: u64 = 64 << 20;
+pub(crate) const MERGE_CAPACITY_BYTES: u64 = 64 << 20;
 
 /// Number of bytes that a merge writes between two checks of the free space.
-const ROOM_STEP_BYTES: usize = 4 << 20;
+const CAPACITY_STEP_BYTES: usize = 4 << 20;
 
 /// The merges of one keyspace.
 #[derive(Default)]
@@ -68,7 +69,7 @@ impl TableCompactions {
         });
     }
 
-    /// Runs a merge for which there is room, and for which the caller waits.
+    /// Runs a merge for which there is free space, and for which the caller waits.
     pub(crate) fn run<T>(&self, compact: impl FnOnce() -> T) -> T {
         self.is_awaited.store(true, Ordering::Release);
         let merged = compact();
@@ -164,7 +165,7 @@ impl OpenKeyspace {
 }
 
 impl TableCompaction {
-    /// Records that this many bytes will be written, and waits until there is room for them.
+    /// Records that this many bytes will be written, and waits until there is free space for them.
     fn write(&mut self, bytes: usize) -> io::Result<()> {
         if self.is_over.load(Ordering::Acquire) {
             return Err(break_off());
@@ -177,12 +178,12 @@ impl TableCompaction {
             begun.granted = granted;
             return Ok(());
         }
-        begun.granted = ROOM_STEP_BYTES;
+        begun.granted = CAPACITY_STEP_BYTES;
         if self.is_awaited.load(Ordering::Acquire) {
             return Ok(());
         }
         let is_over = || self.is_over.load(Ordering::Acquire);
-        disk::wait_for_free_space(&begun.path, MERGE_ROOM_BYTES + bytes as u64, is_over)
+        disk::wait_for_free_space(&begun.path, MERGE_CAPACITY_BYTES + bytes as u64, is_over)
             .map_err(|_| break_off())
     }
 }
@@ -201,20 +202,6 @@ impl CompactionFilter for TableCompaction {
         }
         self.write(item.key().len() + item.value()?.len())?;
         Ok(Verdict::Keep)
-    }
-}
-
-/// Handles of the keyspace's present tables that will have been deleted when the returned function
-/// is called. Their files exist until the handles are dropped.
-pub(crate) fn deleted_tables(keyspace: &Keyspace) -> impl FnMut() -> Vec<File> + Send + use<> {
-    let tables = keyspace.tree.current_version();
-    move || {
-        let deleted = tables
-            .iter_tables()
-            .filter(|table| table.is_deleted.load(Ordering::Acquire));
-        deleted
-            .filter_map(|table| File::options().write(true).open(&*table.path).ok())
-            .collect()
     }
 }
 

@@ -14,11 +14,10 @@ use std::path::{Path, PathBuf};
 
 use fjall::Keyspace;
 
+use crate::storage::fjall_internals::tables_folder;
+
 /// Number of bytes that may be written before the next sync.
 const STEP_BYTES: usize = 2 * 1024 * 1024;
-
-/// The folder of a keyspace's tables (`lsm-tree`: `file.rs`).
-const TABLES: &str = "tables";
 
 /// Writes to new tables of a keyspace.
 pub(crate) struct WriteBack {
@@ -28,7 +27,7 @@ pub(crate) struct WriteBack {
 
 impl WriteBack {
     pub(crate) fn new(keyspace: &Keyspace) -> Self {
-        Self::into(keyspace.path().join(TABLES))
+        Self::into(tables_folder(keyspace))
     }
 
     const fn into(tables: PathBuf) -> Self {
@@ -42,7 +41,7 @@ impl WriteBack {
     ///
     /// # Errors
     ///
-    /// Those of the disk: written data may be lost.
+    /// The newest table cannot be opened or synced, so written data may be lost. Fail the write.
     pub(crate) fn wrote(&mut self, bytes: usize) -> io::Result<()> {
         self.unsynced_bytes += bytes;
         if self.unsynced_bytes < STEP_BYTES {

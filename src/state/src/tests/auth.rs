@@ -740,7 +740,8 @@ fn acquire(prefix: &str, session: i64) -> Command {
     Command::Recipe(recipes::Command::Claim(lock(prefix, session, enqueue)).encode())
 }
 
-/// A client that wants a lock needs to read its line and to write its own place, and nothing more.
+/// A client that wants a lock needs to read its wait queue and to write its own position, and
+/// nothing more.
 #[test]
 fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
     let mut harness = Harness::in_memory();
@@ -832,9 +833,11 @@ fn changes_of_tokens_are_reported() {
             auth_revision: 12,
         },
     );
-    assert!(
-        matches!(&granted[..], [AuthChange::TokenGranted { user, token: reported, .. }] if user == "reader" && *reported == token)
-    );
+    assert!(matches!(
+        &granted[..],
+        [AuthChange::TokenGranted { user, token: reported, .. }]
+            if user == "reader" && *reported == token
+    ));
     let password = Bytes::new();
     let revoked = [AuthChange::TokensRevoked {
         user: "reader".to_owned(),

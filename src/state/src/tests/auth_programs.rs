@@ -11,7 +11,7 @@ use model::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::rig::Rig;
+use super::harness::Harness;
 
 const USERS: [&str; 3] = [ROOT, "u", "v"];
 const ROLES: [&str; 3] = [ROOT, "r", "s"];
@@ -179,8 +179,8 @@ impl Reference {
             }
             AuthCommand::RoleRevokePermission { role, range } => {
                 let role = self.roles.get_mut(role).ok_or(Rejection::RoleNotFound)?;
-                let place = (range.start().clone(), range.range_end());
-                role.remove(&place).ok_or(Rejection::PermissionNotGranted)?;
+                let key = (range.start().clone(), range.range_end());
+                role.remove(&key).ok_or(Rejection::PermissionNotGranted)?;
             }
             AuthCommand::UserChangePassword { .. } | AuthCommand::GrantToken { .. } => {
                 unreachable!("not in programs")
@@ -225,11 +225,13 @@ fn change() -> impl Strategy<Value = AuthCommand> {
         1 => (user(), role()).prop_map(|(user, role)| AuthCommand::UserRevokeRole { user, role }),
         2 => role().prop_map(|name| AuthCommand::RoleAdd { name }),
         1 => role().prop_map(|name| AuthCommand::RoleDelete { name }),
-        6 => (role(), access, range()).prop_map(|(role, access, range)| AuthCommand::RoleGrantPermission {
-            role,
-            permission: Permission { access, range },
-        }),
-        2 => (role(), range()).prop_map(|(role, range)| AuthCommand::RoleRevokePermission { role, range }),
+        6 => (role(), access, range())
+            .prop_map(|(role, access, range)| AuthCommand::RoleGrantPermission {
+                role,
+                permission: Permission { access, range },
+            }),
+        2 => (role(), range())
+            .prop_map(|(role, range)| AuthCommand::RoleRevokePermission { role, range }),
     ]
 }
 
@@ -263,7 +265,8 @@ fn txn() -> impl Strategy<Value = TxnRequest> {
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        6 => (prop_oneof![4 => Just(ROOT), 1 => one_of(USERS)], change()).prop_map(|(user, command)| Step::Change(user, command)),
+        6 => (prop_oneof![4 => Just(ROOT), 1 => one_of(USERS)], change())
+            .prop_map(|(user, command)| Step::Change(user, command)),
         2 => (one_of(USERS), put()).prop_map(|(user, put)| Step::Put(user, put)),
         2 => (one_of(USERS), delete()).prop_map(|(user, delete)| Step::Delete(user, delete)),
         2 => (one_of(USERS), txn()).prop_map(|(user, txn)| Step::Txn(user, txn)),
@@ -299,29 +302,32 @@ proptest! {
 
     #[test]
     fn machine_and_reference_agree(program in vec(step(), 1..80)) {
-        let mut rig = Rig::in_memory();
+        let mut harness = Harness::in_memory();
         let mut reference = Reference::default();
         for step in beginning().into_iter().chain(program) {
-            let revision = rig.reader().auth().revision();
+            let revision = harness.reader().auth().revision();
             let (user, command, expected) = match &step {
-                Step::Change(user, command) => (user, Command::Auth(command.clone()), reference.change(user, command)),
+                Step::Change(user, command) =>
+                    (user, Command::Auth(command.clone()), reference.change(user, command)),
                 Step::Put(user, put) => (user, Command::Put(put.clone()), reference.put(user, put)),
-                Step::Delete(user, delete) => (user, Command::Delete(delete.clone()), reference.delete(user, delete)),
+                Step::Delete(user, delete) =>
+                    (user, Command::Delete(delete.clone()), reference.delete(user, delete)),
                 Step::Txn(user, txn) => (user, Command::Txn(txn.clone()), reference.txn(user, txn)),
                 Step::Restart => {
-                    rig.flush();
-                    rig.crash();
+                    harness.flush();
+                    harness.crash();
                     continue;
                 }
             };
-            let result = rig.reply_to(Identity::of_user((*user).to_owned(), revision), command).result;
+            let result =
+                harness.reply_to(Identity::of_user((*user).to_owned(), revision), command).result;
             // A transaction that writes a key twice is refused after the check of permissions.
             let result = result.map(drop).or_else(|rejection| match rejection {
                 Rejection::DuplicateKey => Ok(()),
                 rejection => Err(rejection),
             });
             prop_assert_eq!(result, expected, "{:?}", step);
-            prop_assert_eq!(rig.reader().auth().revision(), 1 + reference.changes);
+            prop_assert_eq!(harness.reader().auth().revision(), 1 + reference.changes);
         }
     }
 }

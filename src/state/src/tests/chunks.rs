@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::rig::{Rig, compact, grant, log_id, put, put_leased};
+use super::harness::{Harness, compact, grant, log_id, put, put_leased};
 use crate::snapshot::chunk::Encoder;
 use crate::{
-    Fault, Import, Imported, MemoryPlace, Payload, SnapshotCheck, StorePlace, StreamPosition,
+    Fault, Import, Imported, MemoryLocation, Payload, SnapshotCheck, StoreLocation, StreamPosition,
     format,
 };
 
@@ -17,9 +17,9 @@ fn sent() -> Vec<Bytes> {
     chunks(&full(), 32)
 }
 
-fn full() -> Rig {
-    let mut rig = Rig::in_memory();
-    rig.apply([
+fn full() -> Harness {
+    let mut harness = Harness::in_memory();
+    harness.apply([
         put("a", "1"),
         put("a", "2"),
         grant(7),
@@ -28,13 +28,14 @@ fn full() -> Rig {
         compact(3),
         put("c", ""),
     ]);
-    rig.flush();
-    rig.clean();
-    rig
+    harness.flush();
+    harness.clean();
+    harness
 }
 
-fn chunks(rig: &Rig, bytes_max: usize) -> Vec<Bytes> {
-    rig.reader()
+fn chunks(harness: &Harness, bytes_max: usize) -> Vec<Bytes> {
+    harness
+        .reader()
         .export()
         .unwrap()
         .chunks(bytes_max)
@@ -43,8 +44,8 @@ fn chunks(rig: &Rig, bytes_max: usize) -> Vec<Bytes> {
 }
 
 fn take(chunks: &[Bytes]) -> Result<Imported, Fault> {
-    let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
-    let mut import = Import::new(&place)?;
+    let location: Arc<dyn StoreLocation> = Arc::new(MemoryLocation::new());
+    let mut import = Import::new(&location)?;
     for chunk in chunks {
         if let Err(fault) = import.write(chunk.clone()) {
             assert!(
@@ -64,39 +65,39 @@ fn is_malformed(chunks: &[Bytes]) -> bool {
 
 #[test]
 fn pieces_are_as_large_as_asked_for_and_hold_the_same_whatever_their_size() {
-    let mut rig = Rig::in_memory();
-    rig.put("large", &"x".repeat(10_000));
-    rig.apply((0..100).map(|key| put(&format!("k{key}"), "value")));
-    rig.flush();
+    let mut harness = Harness::in_memory();
+    harness.put("large", &"x".repeat(10_000));
+    harness.apply((0..100).map(|key| put(&format!("k{key}"), "value")));
+    harness.flush();
     let stream = |chunks: &[Bytes]| {
         chunks
             .iter()
             .flat_map(|chunk| chunk[4..].to_vec())
             .collect::<Vec<u8>>()
     };
-    let whole = chunks(&rig, usize::MAX);
+    let whole = chunks(&harness, usize::MAX);
     assert_eq!(whole.len(), 1);
     for bytes_max in [5, 6, 64, 1_000, 20_000] {
-        let chunks = chunks(&rig, bytes_max);
+        let chunks = chunks(&harness, bytes_max);
         let (last, others) = chunks.split_last().unwrap();
         assert!(others.iter().all(|chunk| chunk.len() == bytes_max) && last.len() <= bytes_max);
         assert_eq!(stream(&chunks), stream(&whole));
         assert_eq!(take(&chunks).unwrap().applied(), Some(log_id(100)));
     }
-    assert!(rig.reader().export().unwrap().bytes_estimate() > 10_000);
+    assert!(harness.reader().export().unwrap().bytes_estimate() > 10_000);
 }
 
 #[test]
 fn later_changes_of_a_flush_in_progress_are_omitted() {
-    let rig = full();
-    let before = chunks(&rig, usize::MAX);
-    let later = rig.reader().revision().next();
+    let harness = full();
+    let before = chunks(&harness, usize::MAX);
+    let later = harness.reader().revision().next();
     let version = format::history_key(b"a", later);
     let event = format::log_key(format::Position {
         revision: later,
         sub: 0,
     });
-    let storage = rig.place.open().unwrap();
+    let storage = harness.location.open().unwrap();
     storage
         .ingest(
             &mut [version, event]
@@ -104,21 +105,21 @@ fn later_changes_of_a_flush_in_progress_are_omitted() {
                 .into_iter(),
         )
         .unwrap();
-    assert_eq!(chunks(&rig, usize::MAX), before);
+    assert_eq!(chunks(&harness, usize::MAX), before);
 }
 
 #[test]
 fn the_rest_can_come_from_any_position_in_pieces_of_another_size() {
-    let mut rig = Rig::in_memory();
-    rig.put("large", &"x".repeat(300));
-    rig.apply([put("a", "1"), grant(7), put_leased("b", 7)]);
-    rig.flush();
-    let export = rig.reader().export().unwrap();
-    let all = chunks(&rig, 48);
+    let mut harness = Harness::in_memory();
+    harness.put("large", &"x".repeat(300));
+    harness.apply([put("a", "1"), grant(7), put_leased("b", 7)]);
+    harness.flush();
+    let export = harness.reader().export().unwrap();
+    let all = chunks(&harness, 48);
     for arrived in 0..=all.len() {
         for bytes_max in [5, 48, 1_000] {
-            let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
-            let mut import = Import::new(&place).unwrap();
+            let location: Arc<dyn StoreLocation> = Arc::new(MemoryLocation::new());
+            let mut import = Import::new(&location).unwrap();
             all[..arrived]
                 .iter()
                 .for_each(|chunk| import.write(chunk.clone()).unwrap());
@@ -136,10 +137,10 @@ fn the_rest_can_come_from_any_position_in_pieces_of_another_size() {
 
 #[test]
 fn the_rest_from_an_impossible_position_is_refused() {
-    let rig = full();
-    let all = chunks(&rig, 32);
-    let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
-    let mut import = Import::new(&place).unwrap();
+    let harness = full();
+    let all = chunks(&harness, 32);
+    let location: Arc<dyn StoreLocation> = Arc::new(MemoryLocation::new());
+    let mut import = Import::new(&location).unwrap();
     import.write(all[0].clone()).unwrap();
     let position = import.position().unwrap();
     for part_bytes in [position.part_bytes + 1, u64::MAX] {
@@ -147,14 +148,14 @@ fn the_rest_from_an_impossible_position_is_refused() {
             part_bytes,
             ..position.clone()
         };
-        let rest: Vec<_> = rig
+        let rest: Vec<_> = harness
             .reader()
             .export()
             .unwrap()
             .chunks_after(&wrong, 32)
             .map(Result::unwrap)
             .collect();
-        let mut refused = Import::new(&place).unwrap();
+        let mut refused = Import::new(&location).unwrap();
         refused.write(all[0].clone()).unwrap();
         assert!(
             rest.into_iter().any(|chunk| refused.write(chunk).is_err())
@@ -212,10 +213,10 @@ fn pieces_that_are_missing_or_too_many_or_out_of_order_are_refused() {
         assert!(is_malformed(&sent[..at]), "no more than {at}");
     }
     // The chunks of another state, each valid in itself.
-    let mut rig = Rig::in_memory();
-    rig.put("other", &"x".repeat(1_000));
-    rig.flush();
-    let other = chunks(&rig, 32);
+    let mut harness = Harness::in_memory();
+    harness.put("other", &"x".repeat(1_000));
+    harness.flush();
+    let other = chunks(&harness, 32);
     // The first chunk of both is equal: the mark.
     for at in 2..sent.len() {
         let mixed = [&sent[..at], &other[at..]].concat();
@@ -236,7 +237,7 @@ fn forged(records: &[(&[u8], &[u8])], end: impl FnOnce(&mut Encoder)) -> Bytes {
 #[test]
 fn impossible_records_are_refused_despite_a_valid_checksum() {
     let mark = format::MAGIC;
-    let head = chunks(&Rig::in_memory(), usize::MAX);
+    let head = chunks(&Harness::in_memory(), usize::MAX);
     assert!(take(&head).is_ok(), "an empty state is one");
     let refused = |records: &[(&[u8], &[u8])]| take(&[forged(records, Encoder::end)]).unwrap_err();
     assert!(matches!(refused(&[]), Fault::Damaged("no head")));
@@ -248,7 +249,7 @@ fn impossible_records_are_refused_despite_a_valid_checksum() {
     assert!(matches!(refused(&[(&[0], b"another")]), Fault::ForeignData));
     assert!(matches!(
         refused(&[(&[0], &mark), (&[1], b"later")]),
-        Fault::UnsupportedLevel(_)
+        Fault::UnsupportedClusterVersion(_)
     ));
     assert!(matches!(
         refused(&[(&[0], &mark), (&[1], b"cut")]),
@@ -293,35 +294,35 @@ fn an_end_that_does_not_fit_is_refused_although_its_checksum_holds() {
 #[test]
 fn a_refused_state_is_never_visible() {
     let sent = sent();
-    for mut rig in Rig::both() {
-        rig.put("mine", "here");
-        let before = rig.everything();
-        let mut import = Import::new(&rig.place).unwrap().in_groups_of(1);
+    for mut harness in Harness::both() {
+        harness.put("mine", "here");
+        let before = harness.everything();
+        let mut import = Import::new(&harness.location).unwrap().in_groups_of(1);
         import.write(sent[0].clone()).unwrap();
         assert!(import.write(sent[2].clone()).is_err());
-        assert_eq!(rig.everything(), before);
+        assert_eq!(harness.everything(), before);
         drop(import);
-        rig.crash();
-        assert_eq!(rig.everything(), before);
+        harness.crash();
+        assert_eq!(harness.everything(), before);
     }
 }
 
 #[test]
 fn the_membership_comes_along() {
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         let membership = Bytes::from_static(b"voters");
         let change = crate::Entry {
             log_id: log_id(0),
             payload: Payload::Membership(membership.clone()),
         };
-        rig.machine().apply(vec![change]).unwrap();
-        rig.flush();
-        let export = rig.machine().export().unwrap();
+        harness.machine().apply(vec![change]).unwrap();
+        harness.flush();
+        let export = harness.machine().export().unwrap();
         assert_eq!(
             (export.applied(), export.membership()),
             (Some(log_id(0)), membership.clone())
         );
-        let mut other = Rig::in_memory();
+        let mut other = Harness::in_memory();
         let imported = other.import(export.chunks(50));
         assert_eq!(
             (imported.applied(), imported.membership()),
@@ -334,44 +335,45 @@ fn the_membership_comes_along() {
 
 #[test]
 fn another_membership_takes_the_place_of_the_one_that_comes_in() {
-    let mut without = Rig::in_memory();
+    let mut without = Harness::in_memory();
     without.put("a", "1");
     without.flush();
-    let mut with = Rig::in_memory();
+    let mut with = Harness::in_memory();
     let change = crate::Entry {
         log_id: log_id(0),
         payload: Payload::Membership(Bytes::from_static(b"theirs")),
     };
     with.machine().apply(vec![change]).unwrap();
     with.flush();
-    for (rig, found) in [(&without, ""), (&with, "theirs")] {
-        let place: Arc<dyn StorePlace> = Arc::new(MemoryPlace::new());
-        assert_eq!(take(&chunks(rig, 32)).unwrap().membership(), found);
-        let mut import = Import::new(&place)
+    for (harness, found) in [(&without, ""), (&with, "theirs")] {
+        let location: Arc<dyn StoreLocation> = Arc::new(MemoryLocation::new());
+        assert_eq!(take(&chunks(harness, 32)).unwrap().membership(), found);
+        let mut import = Import::new(&location)
             .unwrap()
             .with_membership(Bytes::from_static(b"ours"));
-        chunks(rig, 32)
+        chunks(harness, 32)
             .into_iter()
             .for_each(|chunk| import.write(chunk).unwrap());
         let imported = import.finish().unwrap();
         assert_eq!(imported.membership(), "ours");
-        let mut machine = crate::Machine::open(place.clone(), crate::Options::default()).unwrap();
+        let mut machine =
+            crate::Machine::open(location.clone(), crate::Options::default()).unwrap();
         assert!(
             matches!(machine.install(imported), Err(Fault::Superseded)),
             "opening gives up what was staged"
         );
-        let mut import = Import::new(&place)
+        let mut import = Import::new(&location)
             .unwrap()
             .with_membership(Bytes::from_static(b"ours"));
-        chunks(rig, 32)
+        chunks(harness, 32)
             .into_iter()
             .for_each(|chunk| import.write(chunk).unwrap());
         machine.install(import.finish().unwrap()).unwrap();
         drop(machine);
-        let machine = crate::Machine::open(place, crate::Options::default()).unwrap();
+        let machine = crate::Machine::open(location, crate::Options::default()).unwrap();
         assert_eq!(
             machine.applied(),
-            (rig.reader().applied(), Bytes::from_static(b"ours")),
+            (harness.reader().applied(), Bytes::from_static(b"ours")),
             "and it is stored"
         );
     }

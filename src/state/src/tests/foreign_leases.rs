@@ -124,7 +124,7 @@ fn a_stored_response_names_only_a_session_of_its_client_and_its_namespace() {
     ] {
         let record = format!("/a/_requests/client/{lease}");
         once(&mut harness, owner, &record, open(namespace, lease));
-        // The stored answer stays valid, although its id can belong to another client by now.
+        // The stored response stays valid, although its id can belong to another client by now.
         assert!(
             matches!(
                 once(&mut harness, &client, &record, open("a", 9)),

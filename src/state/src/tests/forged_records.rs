@@ -203,7 +203,7 @@ fn the_wait_queues_of_a_recipe_share_one_budget_unless_its_user_is_root() {
             ..lock("", session, Enqueue::Enqueue { waiting_max: None })
         })
     };
-    // The second time, both lines are in memory.
+    // The second time, both wait queues are in memory.
     for lease in [1, 2] {
         assert_eq!(
             harness
@@ -225,7 +225,7 @@ fn the_wait_queues_of_a_recipe_share_one_budget_unless_its_user_is_root() {
 fn each_512_bytes_of_a_contender_count_as_another_one() {
     let mut harness = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    // The line is built with the long values, and then follows their changes.
+    // The wait queue is built with the long values, and then follows their changes.
     for (lease, bytes, is_allowed) in [
         (1, 600, false),
         (2, 400, true),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::rig::{Rig, delete};
+use super::harness::{Harness, delete};
 
 use crate::flush::SPARE_BYTES;
 use crate::{MemoryStorage, Storage};
@@ -12,17 +12,17 @@ use crate::{MemoryStorage, Storage};
 #[test]
 fn k28_a_delete_of_many_keys_is_flushed_if_it_fits() {
     let storage = Arc::new(MemoryStorage::new());
-    let mut rig = Rig::on(storage.clone());
+    let mut harness = Harness::on(storage.clone());
     let value = "v".repeat(1_000);
     for n in 0..1_000 {
-        rig.put(&format!("k{n:04}"), &value);
+        harness.put(&format!("k{n:04}"), &value);
     }
-    rig.flush();
-    rig.ok(delete("k", "l"));
-    let job = rig.machine().start_flush();
+    harness.flush();
+    harness.ok(delete("k", "l"));
+    let job = harness.machine().start_flush();
     let free = |bytes| storage.limit(storage.disk_bytes() + SPARE_BYTES + bytes);
     free(1_000_000);
-    assert!(!job.has_room(), "the values become history");
+    assert!(!job.has_capacity(), "the values become history");
     free(1_300_000);
-    assert!(job.has_room());
+    assert!(job.has_capacity());
 }

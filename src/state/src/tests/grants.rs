@@ -111,7 +111,8 @@ fn denied(harness: &mut Harness, who: &Identity, command: Command) {
     );
 }
 
-/// The purpose of the right to take part: its owner can join a line without being able to clear it.
+/// The purpose of the right to take part: its owner can join a wait queue without being able to
+/// clear it.
 #[test]
 fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
     let mut harness = secured();
@@ -296,7 +297,7 @@ fn whose_a_session_is_is_kept() {
     }
 }
 
-/// A subject with all rights in its namespace can write the stored answers there.
+/// A subject with all rights in its namespace can write the stored responses there.
 #[test]
 fn a_forged_response_gives_no_access_to_the_session_of_another_tenant() {
     let mut harness = secured();

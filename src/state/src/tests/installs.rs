@@ -4,41 +4,41 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use model::{Command, Op, Revision};
 
-use super::rig::{
-    Rig, compact, delete, grant, log_id, put, put_leased, put_request, read, revoke, txn,
+use super::harness::{
+    Harness, compact, delete, grant, log_id, put, put_leased, put_request, read, revoke, txn,
 };
 use crate::layers::ReadView;
 use crate::{Fault, Import};
 
 /// Two members, one of which imports the other's state. Each kind of storage is on each side.
-fn pairs() -> [[Rig; 2]; 2] {
+fn pairs() -> [[Harness; 2]; 2] {
     [
-        [Rig::on_disk(), Rig::in_memory()],
-        [Rig::in_memory(), Rig::on_disk()],
+        [Harness::on_disk(), Harness::in_memory()],
+        [Harness::in_memory(), Harness::on_disk()],
     ]
 }
 
-fn ahead(rig: &mut Rig) {
-    rig.apply([grant(1), put_leased("leased", 1)]);
-    rig.apply((0..200).map(|n| put(&format!("k{}", n % 20), &n.to_string())));
-    rig.ok(delete("k1", "k2"));
-    rig.flush();
-    rig.ok(compact(100));
-    rig.clean();
-    rig.put("k3", "last");
-    rig.flush();
-    rig.put("unflushed", "");
+fn ahead(harness: &mut Harness) {
+    harness.apply([grant(1), put_leased("leased", 1)]);
+    harness.apply((0..200).map(|n| put(&format!("k{}", n % 20), &n.to_string())));
+    harness.ok(delete("k1", "k2"));
+    harness.flush();
+    harness.ok(compact(100));
+    harness.clean();
+    harness.put("k3", "last");
+    harness.flush();
+    harness.put("unflushed", "");
 }
 
 #[test]
 fn everything_is_that_of_the_new_state_and_goes_on_from_there() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         ahead(&mut sender);
-        rig.apply([grant(9), put_leased("old", 9), put("k3", "old")]);
-        let reader = rig.reader();
-        rig.take_over(&sender);
+        harness.apply([grant(9), put_leased("old", 9), put("k3", "old")]);
+        let reader = harness.reader();
+        harness.take_over(&sender);
         assert_eq!(
-            rig.machine().applied().0,
+            harness.machine().applied().0,
             Some(log_id(204)),
             "the last flush's"
         );
@@ -52,59 +52,59 @@ fn everything_is_that_of_the_new_state_and_goes_on_from_there() {
             sender.reader().cleaned_revision()
         );
         assert_eq!(reader.leases(), sender.reader().leases());
-        assert_eq!(rig.keys_of(model::LeaseId::new(1)), ["leased"]);
+        assert_eq!(harness.keys_of(model::LeaseId::new(1)), ["leased"]);
         assert!(reader.get_at(b"old", Revision::ZERO).unwrap().is_none());
-        rig.catch_up(&sender);
-        assert_eq!(rig.everything(), sender.everything());
+        harness.catch_up(&sender);
+        assert_eq!(harness.everything(), sender.everything());
         assert_eq!(reader.size().in_use, sender.reader().size().in_use);
         drop(reader);
-        rig.crash();
-        assert_eq!(rig.everything(), sender.everything());
+        harness.crash();
+        assert_eq!(harness.everything(), sender.everything());
         // The imported state can be exported again.
-        rig.flush();
-        let mut third = Rig::in_memory();
-        third.take_over(&rig);
+        harness.flush();
+        let mut third = Harness::in_memory();
+        third.take_over(&harness);
         assert_eq!(third.everything(), sender.everything());
     }
 }
 
 #[test]
 fn unflushed_data_and_old_jobs_do_not_affect_the_installed_state() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         ahead(&mut sender);
-        rig.apply([put("mine", "1"), put("mine", "2"), compact(3)]);
-        rig.flush();
-        let cleanup = rig.machine().take_cleanup().unwrap();
-        rig.put("mine", "3");
-        let flush = rig.machine().start_flush();
-        rig.put("mine", "4");
-        rig.take_over(&sender);
-        let installed = rig.everything();
+        harness.apply([put("mine", "1"), put("mine", "2"), compact(3)]);
+        harness.flush();
+        let cleanup = harness.machine().take_cleanup().unwrap();
+        harness.put("mine", "3");
+        let flush = harness.machine().start_flush();
+        harness.put("mine", "4");
+        harness.take_over(&sender);
+        let installed = harness.everything();
         assert_eq!(flush.run().unwrap(), Some(log_id(3)));
         assert!(!cleanup.run().unwrap());
-        assert_eq!(rig.everything(), installed);
+        assert_eq!(harness.everything(), installed);
         assert!(
-            rig.machine().take_flush().is_none(),
+            harness.machine().take_flush().is_none(),
             "nothing of before is due"
         );
-        rig.restart();
-        assert_eq!(rig.everything(), installed);
-        rig.catch_up(&sender);
-        assert_eq!(rig.everything(), sender.everything());
+        harness.restart();
+        assert_eq!(harness.everything(), installed);
+        harness.catch_up(&sender);
+        assert_eq!(harness.everything(), sender.everything());
     }
 }
 
 #[test]
 fn a_read_that_is_under_way_ends_on_the_state_that_it_began_on() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         ahead(&mut sender);
-        rig.put("stored", "1");
-        rig.flush();
-        rig.put("recent", "2");
-        let shared = rig.machine().shared();
+        harness.put("stored", "1");
+        harness.flush();
+        harness.put("recent", "2");
+        let shared = harness.machine().shared();
         let view = ReadView::open(&shared);
-        let keys = rig.reader().export().unwrap().chunks(10);
-        rig.take_over(&sender);
+        let keys = harness.reader().export().unwrap().chunks(10);
+        harness.take_over(&sender);
         drop(shared);
         for (key, value) in [("stored", "1"), ("recent", "2")] {
             let found = view.get(&key.into(), view.revision).unwrap().unwrap();
@@ -119,60 +119,61 @@ fn a_read_that_is_under_way_ends_on_the_state_that_it_began_on() {
 
 #[test]
 fn two_installs_in_a_row() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         sender.apply([put("a", "1"), put("b", "1")]);
         sender.flush();
         let first = sender.reader().export().unwrap();
         sender.apply([put("a", "2"), delete("b", "")]);
         sender.flush();
         let second = sender.reader().export().unwrap();
-        let first = rig.import(first.chunks(30));
-        rig.machine().install(first).unwrap();
-        let second = rig.import(second.chunks(30));
-        rig.machine().install(second).unwrap();
-        assert_eq!(rig.everything(), sender.everything());
+        let first = harness.import(first.chunks(30));
+        harness.machine().install(first).unwrap();
+        let second = harness.import(second.chunks(30));
+        harness.machine().install(second).unwrap();
+        assert_eq!(harness.everything(), sender.everything());
         // A repetition changes nothing.
-        rig.take_over(&sender);
-        rig.restart();
-        assert_eq!(rig.everything(), sender.everything());
+        harness.take_over(&sender);
+        harness.restart();
+        assert_eq!(harness.everything(), sender.everything());
     }
 }
 
 #[test]
 fn an_import_is_given_up_for_a_later_one() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         ahead(&mut sender);
-        let given_up = rig.import(sender.reader().export().unwrap().chunks(300));
-        let later = Import::new(&rig.place).unwrap();
+        let given_up = harness.import(sender.reader().export().unwrap().chunks(300));
+        let later = Import::new(&harness.location).unwrap();
         assert!(matches!(
-            rig.machine().install(given_up),
+            harness.machine().install(given_up),
             Err(Fault::Superseded)
         ));
-        assert_eq!(rig.machine().applied().0, None, "nothing has changed");
+        assert_eq!(harness.machine().applied().0, None, "nothing has changed");
         drop(later);
-        rig.take_over(&sender);
-        rig.catch_up(&sender);
-        assert_eq!(rig.everything(), sender.everything());
+        harness.take_over(&sender);
+        harness.catch_up(&sender);
+        assert_eq!(harness.everything(), sender.everything());
     }
 }
 
 #[test]
 fn a_state_older_than_the_applied_entries_is_refused() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         sender.put("a", "1");
         sender.flush();
         sender.put("a", "2");
-        rig.catch_up(&sender);
-        let imported = rig.import(sender.reader().export().unwrap().chunks(300));
+        harness.catch_up(&sender);
+        let imported = harness.import(sender.reader().export().unwrap().chunks(300));
         assert!(matches!(
-            rig.machine().install(imported),
+            harness.machine().install(imported),
             Err(Fault::OutOfOrder { .. })
         ));
-        assert_eq!(rig.everything(), sender.everything());
-        rig.put("a", "3");
-        rig.crash();
+        assert_eq!(harness.everything(), sender.everything());
+        harness.put("a", "3");
+        harness.crash();
         assert_eq!(
-            rig.reader()
+            harness
+                .reader()
                 .get_at(b"a", Revision::ZERO)
                 .unwrap()
                 .unwrap()
@@ -184,17 +185,18 @@ fn a_state_older_than_the_applied_entries_is_refused() {
 
 #[test]
 fn a_process_that_ends_right_after_the_switch_starts_with_the_new_state() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         ahead(&mut sender);
-        rig.put("mine", "1");
+        harness.put("mine", "1");
         drop(
-            rig.import(sender.reader().export().unwrap().chunks(300))
+            harness
+                .import(sender.reader().export().unwrap().chunks(300))
                 .publish()
                 .unwrap(),
         );
-        rig.restart();
-        rig.catch_up(&sender);
-        assert_eq!(rig.everything(), sender.everything());
+        harness.restart();
+        harness.catch_up(&sender);
+        assert_eq!(harness.everything(), sender.everything());
     }
 }
 
@@ -202,16 +204,16 @@ fn a_process_that_ends_right_after_the_switch_starts_with_the_new_state() {
 /// would find different values.
 #[test]
 fn readers_never_see_a_torn_state() {
-    for [mut sender, mut rig] in pairs() {
+    for [mut sender, mut harness] in pairs() {
         let write = |round: i64| {
             let put = |key| Op::Put(put_request(key, &round.to_string()));
             Command::Txn(txn(vec![put("a"), put("b"), put("c")]))
         };
         sender.ok(write(0));
         sender.flush();
-        rig.take_over(&sender);
+        harness.take_over(&sender);
         let is_done = AtomicBool::new(false);
-        let reader = rig.reader();
+        let reader = harness.reader();
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let mut newest = Revision::ZERO;
@@ -232,9 +234,9 @@ fn readers_never_see_a_torn_state() {
             for round in 1..10 {
                 sender.ok(write(round));
                 sender.flush();
-                rig.take_over(&sender);
+                harness.take_over(&sender);
                 sender.ok(write(round));
-                rig.catch_up(&sender);
+                harness.catch_up(&sender);
             }
             is_done.store(true, Ordering::Relaxed);
         });
@@ -246,8 +248,8 @@ fn readers_never_see_a_torn_state() {
 fn an_export_beside_flushes_and_cleanups_is_a_state_to_go_on_from() {
     const EXPORTS: usize = 4;
     const PIECES_AWAITED: usize = 8;
-    for mut rig in Rig::both() {
-        let reader = rig.reader();
+    for mut harness in Harness::both() {
+        let reader = harness.reader();
         let exports = std::thread::scope(|scope| {
             let exporter = scope.spawn(|| {
                 let next_revision = || {
@@ -273,30 +275,30 @@ fn an_export_beside_flushes_and_cleanups_is_a_state_to_go_on_from() {
             while !exporter.is_finished() {
                 let all =
                     (0..6).map(|key| Op::Put(put_request(&format!("k{key}"), &round.to_string())));
-                rig.apply([
+                harness.apply([
                     Command::Txn(txn(all.collect())),
                     grant(round + 1),
                     put_leased("leased", round + 1),
                 ]);
                 if round % 3 == 2 {
-                    rig.apply([delete("k2", "k4"), revoke(round), compact(round * 2)]);
-                    rig.clean();
+                    harness.apply([delete("k2", "k4"), revoke(round), compact(round * 2)]);
+                    harness.clean();
                 }
-                rig.flush();
+                harness.flush();
                 round += 1;
             }
             exporter.join().unwrap()
         });
         let mut reached = Vec::new();
         for export in exports {
-            let mut other = Rig::in_memory();
+            let mut other = Harness::in_memory();
             let imported = other.import(export.into_iter());
             reached.push(imported.applied());
             other.machine().install(imported).unwrap();
-            other.catch_up(&rig);
+            other.catch_up(&harness);
             assert_eq!(
                 other.reader().hash().unwrap(),
-                rig.reader().hash().unwrap(),
+                harness.reader().hash().unwrap(),
                 "from {:?} on",
                 reached.last()
             );

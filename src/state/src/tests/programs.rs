@@ -1,4 +1,4 @@
-//! Random programs on the machine and on the reference. Every answer, every change and every read
+//! Random programs on the machine and on the reference. Every response, every change and every read
 //! must agree, for each storage and for each moment of a flush, a cleanup or a crash.
 
 use bytes::Bytes;
@@ -13,8 +13,8 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use recipes::sync::{Send, Take};
 use recipes::{Enqueue, OpenSession, Release, Session, contender_key};
 
+use super::harness::{Harness, lock, without_previous};
 use super::reference::Reference;
-use super::rig::{Rig, lock, without_previous};
 use crate::{DataSize, Fault, Import, Outcome, ReadError};
 
 /// An event in the life of a machine.
@@ -35,7 +35,7 @@ enum Step {
 
 /// A member that regularly imports the state of the tested one, which continues meanwhile.
 struct Other {
-    rig: Rig,
+    harness: Harness,
     transfer: Option<Transfer>,
 }
 
@@ -46,11 +46,13 @@ struct Transfer {
 }
 
 impl Other {
-    fn send(&mut self, rig: &Rig, bytes_max: usize) {
+    fn send(&mut self, harness: &Harness, bytes_max: usize) {
         let transfer = self.transfer.get_or_insert_with(|| {
-            let export = rig.reader().export().unwrap();
+            let export = harness.reader().export().unwrap();
             let applied = export.applied();
-            let import = Import::new(&self.rig.place).unwrap().in_groups_of(1_000);
+            let import = Import::new(&self.harness.location)
+                .unwrap()
+                .in_groups_of(1_000);
             Transfer {
                 chunks: Box::new(export.chunks(bytes_max)),
                 import,
@@ -62,8 +64,8 @@ impl Other {
         }
     }
 
-    fn install(&mut self, rig: &Rig) {
-        self.send(rig, 500);
+    fn install(&mut self, harness: &Harness) {
+        self.send(harness, 500);
         let Some(Transfer {
             chunks,
             mut import,
@@ -75,21 +77,21 @@ impl Other {
         chunks.for_each(|chunk| import.write(chunk.unwrap()).unwrap());
         let imported = import.finish().unwrap();
         assert_eq!(imported.applied(), applied);
-        let before = self.rig.machine().applied().0;
-        let flush = self.rig.machine().start_flush();
-        let cleanup = self.rig.machine().take_cleanup();
-        match self.rig.machine().install(imported) {
-            Ok(()) => assert_eq!(self.rig.machine().applied().0, applied),
+        let before = self.harness.machine().applied().0;
+        let flush = self.harness.machine().start_flush();
+        let cleanup = self.harness.machine().take_cleanup();
+        match self.harness.machine().install(imported) {
+            Ok(()) => assert_eq!(self.harness.machine().applied().0, applied),
             Err(Fault::OutOfOrder { .. }) => assert!(applied < before, "{applied:?} {before:?}"),
             Err(fault) => panic!("{fault}"),
         }
         flush.run().unwrap();
         cleanup.map(|job| job.run().unwrap());
-        self.rig.catch_up(rig);
-        assert_eq!(self.rig.everything(), rig.everything());
+        self.harness.catch_up(harness);
+        assert_eq!(self.harness.everything(), harness.everything());
         assert_eq!(
-            self.rig.reader().size().in_use.min(1),
-            rig.reader().size().in_use.min(1)
+            self.harness.reader().size().in_use.min(1),
+            harness.reader().size().in_use.min(1)
         );
     }
 }
@@ -215,7 +217,11 @@ fn compare() -> impl Strategy<Value = Compare> {
 }
 
 fn txn() -> impl Strategy<Value = TxnRequest> {
-    let op = prop_oneof![2 => read().prop_map(Op::Range), 4 => put().prop_map(Op::Put), 2 => delete().prop_map(Op::Delete)];
+    let op = prop_oneof![
+        2 => read().prop_map(Op::Range),
+        4 => put().prop_map(Op::Put),
+        2 => delete().prop_map(Op::Delete)
+    ];
     let inner = (
         vec(compare(), 0..2),
         vec(op.clone(), 0..3),
@@ -307,7 +313,8 @@ fn command() -> impl Strategy<Value = Command> {
         2 => lease().prop_map(|id| Command::LeaseGrant { id, ttl: 10, is_chosen: false }),
         1 => (lease(), 1..20_i64).prop_map(|(id, ttl)| Command::LeaseTtl { id, ttl }),
         1 => lease().prop_map(|id| Command::LeaseRevoke { id }),
-        1 => (lease(), lease()).prop_map(|(id, stay)| Command::LeaseExpire { id, stay, owner: String::new() }),
+        1 => (lease(), lease())
+            .prop_map(|(id, stay)| Command::LeaseExpire { id, stay, owner: String::new() }),
         1 => (lease(), 0..9_i64).prop_map(|(id, remaining)| {
             Command::LeaseCheckpoint(vec![LeaseCheckpoint { id, remaining }])
         }),
@@ -328,13 +335,13 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..60)
 }
 
-fn apply(rig: &mut Rig, reference: &mut Reference, commands: &[Command]) {
+fn apply(harness: &mut Harness, reference: &mut Reference, commands: &[Command]) {
     let revision = reference.revision;
     let expected: Vec<_> = commands
         .iter()
         .map(|command| reference.reply(command))
         .collect();
-    let applied = rig.apply(commands.to_vec());
+    let applied = harness.apply(commands.to_vec());
     let is_compacted = commands
         .iter()
         .any(|command| matches!(command, Command::Compact { .. }));
@@ -344,7 +351,7 @@ fn apply(rig: &mut Rig, reference: &mut Reference, commands: &[Command]) {
             if is_compacted && txn.reads_past() {
                 continue;
             }
-            rig.reader().answer_past(txn, response).unwrap();
+            harness.reader().read_past_ranges(txn, response).unwrap();
         }
         assert_eq!(reply, *expected);
     }
@@ -358,17 +365,20 @@ fn apply(rig: &mut Rig, reference: &mut Reference, commands: &[Command]) {
     assert!(applied.batch.leases.len() >= granted);
 }
 
-fn compare_reads(rig: &Rig, reference: &Reference, request: &RangeRequest) {
-    let answer = rig.reader().range(request).map_err(|error| match error {
-        ReadError::Rejected(rejection) => rejection,
-        ReadError::Fault(fault) => panic!("{fault}"),
-    });
-    assert_eq!(answer, reference.range(request));
+fn compare_reads(harness: &Harness, reference: &Reference, request: &RangeRequest) {
+    let response = harness
+        .reader()
+        .range(request)
+        .map_err(|error| match error {
+            ReadError::Rejected(rejection) => rejection,
+            ReadError::Fault(fault) => panic!("{fault}"),
+        });
+    assert_eq!(response, reference.range(request));
 }
 
 /// Compares everything that is visible.
-fn compare_states(rig: &Rig, reference: &Reference) {
-    let reader = rig.reader();
+fn compare_states(harness: &Harness, reference: &Reference) {
+    let reader = harness.reader();
     assert_eq!(reader.revision(), reference.revision);
     assert_eq!(reader.compact_revision(), reference.compact_revision);
     let leases: Vec<_> = reference
@@ -378,7 +388,7 @@ fn compare_states(rig: &Rig, reference: &Reference) {
         .collect();
     assert_eq!(reader.leases(), leases);
     for (id, ..) in leases {
-        assert_eq!(rig.keys_of(id), reference.keys_of(id));
+        assert_eq!(harness.keys_of(id), reference.keys_of(id));
         let attached = reference
             .keys_of(id)
             .into_iter()
@@ -392,7 +402,11 @@ fn compare_states(rig: &Rig, reference: &Reference) {
     let all = KeyRange::From(Bytes::from_static(b"\0"));
     for at in first.get()..=reference.revision.get() {
         let revision = Revision::new(at);
-        compare_reads(rig, reference, &RangeRequest::new(all.clone()).at(revision));
+        compare_reads(
+            harness,
+            reference,
+            &RangeRequest::new(all.clone()).at(revision),
+        );
         for key in [&b"a"[..], b"a\0", b"l/1", b"nothing"] {
             assert_eq!(
                 reader.get_at(key, revision).unwrap(),
@@ -418,48 +432,51 @@ fn compare_states(rig: &Rig, reference: &Reference) {
     );
 }
 
-fn run([mut rig, other]: [Rig; 2], steps: &[Step]) -> Rig {
+fn run([mut harness, other]: [Harness; 2], steps: &[Step]) -> Harness {
     let mut other = Other {
-        rig: other,
+        harness: other,
         transfer: None,
     };
     let mut reference = Reference::new();
     let mut frozen = None;
     for step in steps {
         match step {
-            Step::Apply(commands) => apply(&mut rig, &mut reference, commands),
-            Step::Read(request) => compare_reads(&rig, &reference, request),
+            Step::Apply(commands) => apply(&mut harness, &mut reference, commands),
+            Step::Read(request) => compare_reads(&harness, &reference, request),
             Step::Flush => {
                 if let Some(job) = frozen.take() {
                     crate::FlushJob::run(job).unwrap();
                 }
-                rig.flush();
+                harness.flush();
             }
-            Step::Freeze => frozen = Some(rig.machine().start_flush()),
-            Step::Clean => rig.clean(),
+            Step::Freeze => frozen = Some(harness.machine().start_flush()),
+            Step::Clean => harness.clean(),
             Step::Crash => {
                 frozen = None;
                 // It ends with the sender.
                 other.transfer = None;
-                rig.crash();
+                harness.crash();
             }
-            Step::Send(bytes_max) => other.send(&rig, *bytes_max),
-            Step::Install => other.install(&rig),
+            Step::Send(bytes_max) => other.send(&harness, *bytes_max),
+            Step::Install => other.install(&harness),
         }
     }
     drop(frozen);
-    other.install(&rig);
-    compare_states(&other.rig, &reference);
-    compare_states(&rig, &reference);
-    rig.flush();
-    compare_states(&rig, &reference);
-    rig.flush();
-    rig.clean();
-    assert_eq!(rig.reader().cleaned_revision(), reference.compact_revision);
-    compare_states(&rig, &reference);
-    rig.crash();
-    compare_states(&rig, &reference);
-    rig
+    other.install(&harness);
+    compare_states(&other.harness, &reference);
+    compare_states(&harness, &reference);
+    harness.flush();
+    compare_states(&harness, &reference);
+    harness.flush();
+    harness.clean();
+    assert_eq!(
+        harness.reader().cleaned_revision(),
+        reference.compact_revision
+    );
+    compare_states(&harness, &reference);
+    harness.crash();
+    compare_states(&harness, &reference);
+    harness
 }
 
 fn runner(cases: u32) -> TestRunner {
@@ -475,7 +492,7 @@ fn runner(cases: u32) -> TestRunner {
 #[test]
 fn programs_in_memory_agree_with_the_reference() {
     let result = runner(300).run(&steps(), |steps| {
-        run([Rig::in_memory(), Rig::in_memory()], &steps);
+        run([Harness::in_memory(), Harness::in_memory()], &steps);
         Ok(())
     });
     result.unwrap();
@@ -484,12 +501,12 @@ fn programs_in_memory_agree_with_the_reference() {
 #[test]
 fn programs_on_disk_agree_with_the_reference_and_with_any_flush_schedule() {
     let result = runner(12).run(&steps(), |steps| {
-        let disk = run([Rig::on_disk(), Rig::in_memory()], &steps);
+        let disk = run([Harness::on_disk(), Harness::in_memory()], &steps);
         let unflushed: Vec<_> = steps
             .into_iter()
             .filter(|step| matches!(step, Step::Apply(_)))
             .collect();
-        let memory = run([Rig::in_memory(), Rig::in_memory()], &unflushed);
+        let memory = run([Harness::in_memory(), Harness::in_memory()], &unflushed);
         assert_eq!(disk.everything(), memory.everything());
         Ok(())
     });
@@ -499,7 +516,7 @@ fn programs_on_disk_agree_with_the_reference_and_with_any_flush_schedule() {
 #[test]
 fn programs_in_memory_can_be_taken_over_on_disk() {
     let result = runner(4).run(&steps(), |steps| {
-        run([Rig::in_memory(), Rig::on_disk()], &steps);
+        run([Harness::in_memory(), Harness::on_disk()], &steps);
         Ok(())
     });
     result.unwrap();

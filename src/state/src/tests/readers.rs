@@ -8,9 +8,11 @@ use bytes::Bytes;
 use model::{Command, Op, RangeRequest, Revision};
 use parking_lot::Mutex;
 
-use super::rig::{Rig, compact, delete, entry, put, put_request, read, txn};
+use super::harness::{Harness, compact, delete, entry, put, put_request, read, txn};
 use crate::storage::Edit;
-use crate::{Entries, Fault, Machine, MemoryPlace, MemoryStorage, Options, Reader, Storage, View};
+use crate::{
+    Entries, Fault, Machine, MemoryLocation, MemoryStorage, Options, Reader, Storage, View,
+};
 
 type Hook = Box<dyn FnOnce() + Send>;
 
@@ -86,7 +88,7 @@ impl Setup {
     fn new() -> Self {
         let storage = Arc::new(Hooked::default());
         let machine = Machine::open(
-            Arc::new(MemoryPlace::over(storage.clone())),
+            Arc::new(MemoryLocation::over(storage.clone())),
             Options::default(),
         )
         .unwrap();
@@ -130,7 +132,7 @@ impl Setup {
 
     /// The values that a reader finds: k, the number of keys, the newest revision, and the number
     /// of changes.
-    fn look(&self) -> (String, i64, i64, usize) {
+    fn check(&self) -> (String, i64, i64, usize) {
         let all = self.reader.range(&read("\0", "\0")).unwrap();
         let k = all.kvs.iter().find(|kv| kv.key == "k").unwrap();
         let changes = self
@@ -148,8 +150,8 @@ impl Setup {
 
 #[test]
 fn whatever_happens_before_a_reader_opens_its_view_it_sees_its_revision() {
-    type Meanwhile = fn(&Setup);
-    let meanwhile: [(&str, Meanwhile); 5] = [
+    type Interleaving = fn(&Setup);
+    let meanwhile: [(&str, Interleaving); 5] = [
         ("a flush", Setup::flush),
         ("writes and a flush", |setup| {
             setup.apply([put("k", "5"), put("f", ""), delete("e", "")]);
@@ -239,12 +241,12 @@ fn a_compaction_before_a_reader_opens_its_view_makes_it_start_again() {
 #[test]
 fn a_flush_that_is_in_the_store_and_still_in_the_layers_is_seen_once() {
     let setup = Setup::new();
-    let expected = setup.look();
+    let expected = setup.check();
     let beside = setup.clone();
     let is_checked = Arc::new(AtomicBool::new(false));
     let checked = Arc::clone(&is_checked);
     *setup.storage.after_ingest.lock() = Some(Box::new(move || {
-        assert_eq!(beside.look(), expected);
+        assert_eq!(beside.check(), expected);
         for revision in 2..=8 {
             let old =
                 RangeRequest::new(model::KeyRange::Single("k".into())).at(Revision::new(revision));
@@ -279,7 +281,7 @@ fn a_checksum_of_everything_keeps_no_writer_waiting() {
 #[test]
 fn readers_never_see_a_torn_revision() {
     const ROUNDS: i64 = 250;
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         let transfer = |round: i64| {
             let write = |key: &str, value: i64| Op::Put(put_request(key, &value.to_string()));
             let swap = if round % 2 == 0 {
@@ -292,27 +294,27 @@ fn readers_never_see_a_torn_revision() {
                 write("b", -round),
                 Op::Put(put_request(&format!("s/{}", swap.0), "")),
             ];
-            ops.push(Op::Delete(super::rig::delete_request(
+            ops.push(Op::Delete(super::harness::delete_request(
                 &format!("s/{}", swap.1),
                 "",
             )));
             Command::Txn(txn(ops))
         };
-        rig.ok(transfer(0));
+        harness.ok(transfer(0));
         let is_done = AtomicBool::new(false);
-        let reader = rig.reader();
+        let reader = harness.reader();
         std::thread::scope(|scope| {
             for _ in 0..2 {
                 scope.spawn(|| check_until(&reader, &is_done));
             }
             for round in 1..ROUNDS {
-                rig.apply((0..3).map(|_| transfer(round)).collect::<Vec<_>>());
+                harness.apply((0..3).map(|_| transfer(round)).collect::<Vec<_>>());
                 if round % 20 == 0 {
-                    let revision = rig.reader().revision().get();
-                    rig.ok(compact(revision - 30));
-                    rig.clean();
+                    let revision = harness.reader().revision().get();
+                    harness.ok(compact(revision - 30));
+                    harness.clean();
                 }
-                if let Some(job) = rig.machine().take_flush() {
+                if let Some(job) = harness.machine().take_flush() {
                     job.run().unwrap();
                 }
             }
@@ -363,20 +365,23 @@ fn check_until(reader: &Reader, is_done: &AtomicBool) {
 
 #[test]
 fn a_wide_delete_hides_older_versions_and_no_newer_ones() {
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         let keys = ["a", "b", "c", "d", "e", "f"];
-        rig.apply(keys[..3].iter().map(|key| put(key, "old")));
-        rig.flush();
-        let full = rig
+        harness.apply(keys[..3].iter().map(|key| put(key, "old")));
+        harness.flush();
+        let full = harness
             .apply(keys[3..].iter().map(|key| put(key, "old")))
             .batch
             .revision;
-        let empty = rig.reply(delete("a", "z")).revision;
-        let rewritten = rig.put("e", "new");
-        let emptied_again = rig.reply(delete("a", "z")).revision;
-        let last = rig.apply([put("b", "new"), put("g", "new")]).batch.revision;
+        let empty = harness.reply(delete("a", "z")).revision;
+        let rewritten = harness.put("e", "new");
+        let emptied_again = harness.reply(delete("a", "z")).revision;
+        let last = harness
+            .apply([put("b", "new"), put("g", "new")])
+            .batch
+            .revision;
         for _ in 0..2 {
-            let reader = rig.reader();
+            let reader = harness.reader();
             let keys_at = |revision| {
                 let kvs = reader
                     .range(&RangeRequest {
@@ -393,7 +398,7 @@ fn a_wide_delete_hides_older_versions_and_no_newer_ones() {
             };
             let revisions = [full, empty, rewritten, emptied_again, last];
             assert_eq!(revisions.map(keys_at), ["abcdef", "", "e", "", "bg"]);
-            rig.flush();
+            harness.flush();
         }
     }
 }

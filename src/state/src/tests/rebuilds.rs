@@ -2,32 +2,32 @@
 
 use model::{LeaseId, Revision};
 
-use super::rig::{Rig, delete, grant, log_id, put, put_leased};
+use super::harness::{Harness, delete, grant, log_id, put, put_leased};
 use crate::{Fault, Rebuild, RevisionBump};
 
-fn origin() -> Rig {
-    let mut rig = Rig::in_memory();
-    rig.apply([
+fn origin() -> Harness {
+    let mut harness = Harness::in_memory();
+    harness.apply([
         grant(1),
         grant(2),
         put_leased("leased", 1),
         put_leased("moved", 1),
         put_leased("moved", 2),
     ]);
-    rig.apply((0..100).map(|n| put(&format!("k{}", n % 7), &n.to_string())));
-    rig.ok(delete("k1", "k3"));
-    rig.put("k1", "again");
-    rig.flush();
-    rig
+    harness.apply((0..100).map(|n| put(&format!("k{}", n % 7), &n.to_string())));
+    harness.ok(delete("k1", "k3"));
+    harness.put("k1", "again");
+    harness.flush();
+    harness
 }
 
 /// A state built from everything that clients can read.
-fn retold(rig: &Rig) -> Rebuild {
+fn retold(harness: &Harness) -> Rebuild {
     let mut rebuild = Rebuild::new(Revision::ZERO);
     for (id, ttl) in [(1, 10), (2, 10)] {
         rebuild.lease(LeaseId::new(id), ttl, 0);
     }
-    for change in rig.everything().2 {
+    for change in harness.everything().2 {
         for (sub, event) in (0..).zip(change.events.iter()) {
             rebuild.event(event.clone(), sub).unwrap();
         }
@@ -35,32 +35,35 @@ fn retold(rig: &Rig) -> Rebuild {
     rebuild
 }
 
-fn taken_in(rebuild: Rebuild) -> Rig {
-    let mut rig = Rig::on_disk();
-    let imported = rig.import(rebuild.chunks(log_id(9), 300));
-    rig.machine().install(imported).unwrap();
-    rig
+fn taken_in(rebuild: Rebuild) -> Harness {
+    let mut harness = Harness::on_disk();
+    let imported = harness.import(rebuild.chunks(log_id(9), 300));
+    harness.machine().install(imported).unwrap();
+    harness
 }
 
 #[test]
 fn to_clients_it_is_the_same() {
     let origin = origin();
-    let mut rig = taken_in(retold(&origin));
-    assert_eq!(rig.machine().applied().0, Some(log_id(9)));
+    let mut harness = taken_in(retold(&origin));
+    assert_eq!(harness.machine().applied().0, Some(log_id(9)));
     assert_eq!(
-        rig.everything().0,
+        harness.everything().0,
         origin.everything().0,
         "every version of every key"
     );
-    assert_eq!(rig.everything().2, origin.everything().2);
-    assert_eq!(rig.reader().size().in_use, origin.reader().size().in_use);
-    assert_eq!(rig.keys_of(LeaseId::new(1)), ["leased"]);
-    assert_eq!(rig.keys_of(LeaseId::new(2)), ["moved"]);
-    assert!(origin.stored(0x30) > 10);
-    assert_eq!(rig.stored(0x30), origin.stored(0x30));
-    rig.restart();
+    assert_eq!(harness.everything().2, origin.everything().2);
     assert_eq!(
-        rig.everything(),
+        harness.reader().size().in_use,
+        origin.reader().size().in_use
+    );
+    assert_eq!(harness.keys_of(LeaseId::new(1)), ["leased"]);
+    assert_eq!(harness.keys_of(LeaseId::new(2)), ["moved"]);
+    assert!(origin.stored(0x30) > 10);
+    assert_eq!(harness.stored(0x30), origin.stored(0x30));
+    harness.restart();
+    assert_eq!(
+        harness.everything(),
         taken_in(retold(&origin)).everything(),
         "it was durable"
     );
@@ -84,17 +87,17 @@ fn events_out_of_order_and_without_a_key_are_refused() {
 
 #[test]
 fn a_revision_is_set_forward_in_the_store() {
-    let mut rig = Rig::on_disk();
-    rig.take_over(&origin());
-    let before = rig.reader().revision().get();
-    rig.close();
-    RevisionBump(1000).apply(&*rig.place).unwrap();
+    let mut harness = Harness::on_disk();
+    harness.take_over(&origin());
+    let before = harness.reader().revision().get();
+    harness.close();
+    RevisionBump(1000).apply(&*harness.location).unwrap();
     assert!(matches!(
-        RevisionBump(i64::MAX.unsigned_abs()).apply(&*rig.place),
+        RevisionBump(i64::MAX.unsigned_abs()).apply(&*harness.location),
         Err(Fault::Damaged(_))
     ));
-    rig.restart();
-    let reader = rig.reader();
+    harness.restart();
+    let reader = harness.reader();
     let forward = Revision::new(before + 1000);
     assert_eq!(
         (reader.revision(), reader.compact_revision()),

@@ -27,7 +27,7 @@ pub(super) struct Reference {
     queue: Queue,
 }
 
-type Answer<T> = Result<T, Rejection>;
+type ReferenceResult<T> = Result<T, Rejection>;
 
 impl Reference {
     pub(super) fn new() -> Self {
@@ -56,7 +56,7 @@ impl Reference {
     }
 
     /// Ends the leases whose own key has been deleted or moved by the events from `first` on.
-    fn end_bound_leases(&mut self, first: usize) -> Answer<()> {
+    fn end_bound_leases(&mut self, first: usize) -> ReferenceResult<()> {
         let written: Vec<Bytes> = self.events[first..]
             .iter()
             .map(|event| event.kv.key.clone())
@@ -83,7 +83,7 @@ impl Reference {
         Ok(())
     }
 
-    fn execute(&mut self, command: &Command) -> Answer<Outcome> {
+    fn execute(&mut self, command: &Command) -> ReferenceResult<Outcome> {
         match command {
             Command::Put(put) => {
                 self.check_lease(put)?;
@@ -149,7 +149,7 @@ impl Reference {
                 panic!("programs change no facts")
             }
             Command::SetQuota(_) => panic!("programs have no quotas"),
-            Command::RaiseLevel(_) => panic!("programs stay at their level"),
+            Command::RaiseClusterVersion(_) => panic!("programs stay at their level"),
         }
     }
 
@@ -216,7 +216,7 @@ impl Reference {
         self.events.push(Event { kind, kv, previous });
     }
 
-    fn check_lease(&self, put: &PutRequest) -> Answer<()> {
+    fn check_lease(&self, put: &PutRequest) -> ReferenceResult<()> {
         let is_known = put.lease == LeaseId::NONE || self.leases.contains_key(&put.lease);
         if is_known {
             Ok(())
@@ -225,7 +225,7 @@ impl Reference {
         }
     }
 
-    fn put(&mut self, put: &PutRequest) -> Answer<PutResponse> {
+    fn put(&mut self, put: &PutRequest) -> ReferenceResult<PutResponse> {
         let before = self.now(&put.key);
         if self.is_written_now(&put.key) {
             return Err(Rejection::DuplicateKey);
@@ -260,7 +260,7 @@ impl Reference {
         })
     }
 
-    fn delete(&mut self, delete: &DeleteRequest) -> Answer<DeleteResponse> {
+    fn delete(&mut self, delete: &DeleteRequest) -> ReferenceResult<DeleteResponse> {
         let victims = self.live(&delete.range, Revision::new(i64::MAX));
         for victim in &victims {
             if victim.mod_revision == self.next() {
@@ -282,7 +282,7 @@ impl Reference {
         })
     }
 
-    pub(super) fn check_revision(&self, revision: Revision) -> Answer<()> {
+    pub(super) fn check_revision(&self, revision: Revision) -> ReferenceResult<()> {
         match revision {
             latest if latest <= Revision::ZERO => Ok(()),
             future if future > self.revision => Err(Rejection::FutureRevision),
@@ -291,7 +291,7 @@ impl Reference {
         }
     }
 
-    pub(super) fn range(&self, request: &RangeRequest) -> Answer<RangeResponse> {
+    pub(super) fn range(&self, request: &RangeRequest) -> ReferenceResult<RangeResponse> {
         self.check_revision(request.revision)?;
         let at = if request.revision > Revision::ZERO {
             request.revision
@@ -394,7 +394,7 @@ impl Reference {
     }
 
     /// The first error among the operations that would run, in their order.
-    fn check(&self, txn: &TxnRequest) -> Answer<()> {
+    fn check(&self, txn: &TxnRequest) -> ReferenceResult<()> {
         for op in self.branch(txn).1 {
             match op {
                 Op::Put(put) => {
@@ -411,7 +411,7 @@ impl Reference {
         Ok(())
     }
 
-    fn txn(&mut self, txn: &TxnRequest, before: &Self) -> Answer<TxnResponse> {
+    fn txn(&mut self, txn: &TxnRequest, before: &Self) -> ReferenceResult<TxnResponse> {
         let (succeeded, ops) = before.branch(txn);
         let mut responses = Vec::new();
         for op in ops {
@@ -464,11 +464,11 @@ impl Ledger for Reference {
         self.next()
     }
 
-    fn get(&self, key: &[u8]) -> Answer<Option<KeyValue>> {
+    fn get(&self, key: &[u8]) -> ReferenceResult<Option<KeyValue>> {
         Ok(self.now(key))
     }
 
-    fn contenders(&mut self, prefix: &Bytes) -> Answer<&Queue> {
+    fn contenders(&mut self, prefix: &Bytes) -> ReferenceResult<&Queue> {
         self.queue = Queue::default();
         for kv in self.live(&KeyRange::prefix(prefix.clone()), Revision::new(i64::MAX)) {
             self.queue.join(&kv);
@@ -476,7 +476,7 @@ impl Ledger for Reference {
         Ok(&self.queue)
     }
 
-    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Answer<&Queue> {
+    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> ReferenceResult<&Queue> {
         let all = self.live(&KeyRange::prefix(messages.clone()), Revision::new(i64::MAX));
         self.queue = Queue::default();
         for message in all {
@@ -490,7 +490,7 @@ impl Ledger for Reference {
         Ok(&self.queue)
     }
 
-    fn permit_to_take_part(&self, _: &[u8]) -> Answer<()> {
+    fn permit_to_take_part(&self, _: &[u8]) -> ReferenceResult<()> {
         Ok(())
     }
 
@@ -498,7 +498,7 @@ impl Ledger for Reference {
         self.leases.get(&id).map(|lease| lease.0)
     }
 
-    fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Answer<()> {
+    fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> ReferenceResult<()> {
         Self::put(
             self,
             &PutRequest {
@@ -511,7 +511,7 @@ impl Ledger for Reference {
         .map(drop)
     }
 
-    fn delete(&mut self, key: &Bytes) -> Answer<()> {
+    fn delete(&mut self, key: &Bytes) -> ReferenceResult<()> {
         Self::delete(
             self,
             &DeleteRequest {
@@ -535,7 +535,12 @@ impl Ledger for Reference {
         keys.iter().any(|key| self.bound.get(key) == Some(&id))
     }
 
-    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Answer<Vec<KeyValue>> {
+    fn read(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        bytes_max: usize,
+    ) -> ReferenceResult<Vec<KeyValue>> {
         let mut bytes = 0;
         let fits = |kv: &KeyValue| {
             let fits = bytes <= bytes_max;

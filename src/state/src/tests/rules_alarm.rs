@@ -8,8 +8,8 @@ use model::{
 use recipes::{Enqueue, Release, Session, contender_key};
 
 use super::harness::{
-    Harness, compact, delete, delete_request, grant, lock, put, put_leased, put_request,
-    revoke, txn,
+    Harness, compact, delete, delete_request, grant, lock, put, put_leased, put_request, revoke,
+    txn,
 };
 use crate::Outcome;
 

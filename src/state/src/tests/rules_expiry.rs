@@ -120,7 +120,7 @@ fn a_lock_stays_taken_when_its_holders_time_runs_out() {
             (before.create_revision, id(99))
         );
 
-        // A holder that was paused and returns does not hold the lock, and gets no new place
+        // A holder that was paused and returns does not hold the lock, and gets no new position
         // either.
         assert_eq!(
             claimed(harness.ok(claim(1, &["x"]))),
@@ -234,7 +234,7 @@ fn a_lease_that_is_in_use_takes_no_locks() {
     assert_eq!(key(&harness, "/a/locks/x/1").unwrap().lease, id(10));
 }
 
-/// Writes keys into the line of a lock, as any client of etcd can.
+/// Writes keys into the wait queue of a lock, as any client of etcd can.
 fn crowd(harness: &mut Harness, lock: &str, keys: i64) {
     harness.apply((0..keys).map(|number| put(&format!("/a/locks/{lock}/other/{number}"), "")));
 }

@@ -1,4 +1,4 @@
-//! The rules for leases as replicated facts, and for recipes on top of them.
+//! The rules for leases as replicated metadata, and for recipes on top of them.
 
 use bytes::Bytes;
 use model::{
@@ -12,9 +12,9 @@ use recipes::{
     Release, Session, TakeBack, contender_key,
 };
 
-use super::rig::{
-    Rig, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request, revoke,
-    txn,
+use super::harness::{
+    Harness, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request,
+    revoke, txn,
 };
 use crate::{Entry, LeaseInfo, Outcome, Payload};
 
@@ -22,58 +22,65 @@ fn id(lease: i64) -> LeaseId {
     LeaseId::new(lease)
 }
 
-fn attached(rig: &Rig, lease: i64) -> Vec<Bytes> {
-    rig.keys_of(id(lease))
+fn attached(harness: &Harness, lease: i64) -> Vec<Bytes> {
+    harness.keys_of(id(lease))
 }
 
 #[test]
 fn grants_are_refused_when_the_lease_exists_or_cannot() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let grant_for = |lease, ttl| Command::LeaseGrant {
         id: id(lease),
         ttl,
         is_chosen: true,
     };
     assert_eq!(
-        rig.ok(grant_for(-3, 60)),
+        harness.ok(grant_for(-3, 60)),
         Outcome::LeaseGranted {
             id: id(-3),
             ttl: 60
         }
     );
-    assert_eq!(rig.refused(grant_for(-3, 5)), Rejection::LeaseExists);
+    assert_eq!(harness.refused(grant_for(-3, 5)), Rejection::LeaseExists);
     assert_eq!(
-        rig.refused(grant_for(1, i64::MAX)),
+        harness.refused(grant_for(1, i64::MAX)),
         Rejection::LeaseTtlTooLarge
     );
     assert_eq!(
-        rig.refused(grant_for(0, 5)),
+        harness.refused(grant_for(0, 5)),
         Rejection::LeaseNotFound,
         "zero names no lease"
     );
-    assert_eq!(rig.reader().leases(), [(id(-3), 60, 0)]);
-    assert_eq!(rig.refused(revoke(1)), Rejection::LeaseNotFound);
-    assert_eq!(rig.reader().lease(id(1)), None);
+    assert_eq!(harness.reader().leases(), [(id(-3), 60, 0)]);
+    assert_eq!(harness.refused(revoke(1)), Rejection::LeaseNotFound);
+    assert_eq!(harness.reader().lease(id(1)), None);
 }
 
 #[test]
 fn keys_follow_the_lease_of_their_last_put() {
-    for mut rig in Rig::both() {
-        rig.apply([grant(1), grant(2), put_leased("b", 1), put_leased("a", 1)]);
-        assert_eq!(attached(&rig, 1), [bytes("a"), bytes("b")], "in byte order");
-        rig.ok(put_leased("a", 2));
-        rig.flush();
+    for mut harness in Harness::both() {
+        harness.apply([grant(1), grant(2), put_leased("b", 1), put_leased("a", 1)]);
         assert_eq!(
-            (attached(&rig, 1), attached(&rig, 2)),
+            attached(&harness, 1),
+            [bytes("a"), bytes("b")],
+            "in byte order"
+        );
+        harness.ok(put_leased("a", 2));
+        harness.flush();
+        assert_eq!(
+            (attached(&harness, 1), attached(&harness, 2)),
             (vec![bytes("b")], vec![bytes("a")])
         );
-        rig.ok(put("a", "without"));
-        rig.ok(delete("b", ""));
-        assert_eq!((attached(&rig, 1), attached(&rig, 2)), (vec![], vec![]));
-        rig.ok(put_leased("b", 1));
-        rig.crash();
+        harness.ok(put("a", "without"));
+        harness.ok(delete("b", ""));
         assert_eq!(
-            (attached(&rig, 1), attached(&rig, 2)),
+            (attached(&harness, 1), attached(&harness, 2)),
+            (vec![], vec![])
+        );
+        harness.ok(put_leased("b", 1));
+        harness.crash();
+        assert_eq!(
+            (attached(&harness, 1), attached(&harness, 2)),
             (vec![bytes("b")], vec![])
         );
     }
@@ -81,16 +88,16 @@ fn keys_follow_the_lease_of_their_last_put() {
 
 #[test]
 fn a_revocation_deletes_all_keys_in_byte_order_in_one_revision() {
-    for mut rig in Rig::both() {
-        rig.apply([
+    for mut harness in Harness::both() {
+        harness.apply([
             grant(1),
             put_leased("b", 1),
             put_leased("a", 1),
             put("c", ""),
         ]);
-        rig.flush();
-        rig.ok(put_leased("aa", 1));
-        let applied = rig.apply([revoke(1)]);
+        harness.flush();
+        harness.ok(put_leased("aa", 1));
+        let applied = harness.apply([revoke(1)]);
         assert_eq!(applied.replies[0].revision, Revision::new(6));
         assert_eq!(applied.batch.leases, [LeaseChange::Revoked { id: id(1) }]);
         let [change] = &applied.batch.changes[..] else {
@@ -105,12 +112,13 @@ fn a_revocation_deletes_all_keys_in_byte_order_in_one_revision() {
             deleted,
             ["a", "aa", "b"].map(|key| (EventKind::Delete, bytes(key)))
         );
-        rig.flush();
-        rig.restart();
-        assert_eq!(rig.reader().leases(), []);
+        harness.flush();
+        harness.restart();
+        assert_eq!(harness.reader().leases(), []);
         assert_eq!(
-            rig.reader()
-                .range(&super::rig::read("\0", "\0"))
+            harness
+                .reader()
+                .range(&super::harness::read("\0", "\0"))
                 .unwrap()
                 .count,
             1
@@ -121,34 +129,34 @@ fn a_revocation_deletes_all_keys_in_byte_order_in_one_revision() {
 #[test]
 fn the_end_of_a_lease_finds_its_keys_among_few_or_many_others() {
     for keys_between in [1, 30] {
-        for mut rig in Rig::both() {
+        for mut harness in Harness::both() {
             let keys = (0..20).map(|number| (format!("{number:02}"), number % 3 == 0));
             let others = |key: &str| {
                 (0..keys_between)
                     .map(|other| put(&format!("{key}-{other:02}"), ""))
                     .collect::<Vec<_>>()
             };
-            rig.apply([grant(1), grant(2)]);
+            harness.apply([grant(1), grant(2)]);
             for (key, is_rewritten) in keys.clone() {
-                rig.ok(put_leased(&key, if is_rewritten { 2 } else { 1 }));
-                rig.apply(others(&key));
+                harness.ok(put_leased(&key, if is_rewritten { 2 } else { 1 }));
+                harness.apply(others(&key));
             }
-            rig.flush();
+            harness.flush();
             // Some keys are in the memtable, and some of these in the store as well.
-            rig.apply(
+            harness.apply(
                 keys.clone()
                     .filter(|(_, is_rewritten)| *is_rewritten)
                     .map(|(key, _)| put_leased(&key, 1)),
             );
-            let before = rig
+            let before = harness
                 .reader()
-                .range(&super::rig::read("\0", "\0"))
+                .range(&super::harness::read("\0", "\0"))
                 .unwrap()
                 .kvs;
             let (attached, rest): (Vec<_>, Vec<_>) =
                 before.into_iter().partition(|kv| kv.lease == id(1));
             assert_eq!(attached.len(), 20);
-            let applied = rig.apply([revoke(1)]);
+            let applied = harness.apply([revoke(1)]);
             let events = applied.batch.changes[0].events.iter();
             assert!(
                 events
@@ -156,8 +164,9 @@ fn the_end_of_a_lease_finds_its_keys_among_few_or_many_others() {
                     .eq(attached)
             );
             assert_eq!(
-                rig.reader()
-                    .range(&super::rig::read("\0", "\0"))
+                harness
+                    .reader()
+                    .range(&super::harness::read("\0", "\0"))
                     .unwrap()
                     .kvs,
                 rest
@@ -169,18 +178,18 @@ fn the_end_of_a_lease_finds_its_keys_among_few_or_many_others() {
 #[test]
 fn a_lease_granted_again_has_only_its_new_keys() {
     for flushes_between in [false, true] {
-        for mut rig in Rig::both() {
-            rig.apply([grant(1), grant(2)]);
-            rig.apply(["a", "b", "c", "d", "e"].map(|key| put_leased(key, 1)));
-            rig.apply([put_leased("e", 2), delete("d", "")]);
+        for mut harness in Harness::both() {
+            harness.apply([grant(1), grant(2)]);
+            harness.apply(["a", "b", "c", "d", "e"].map(|key| put_leased(key, 1)));
+            harness.apply([put_leased("e", 2), delete("d", "")]);
             if flushes_between {
-                rig.flush();
+                harness.flush();
             }
-            rig.apply([revoke(1), grant(1), put_leased("b", 1), put_leased("f", 1)]);
-            rig.flush();
-            rig.restart();
+            harness.apply([revoke(1), grant(1), put_leased("b", 1), put_leased("f", 1)]);
+            harness.flush();
+            harness.restart();
             assert_eq!(
-                (attached(&rig, 1), attached(&rig, 2)),
+                (attached(&harness, 1), attached(&harness, 2)),
                 (vec![bytes("b"), bytes("f")], vec![bytes("e")])
             );
         }
@@ -189,7 +198,7 @@ fn a_lease_granted_again_has_only_its_new_keys() {
 
 #[test]
 fn a_delete_ends_the_leases_that_were_granted_for_its_keys() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let keys: Vec<String> = (0..30).map(|number| format!("{number:02}")).collect();
     for (lease, key) in (1..).zip(&keys) {
         let lease = OpenSession {
@@ -203,43 +212,43 @@ fn a_delete_ends_the_leases_that_were_granted_for_its_keys() {
             lease,
             expect: vec![],
         };
-        rig.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
+        harness.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
     }
-    let applied = rig.apply([delete("\0", "\0")]);
+    let applied = harness.apply([delete("\0", "\0")]);
     let revoked: Vec<_> = (1..=30)
         .map(|lease| LeaseChange::Revoked { id: id(lease) })
         .collect();
     assert_eq!(
-        (applied.batch.leases, rig.reader().leases()),
+        (applied.batch.leases, harness.reader().leases()),
         (revoked, vec![])
     );
 }
 
 #[test]
 fn resources_in_use_are_counted_across_restarts() {
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         let claims = [
             "/a/_sessions/1",
             "/a/locks/x/1",
             "/a/locks/y/1",
             "/a/elections/x/1",
         ];
-        rig.apply([grant(1), grant(2), put_leased("/a/locks/x/2", 2)]);
-        rig.apply(claims.map(|key| put_leased(key, 1)));
+        harness.apply([grant(1), grant(2), put_leased("/a/locks/x/2", 2)]);
+        harness.apply(claims.map(|key| put_leased(key, 1)));
         let all = InUse {
             sessions: 1,
             locks: 2,
             elections: 1,
         };
-        assert_eq!(rig.reader().in_use(), all);
-        rig.flush();
-        rig.restart();
-        assert_eq!(rig.reader().in_use(), all);
-        rig.ok(put("/a/locks/y/1", "without a lease"));
-        assert_eq!(rig.reader().in_use(), InUse { locks: 1, ..all });
-        rig.ok(revoke(1));
+        assert_eq!(harness.reader().in_use(), all);
+        harness.flush();
+        harness.restart();
+        assert_eq!(harness.reader().in_use(), all);
+        harness.ok(put("/a/locks/y/1", "without a lease"));
+        assert_eq!(harness.reader().in_use(), InUse { locks: 1, ..all });
+        harness.ok(revoke(1));
         assert_eq!(
-            rig.reader().in_use(),
+            harness.reader().in_use(),
             InUse {
                 locks: 1,
                 ..InUse::default()
@@ -251,13 +260,13 @@ fn resources_in_use_are_counted_across_restarts() {
 
 #[test]
 fn checkpoints_are_kept_and_reported() {
-    for mut rig in Rig::both() {
-        rig.ok(grant(1));
+    for mut harness in Harness::both() {
+        harness.ok(grant(1));
         let notes = [(1, 4), (9, 5)].map(|(lease, remaining)| LeaseCheckpoint {
             id: id(lease),
             remaining,
         });
-        let applied = rig.apply([Command::LeaseCheckpoint(notes.to_vec())]);
+        let applied = harness.apply([Command::LeaseCheckpoint(notes.to_vec())]);
         assert_eq!(
             applied.batch.leases,
             [LeaseChange::Checkpointed {
@@ -266,10 +275,10 @@ fn checkpoints_are_kept_and_reported() {
             }],
             "unknown ones are passed over"
         );
-        rig.flush();
-        rig.restart();
+        harness.flush();
+        harness.restart();
         assert_eq!(
-            rig.reader().lease(id(1)),
+            harness.reader().lease(id(1)),
             Some(LeaseInfo {
                 ttl: 10,
                 remaining: 4,
@@ -310,8 +319,8 @@ fn ahead(outcome: Outcome) -> usize {
 
 #[test]
 fn a_recipe_is_one_revision_with_the_lease_that_it_opens() {
-    let mut rig = Rig::in_memory();
-    let applied = rig.apply([acquire(1)]);
+    let mut harness = Harness::in_memory();
+    let applied = harness.apply([acquire(1)]);
     assert_eq!(
         applied.batch.leases,
         [LeaseChange::Granted { id: id(1), ttl: 5 }]
@@ -320,11 +329,14 @@ fn a_recipe_is_one_revision_with_the_lease_that_it_opens() {
         (applied.batch.changes.len(), applied.batch.revision),
         (1, Revision::new(2))
     );
-    assert_eq!(attached(&rig, 1), [contender_key(b"lock/", id(1))]);
-    rig.ok(acquire(1));
-    let asked_again = rig.reply(acquire(1));
+    assert_eq!(attached(&harness, 1), [contender_key(b"lock/", id(1))]);
+    harness.ok(acquire(1));
+    let requested_again = harness.reply(acquire(1));
     assert_eq!(
-        (ahead(asked_again.result.unwrap()), asked_again.revision),
+        (
+            ahead(requested_again.result.unwrap()),
+            requested_again.revision
+        ),
         (0, Revision::new(3)),
         "a read takes no revision"
     );
@@ -338,11 +350,11 @@ fn a_session_that_was_opened_for_a_claim_ends_with_it_in_the_same_revision() {
         delete("lock/1", ""),
         put("lock/1", "without a lease"),
     ] {
-        for mut rig in Rig::both() {
-            rig.apply([acquire(1), acquire(2), put_leased("notes", 1)]);
-            rig.flush();
-            rig.crash();
-            let applied = rig.apply([take.clone()]);
+        for mut harness in Harness::both() {
+            harness.apply([acquire(1), acquire(2), put_leased("notes", 1)]);
+            harness.flush();
+            harness.crash();
+            let applied = harness.apply([take.clone()]);
             assert_eq!(
                 applied.batch.leases,
                 [LeaseChange::Revoked { id: id(1) }],
@@ -358,7 +370,7 @@ fn a_session_that_was_opened_for_a_claim_ends_with_it_in_the_same_revision() {
                 .collect();
             assert_eq!(keys, [&b"lock/1"[..], b"notes"]);
             assert_eq!(
-                rig.reader().leases(),
+                harness.reader().leases(),
                 [(id(2), 5, 0)],
                 "whoever waits keeps its session"
             );
@@ -368,24 +380,27 @@ fn a_session_that_was_opened_for_a_claim_ends_with_it_in_the_same_revision() {
 
 #[test]
 fn nothing_is_put_on_a_session_that_ends_with_the_same_command() {
-    let mut rig = Rig::in_memory();
-    rig.ok(acquire(1));
+    let mut harness = Harness::in_memory();
+    harness.ok(acquire(1));
     let put = PutRequest {
         lease: id(1),
         ..put_request("notes", "")
     };
     let both = txn(vec![Op::Delete(delete_request("lock/1", "")), Op::Put(put)]);
-    assert_eq!(rig.refused(Command::Txn(both)), Rejection::LeaseNotFound);
-    assert_eq!(attached(&rig, 1), [contender_key(b"lock/", id(1))]);
+    assert_eq!(
+        harness.refused(Command::Txn(both)),
+        Rejection::LeaseNotFound
+    );
+    assert_eq!(attached(&harness, 1), [contender_key(b"lock/", id(1))]);
 }
 
 /// No key changes when the next claim becomes the first.
 #[test]
 fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
-    let mut rig = Rig::in_memory();
-    rig.apply([acquire(1), acquire(2)]);
-    let next = rig.reader().revision();
-    let index = rig.machine().applied().0.unwrap().index.get() + 1;
+    let mut harness = Harness::in_memory();
+    harness.apply([acquire(1), acquire(2)]);
+    let next = harness.reader().revision();
+    let index = harness.machine().applied().0.unwrap().index.get() + 1;
     let proposal = Proposal {
         id: 1,
         proposed_at_ms: 7_000,
@@ -397,24 +412,24 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
         log_id: log_id(index),
         payload: Payload::Command(proposal.encode()),
     };
-    rig.machine().apply(vec![entry]).unwrap();
-    assert_eq!(rig.reader().first_since(b"lock/", next), Some(7_000));
-    assert_eq!(rig.reader().first_since(b"lock/", next.next()), None);
-    rig.restart();
-    assert_eq!(rig.reader().first_since(b"lock/", next), None);
+    harness.machine().apply(vec![entry]).unwrap();
+    assert_eq!(harness.reader().first_since(b"lock/", next), Some(7_000));
+    assert_eq!(harness.reader().first_since(b"lock/", next.next()), None);
+    harness.restart();
+    assert_eq!(harness.reader().first_since(b"lock/", next), None);
 }
 
 #[test]
-fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_life() {
-    for mut rig in Rig::both() {
-        rig.apply([
+fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_lifetime() {
+    for mut harness in Harness::both() {
+        harness.apply([
             grant(1),
             Command::LeaseCheckpoint(vec![LeaseCheckpoint {
                 id: id(1),
                 remaining: 4,
             }]),
         ]);
-        let applied = rig.apply([Command::LeaseTtl {
+        let applied = harness.apply([Command::LeaseTtl {
             id: id(1),
             ttl: 300,
         }]);
@@ -425,18 +440,18 @@ fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_life() {
                 ttl: 300
             }]
         );
-        rig.flush();
-        rig.restart();
-        assert_eq!(rig.reader().leases(), [(id(1), 300, 0)]);
+        harness.flush();
+        harness.restart();
+        assert_eq!(harness.reader().leases(), [(id(1), 300, 0)]);
         assert_eq!(
-            rig.refused(Command::LeaseTtl {
+            harness.refused(Command::LeaseTtl {
                 id: id(9),
                 ttl: 300
             }),
             Rejection::LeaseNotFound
         );
         assert_eq!(
-            rig.refused(Command::LeaseTtl {
+            harness.refused(Command::LeaseTtl {
                 id: id(1),
                 ttl: i64::MAX
             }),
@@ -446,21 +461,21 @@ fn a_changed_ttl_is_kept_and_resets_the_saved_remaining_life() {
 }
 
 #[test]
-fn the_line_depends_on_its_keys_alone() {
-    for mut rig in Rig::both() {
-        assert_eq!(ahead(rig.ok(acquire(1))), 0);
-        assert_eq!(ahead(rig.ok(acquire(2))), 1);
-        rig.put("lock/by-hand", "");
-        rig.put("lock", "not below the prefix");
-        assert_eq!(ahead(rig.ok(acquire(3))), 3);
-        rig.flush();
+fn the_wait_queue_depends_on_its_keys_alone() {
+    for mut harness in Harness::both() {
+        assert_eq!(ahead(harness.ok(acquire(1))), 0);
+        assert_eq!(ahead(harness.ok(acquire(2))), 1);
+        harness.put("lock/by-hand", "");
+        harness.put("lock", "not below the prefix");
+        assert_eq!(ahead(harness.ok(acquire(3))), 3);
+        harness.flush();
         // The queue is lost with the machine and rebuilt from the keys.
-        rig.crash();
-        rig.ok(release(1));
-        assert_eq!(ahead(rig.ok(acquire(3))), 2);
-        rig.ok(revoke(2));
-        rig.ok(delete("lock/by-hand", ""));
-        assert_eq!(ahead(rig.ok(acquire(3))), 0);
+        harness.crash();
+        harness.ok(release(1));
+        assert_eq!(ahead(harness.ok(acquire(3))), 2);
+        harness.ok(revoke(2));
+        harness.ok(delete("lock/by-hand", ""));
+        assert_eq!(ahead(harness.ok(acquire(3))), 0);
     }
 }
 
@@ -477,19 +492,23 @@ proptest! {
         ranges in vec((short_key(), short_key()), 0..6),
         keys in btree_set(short_key(), 0..8),
     ) {
-        let writable = ranges.into_iter().map(|(key, end)| (RightSet::of(&[Right::Write]), KeyRange::from_wire(key, end)));
+        let writable = ranges
+            .into_iter()
+            .map(|(key, end)| (RightSet::of(&[Right::Write]), KeyRange::from_wire(key, end)));
         let granted: Vec<_> = writable.collect();
         let rights = Rights::new(false, &granted);
         let may = |key: &Bytes| granted.iter().any(|(_, range)| range.contains(key));
         prop_assert_eq!(rights.may_with_any(Right::Write, &keys).is_ok(), keys.iter().any(may));
-        prop_assert!(rights.beyond(&[Right::Write], &keys, |_| ()).eq(keys.iter().filter(|key| !may(key))));
+        prop_assert!(
+            rights.beyond(&[Right::Write], &keys, |_| ()).eq(keys.iter().filter(|key| !may(key)))
+        );
     }
 }
 
 /// A client can attach keys to the lease of an expiring key, and deletes them all with that key.
 #[test]
 fn one_command_ends_few_leases_with_many_keys() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     for lease in [1, 2] {
         let own = OpenSession {
             lease: id(lease),
@@ -502,21 +521,21 @@ fn one_command_ends_few_leases_with_many_keys() {
             lease: own,
             expect: vec![],
         };
-        rig.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
-        rig.apply((0..600).map(|n| put_leased(&format!("{lease}/{n}"), lease)));
+        harness.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
+        harness.apply((0..600).map(|n| put_leased(&format!("{lease}/{n}"), lease)));
     }
     assert_eq!(
-        rig.refused(delete("own", "owo")),
+        harness.refused(delete("own", "owo")),
         Rejection::RequestTooLarge
     );
-    rig.ok(delete("own1", ""));
-    rig.ok(delete("own", "owo"));
-    assert_eq!(rig.reader().leases(), []);
+    harness.ok(delete("own1", ""));
+    harness.ok(delete("own", "owo"));
+    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
 fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let record = "/ns/_meta/lock-sets/s/2";
     let own = LeaseId::new(2);
     let lease = OpenSession {
@@ -530,13 +549,13 @@ fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
         lease,
         expect: Vec::new(),
     };
-    rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
+    harness.ok(Command::Recipe(recipes::Command::from(put).encode()));
     let value = recipes::ClaimRecord {
         keys: vec!["/ns/locks/a/2".to_owned()],
         ..Default::default()
     }
     .write();
-    rig.ok(Command::Put(PutRequest {
+    harness.ok(Command::Put(PutRequest {
         key: bytes(record),
         value,
         lease: own,
@@ -553,16 +572,17 @@ fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
             lease: own,
             may_end_lease,
         });
-        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+        harness
+            .reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
             .result
             .unwrap();
-        assert_eq!(rig.reader().has_lease(own), !may_end_lease);
+        assert_eq!(harness.reader().has_lease(own), !may_end_lease);
     }
 }
 
 #[test]
 fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let key = bytes("/ns/jobs/1");
     let own = LeaseId::new(2);
     let lease = OpenSession {
@@ -576,8 +596,8 @@ fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
         lease,
         expect: Vec::new(),
     };
-    rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
-    let mut lives_after = |lease, may_end_lease| {
+    harness.ok(Command::Recipe(recipes::Command::from(put).encode()));
+    let mut lifetimes_after = |lease, may_end_lease| {
         let give_up = GiveUp {
             record: key.clone(),
             token: None,
@@ -588,15 +608,16 @@ fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
             lease,
             may_end_lease,
         });
-        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+        harness
+            .reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
             .result
             .unwrap();
-        rig.reader().has_lease(own)
+        harness.reader().has_lease(own)
     };
     assert!(
-        lives_after(LeaseId::new(1), true),
+        lifetimes_after(LeaseId::new(1), true),
         "the key is only named after this lease"
     );
-    assert!(lives_after(own, false));
-    assert!(!lives_after(own, true));
+    assert!(lifetimes_after(own, false));
+    assert!(!lifetimes_after(own, true));
 }

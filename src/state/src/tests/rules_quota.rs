@@ -5,7 +5,9 @@ use bytes::Bytes;
 use model::{Command, LeaseId, LimitedResource, Op, Quota, Rejection, SetQuota, Usage};
 use recipes::{Enqueue, OpenSession, Release, Session, SessionRecord, contender_key};
 
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, revoke, txn};
+use super::harness::{
+    Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke, txn,
+};
 use crate::Outcome;
 
 fn set(namespace: &str, quota: Option<Quota>) -> Command {
@@ -22,8 +24,9 @@ fn keys(limit: u64) -> Option<Quota> {
     })
 }
 
-fn usage(rig: &Rig, namespace: &str) -> Usage {
-    rig.reader()
+fn usage(harness: &Harness, namespace: &str) -> Usage {
+    harness
+        .reader()
         .tenant(namespace.as_bytes())
         .expect("it is counted")
         .usage
@@ -35,69 +38,72 @@ const fn too_many(resource: LimitedResource, limit: u64) -> Rejection {
 
 #[test]
 fn a_namespace_takes_no_more_than_it_may() {
-    let mut rig = Rig::in_memory();
-    rig.apply([put("/a/1", "one"), put("/ab/1", ""), put("a", "")]);
-    assert_eq!(rig.ok(set("a", keys(2))), Outcome::QuotaSet);
+    let mut harness = Harness::in_memory();
+    harness.apply([put("/a/1", "one"), put("/ab/1", ""), put("a", "")]);
+    assert_eq!(harness.ok(set("a", keys(2))), Outcome::QuotaSet);
     assert_eq!(
-        usage(&rig, "a"),
+        usage(&harness, "a"),
         Usage {
             keys: 1,
             bytes: 7,
             sessions: 0
         }
     );
-    rig.ok(put("/a/2", ""));
+    harness.ok(put("/a/2", ""));
     assert_eq!(
-        rig.refused(put("/a/3", "")),
+        harness.refused(put("/a/3", "")),
         too_many(LimitedResource::Keys, 2)
     );
-    rig.ok(put("/a/2", "another value"));
-    rig.ok(put("/b/3", ""));
+    harness.ok(put("/a/2", "another value"));
+    harness.ok(put("/b/3", ""));
     let both = txn(vec![
         Op::Put(put_request("/b/4", "")),
         Op::Put(put_request("/a/4", "")),
     ]);
     assert_eq!(
-        rig.refused(Command::Txn(both)),
+        harness.refused(Command::Txn(both)),
         too_many(LimitedResource::Keys, 2),
         "all or nothing"
     );
     assert_eq!(
-        rig.reader().get_at(b"/b/4", model::Revision::ZERO).unwrap(),
+        harness
+            .reader()
+            .get_at(b"/b/4", model::Revision::ZERO)
+            .unwrap(),
         None
     );
-    rig.ok(delete("/a/1", ""));
-    rig.ok(put("/a/3", ""));
-    rig.ok(set("a", keys(0)));
+    harness.ok(delete("/a/1", ""));
+    harness.ok(put("/a/3", ""));
+    harness.ok(set("a", keys(0)));
     assert_eq!(
-        rig.refused(put("/a/4", "")),
+        harness.refused(put("/a/4", "")),
         too_many(LimitedResource::Keys, 0)
     );
-    rig.ok(delete("/a/2", ""));
-    rig.ok(set("a", None));
-    assert_eq!(rig.reader().tenants(), []);
-    rig.ok(put("/a/4", ""));
+    harness.ok(delete("/a/2", ""));
+    harness.ok(set("a", None));
+    assert_eq!(harness.reader().tenants(), []);
+    harness.ok(put("/a/4", ""));
 }
 
 #[test]
 fn bytes_are_those_of_keys_and_values_that_live() {
-    let mut rig = Rig::in_memory();
-    rig.ok(set(
+    let mut harness = Harness::in_memory();
+    harness.ok(set(
         "a",
         Some(Quota {
             bytes: Some(10),
             ..Quota::default()
         }),
     ));
-    rig.ok(put("/a/1", "123456"));
+    harness.ok(put("/a/1", "123456"));
     assert_eq!(
-        rig.refused(put("/a/1", "1234567")),
+        harness.refused(put("/a/1", "1234567")),
         too_many(LimitedResource::Bytes, 10)
     );
-    rig.ok(put("/a/1", "12"));
-    rig.ok(put("/a/2", ""));
+    harness.ok(put("/a/1", "12"));
+    harness.ok(put("/a/2", ""));
     assert_eq!(
-        usage(&rig, "a"),
+        usage(&harness, "a"),
         Usage {
             keys: 2,
             bytes: 10,
@@ -109,8 +115,8 @@ fn bytes_are_those_of_keys_and_values_that_live() {
 /// A release is never refused, and a lease can always end.
 #[test]
 fn a_quota_refuses_sessions_and_never_their_end() {
-    let mut rig = Rig::in_memory();
-    rig.ok(set(
+    let mut harness = Harness::in_memory();
+    harness.ok(set(
         "a",
         Some(Quota {
             sessions: Some(1),
@@ -129,10 +135,13 @@ fn a_quota_refuses_sessions_and_never_their_end() {
         };
         Command::Recipe(recipes::Command::OpenSession(open).encode())
     };
-    rig.ok(open(1));
-    assert_eq!(rig.refused(open(2)), too_many(LimitedResource::Sessions, 1));
+    harness.ok(open(1));
     assert_eq!(
-        rig.reader().lease(LeaseId::new(2)),
+        harness.refused(open(2)),
+        too_many(LimitedResource::Sessions, 1)
+    );
+    assert_eq!(
+        harness.reader().lease(LeaseId::new(2)),
         None,
         "nor is there a lease"
     );
@@ -140,8 +149,8 @@ fn a_quota_refuses_sessions_and_never_their_end() {
     let prefix = Bytes::from_static(b"/a/locks/l/");
     let session = LeaseId::new(1);
     let claim = lock("/a/locks/l/", Session::Existing(session), Enqueue::TryOnly);
-    rig.ok(Command::Recipe(recipes::Command::Claim(claim).encode()));
-    rig.ok(set(
+    harness.ok(Command::Recipe(recipes::Command::Claim(claim).encode()));
+    harness.ok(set(
         "a",
         Some(Quota {
             keys: Some(0),
@@ -154,34 +163,34 @@ fn a_quota_refuses_sessions_and_never_their_end() {
         key: contender_key(&prefix, session),
         token: None,
     };
-    rig.ok(Command::Recipe(recipes::Command::Release(release).encode()));
-    rig.ok(revoke(1));
-    assert_eq!(usage(&rig, "a"), Usage::default());
+    harness.ok(Command::Recipe(recipes::Command::Release(release).encode()));
+    harness.ok(revoke(1));
+    assert_eq!(usage(&harness, "a"), Usage::default());
 }
 
 #[test]
 fn every_restart_and_every_member_counts_the_same() {
-    for (mut rig, mut other) in Rig::both().into_iter().zip(Rig::both()) {
-        rig.apply([
+    for (mut harness, mut other) in Harness::both().into_iter().zip(Harness::both()) {
+        harness.apply([
             grant(7),
             put("/a/1", "one"),
             set("a", keys(9)),
             set("b", keys(9)),
             put_leased("/a/2", 7),
         ]);
-        rig.flush();
-        rig.apply([put("/a/3", "three"), set("b", None), delete("/a/1", "")]);
-        let before = (rig.reader().tenants(), rig.everything());
-        rig.crash();
-        assert_eq!((rig.reader().tenants(), rig.everything()), before);
-        rig.flush();
-        rig.restart();
-        assert_eq!((rig.reader().tenants(), rig.everything()), before);
-        other.take_over(&rig);
+        harness.flush();
+        harness.apply([put("/a/3", "three"), set("b", None), delete("/a/1", "")]);
+        let before = (harness.reader().tenants(), harness.everything());
+        harness.crash();
+        assert_eq!((harness.reader().tenants(), harness.everything()), before);
+        harness.flush();
+        harness.restart();
+        assert_eq!((harness.reader().tenants(), harness.everything()), before);
+        other.take_over(&harness);
         assert_eq!((other.reader().tenants(), other.everything()), before);
         // A new count gives the same result.
-        let counted = usage(&rig, "a");
-        rig.apply([set("a", None), set("a", keys(9))]);
-        assert_eq!(usage(&rig, "a"), counted);
+        let counted = usage(&harness, "a");
+        harness.apply([set("a", None), set("a", keys(9))]);
+        assert_eq!(usage(&harness, "a"), counted);
     }
 }

@@ -7,19 +7,22 @@ use model::{
 };
 use recipes::Guard;
 
-use super::rig::{
-    Rig, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read, span,
-    txn,
+use super::harness::{
+    Harness, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read,
+    span, txn,
 };
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::{self, Keys, ReadBounds};
 use crate::{Outcome, Payload, ReadError};
 
-fn run(rig: &mut Rig, txn: TxnRequest) -> TxnResponse {
-    match rig.ok(Command::Txn(txn.clone())) {
+fn run(harness: &mut Harness, txn: TxnRequest) -> TxnResponse {
+    match harness.ok(Command::Txn(txn.clone())) {
         Outcome::Txn(mut response) => {
-            rig.reader().answer_past(&txn, &mut response).unwrap();
+            harness
+                .reader()
+                .read_past_ranges(&txn, &mut response)
+                .unwrap();
             response
         }
         other => panic!("{other:?}"),
@@ -36,11 +39,11 @@ fn compare(start: &str, end: &str, result: CompareResult, operand: Operand) -> C
 
 /// Revisions in the headers of the responses.
 fn headers(response: &TxnResponse) -> Vec<i64> {
-    let header = |answer: &OpResponse| match answer {
-        OpResponse::Range(answer) => answer.revision.get(),
-        OpResponse::Put(answer) => answer.revision.get(),
-        OpResponse::Delete(answer) => answer.revision.get(),
-        OpResponse::Txn(answer) => answer.revision.get(),
+    let header = |response: &OpResponse| match response {
+        OpResponse::Range(response) => response.revision.get(),
+        OpResponse::Put(response) => response.revision.get(),
+        OpResponse::Delete(response) => response.revision.get(),
+        OpResponse::Txn(response) => response.revision.get(),
     };
     response.responses.iter().map(header).collect()
 }
@@ -56,11 +59,11 @@ fn get(key: &str) -> Op {
 #[test]
 fn conditions_on_present_absent_and_many_keys() {
     use CompareResult::{Equal, Greater, Less, NotEqual, Unknown};
-    let mut rig = Rig::in_memory();
-    rig.ok(super::rig::grant(5));
-    rig.put("a", "m"); // 2
-    rig.ok(put_leased("b", 5)); // 3
-    rig.put("a", "m"); // 4
+    let mut harness = Harness::in_memory();
+    harness.ok(super::harness::grant(5));
+    harness.put("a", "m"); // 2
+    harness.ok(put_leased("b", 5)); // 3
+    harness.put("a", "m"); // 4
     let value = |text: &str| Operand::Value(bytes(text));
     let cases = [
         (compare("a", "", Equal, Operand::Version(2)), true),
@@ -93,27 +96,27 @@ fn conditions_on_present_absent_and_many_keys() {
             ..TxnRequest::default()
         };
         assert_eq!(
-            run(&mut rig, txn.clone()).succeeded,
+            run(&mut harness, txn.clone()).succeeded,
             expected,
             "{compare:?}"
         );
         assert_eq!(
-            rig.reader().read_txn(&txn).unwrap().succeeded,
+            harness.reader().read_txn(&txn).unwrap().succeeded,
             expected,
             "{compare:?}"
         );
     }
     assert!(
-        run(&mut rig, TxnRequest::default()).succeeded,
+        run(&mut harness, TxnRequest::default()).succeeded,
         "no condition is true"
     );
-    assert_eq!(rig.reader().revision(), Revision::new(4));
+    assert_eq!(harness.reader().revision(), Revision::new(4));
 }
 
 #[test]
 fn headers_carry_the_new_revision_once_something_is_written() {
-    for mut rig in Rig::both() {
-        rig.put("k", ""); // 2
+    for mut harness in Harness::both() {
+        harness.put("k", ""); // 2
         let ops = vec![
             get("k"),
             Op::Delete(delete_request("none", "")),
@@ -121,19 +124,22 @@ fn headers_carry_the_new_revision_once_something_is_written() {
             get("k"),
             Op::Delete(delete_request("none", "")),
         ];
-        let response = run(&mut rig, txn(ops));
+        let response = run(&mut harness, txn(ops));
         assert_eq!(
             (headers(&response), response.revision.get()),
             (vec![2, 2, 3, 3, 3], 3)
         );
-        let response = run(&mut rig, txn(vec![Op::Delete(delete_request("none", ""))]));
+        let response = run(
+            &mut harness,
+            txn(vec![Op::Delete(delete_request("none", ""))]),
+        );
         assert_eq!(
             (headers(&response), response.revision.get()),
             (vec![3], 3),
             "nothing written"
         );
         let inner = Op::Txn(txn(vec![put("b"), get("b")]));
-        let response = run(&mut rig, txn(vec![inner, get("b")]));
+        let response = run(&mut harness, txn(vec![inner, get("b")]));
         assert_eq!(
             (headers(&response), response.revision.get()),
             (vec![0, 4], 4),
@@ -148,9 +154,9 @@ fn headers_carry_the_new_revision_once_something_is_written() {
 
 #[test]
 fn one_revision_with_its_events_in_the_order_of_the_operations() {
-    let mut rig = Rig::in_memory();
-    rig.put("x", "");
-    let applied = rig.apply([Command::Txn(txn(vec![
+    let mut harness = Harness::in_memory();
+    harness.put("x", "");
+    let applied = harness.apply([Command::Txn(txn(vec![
         put("c"),
         Op::Delete(delete_request("x", "")),
         put("a"),
@@ -162,19 +168,19 @@ fn one_revision_with_its_events_in_the_order_of_the_operations() {
         .map(|event| event.kv.key.clone())
         .collect();
     assert_eq!(keys, [bytes("c"), bytes("x"), bytes("a")]);
-    rig.flush();
+    harness.flush();
     assert_eq!(
-        super::rig::without_previous(applied.batch.changes),
-        rig.reader().changes(Revision::new(3), 9).unwrap()
+        super::harness::without_previous(applied.batch.changes),
+        harness.reader().changes(Revision::new(3), 9).unwrap()
     );
 }
 
 #[test]
 fn reads_see_earlier_writes_of_the_same_transaction() {
-    for mut rig in Rig::both() {
+    for mut harness in Harness::both() {
         for key in ["a", "b", "c"] {
-            rig.put(key, "old");
-            rig.flush();
+            harness.put(key, "old");
+            harness.flush();
         }
         let old = RangeRequest {
             revision: Revision::new(4),
@@ -188,12 +194,12 @@ fn reads_see_earlier_writes_of_the_same_transaction() {
             Op::Range(old),
             get("c"),
         ];
-        let response = run(&mut rig, txn(ops));
+        let response = run(&mut harness, txn(ops));
         let values = |at: usize| -> Vec<(Bytes, Bytes)> {
-            let OpResponse::Range(answer) = &response.responses[at] else {
+            let OpResponse::Range(response) = &response.responses[at] else {
                 panic!()
             };
-            answer
+            response
                 .kvs
                 .iter()
                 .map(|kv| (kv.key.clone(), kv.value.clone()))
@@ -215,19 +221,20 @@ fn reads_see_earlier_writes_of_the_same_transaction() {
 
 #[test]
 fn conditions_of_inner_transactions_see_the_state_before_the_outermost() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let inner = TxnRequest {
         compares: vec![compare("k", "", CompareResult::Equal, Operand::Version(0))],
         success: vec![put("was-absent")],
         failure: vec![put("was-present")],
     };
-    let response = run(&mut rig, txn(vec![put("k"), Op::Txn(inner)]));
+    let response = run(&mut harness, txn(vec![put("k"), Op::Txn(inner)]));
     let OpResponse::Txn(inner) = &response.responses[1] else {
         panic!()
     };
     assert!(inner.succeeded);
     assert!(
-        rig.reader()
+        harness
+            .reader()
             .get_at(b"was-absent", Revision::ZERO)
             .unwrap()
             .is_some()
@@ -236,10 +243,10 @@ fn conditions_of_inner_transactions_see_the_state_before_the_outermost() {
 
 #[test]
 fn a_refused_transaction_has_no_effect() {
-    let mut rig = Rig::in_memory();
-    rig.put("k", "");
-    rig.put("k", "");
-    rig.ok(compact(3));
+    let mut harness = Harness::in_memory();
+    harness.put("k", "");
+    harness.put("k", "");
+    harness.ok(compact(3));
     let at = |revision| {
         Op::Range(RangeRequest {
             revision: Revision::new(revision),
@@ -287,16 +294,16 @@ fn a_refused_transaction_has_no_effect() {
             Rejection::DuplicateKey,
         ),
     ];
-    let before = rig.everything();
+    let before = harness.everything();
     for (ops, expected) in cases {
-        let reply = rig.reply(Command::Txn(txn(ops.clone())));
+        let reply = harness.reply(Command::Txn(txn(ops.clone())));
         assert_eq!(
             (reply.result, reply.revision),
             (Err(expected), Revision::new(3)),
             "{ops:?}"
         );
     }
-    assert_eq!(rig.everything(), before);
+    assert_eq!(harness.everything(), before);
     // Only the branch that runs is checked, and a key must exist before the transaction, not
     // because of it.
     let failing = TxnRequest {
@@ -304,19 +311,19 @@ fn a_refused_transaction_has_no_effect() {
         failure: vec![ignoring("absent")],
         ..TxnRequest::default()
     };
-    run(&mut rig, failing);
+    run(&mut harness, failing);
     assert_eq!(
-        rig.refused(Command::Txn(txn(vec![put("q"), ignoring("q")]))),
+        harness.refused(Command::Txn(txn(vec![put("q"), ignoring("q")]))),
         Rejection::KeyNotFound
     );
 }
 
 #[test]
 fn overlapping_deletes_delete_once() {
-    let mut rig = Rig::in_memory();
-    rig.put("k", "");
+    let mut harness = Harness::in_memory();
+    harness.put("k", "");
     let response = run(
-        &mut rig,
+        &mut harness,
         txn(vec![
             Op::Delete(delete_request("k", "")),
             Op::Delete(delete_request("a", "z")),
@@ -325,9 +332,9 @@ fn overlapping_deletes_delete_once() {
     let deleted: Vec<i64> = response
         .responses
         .iter()
-        .map(|answer| {
-            if let OpResponse::Delete(answer) = answer {
-                answer.deleted
+        .map(|response| {
+            if let OpResponse::Delete(response) = response {
+                response.deleted
             } else {
                 -1
             }
@@ -338,18 +345,18 @@ fn overlapping_deletes_delete_once() {
 
 #[test]
 fn many_writes_are_found_again_within_the_transaction() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     let mut ops: Vec<Op> = (0..60)
         .rev()
         .map(|key| put(&format!("k{key:02}")))
         .collect();
     ops.extend([get("k07"), Op::Range(read("k", "l")), get("k60")]);
-    let response = run(&mut rig, txn(ops));
+    let response = run(&mut harness, txn(ops));
     let counts: Vec<i64> = response.responses[60..]
         .iter()
-        .map(|answer| {
-            if let OpResponse::Range(answer) = answer {
-                answer.count
+        .map(|response| {
+            if let OpResponse::Range(response) = response {
+                response.count
             } else {
                 -1
             }
@@ -359,10 +366,10 @@ fn many_writes_are_found_again_within_the_transaction() {
     let gone = || Op::Delete(delete_request("k07", ""));
     let mut ops: Vec<Op> = (0..30).map(|key| put(&format!("j{key:02}"))).collect();
     ops.extend([gone(), gone()]);
-    let response = run(&mut rig, txn(ops));
+    let response = run(&mut harness, txn(ops));
     let deleted = |at: usize| {
-        if let OpResponse::Delete(answer) = &response.responses[at] {
-            answer.deleted
+        if let OpResponse::Delete(response) = &response.responses[at] {
+            response.deleted
         } else {
             -1
         }
@@ -377,16 +384,16 @@ fn many_writes_are_found_again_within_the_transaction() {
         .map(|key| put(&format!("k{key:02}")))
         .collect();
     assert_eq!(
-        rig.refused(Command::Txn(txn(twice))),
+        harness.refused(Command::Txn(txn(twice))),
         Rejection::DuplicateKey
     );
 }
 
 #[test]
 fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
-    let mut rig = Rig::in_memory();
-    rig.put("k", "");
-    let response = rig
+    let mut harness = Harness::in_memory();
+    harness.put("k", "");
+    let response = harness
         .reader()
         .read_txn(&txn(vec![get("k"), get("x")]))
         .unwrap();
@@ -396,29 +403,30 @@ fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
     );
     let future = txn(vec![Op::Range(read("k", "").at(Revision::new(3)))]);
     assert!(matches!(
-        rig.reader().read_txn(&future),
+        harness.reader().read_txn(&future),
         Err(ReadError::Rejected(Rejection::FutureRevision))
     ));
 }
 
 #[test]
 fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
-    let mut rig = Rig::in_memory();
-    rig.apply([
+    let mut harness = Harness::in_memory();
+    harness.apply([
         grant(1),
         grant(2),
         put_leased("lk/1", 1),
         put_leased("lk/2", 2),
     ]);
-    let token = |rig: &Rig, key: &str| {
-        rig.reader()
+    let token = |harness: &Harness, key: &str| {
+        harness
+            .reader()
             .get_at(key.as_bytes(), Revision::new(3))
             .unwrap()
             .unwrap()
             .create_revision
     };
-    let first = token(&rig, "lk/1");
-    let second = token(&rig, "lk/2");
+    let first = token(&harness, "lk/1");
+    let second = token(&harness, "lk/2");
     let under = |prefix: &'static str, token| {
         let guards = recipes::encode_guards(&[Guard {
             prefix: prefix.into(),
@@ -432,39 +440,42 @@ fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
     };
     let refusal = |current| Rejection::ClaimNotHeld { guard: 0, current };
     assert_eq!(
-        rig.refused(under("lk/", second)),
+        harness.refused(under("lk/", second)),
         refusal(Some(first)),
         "who waits does not hold"
     );
-    assert_eq!(rig.refused(under("other/", first)), refusal(None));
-    assert_eq!(rig.reader().revision(), second);
-    rig.ok(under("lk/", first));
-    rig.ok(delete("lk/1", ""));
-    assert_eq!(rig.refused(under("lk/", first)), refusal(Some(second)));
-    rig.ok(under("lk/", second));
+    assert_eq!(harness.refused(under("other/", first)), refusal(None));
+    assert_eq!(harness.reader().revision(), second);
+    harness.ok(under("lk/", first));
+    harness.ok(delete("lk/1", ""));
+    assert_eq!(harness.refused(under("lk/", first)), refusal(Some(second)));
+    harness.ok(under("lk/", second));
 }
 
 /// Otherwise a client could have one large range copied a hundred times into one response.
 #[test]
-fn ranges_of_one_transaction_answer_so_much_together() {
-    let mut rig = Rig::in_memory();
-    rig.put("a", &"x".repeat(33 * 1024 * 1024));
+fn ranges_of_one_transaction_return_so_much_together() {
+    let mut harness = Harness::in_memory();
+    harness.put("a", &"x".repeat(33 * 1024 * 1024));
     let reads = |count| TxnRequest {
         success: vec![get("a"); count],
         ..TxnRequest::default()
     };
-    assert_eq!(run(&mut rig, reads(1)).responses.len(), 1);
+    assert_eq!(run(&mut harness, reads(1)).responses.len(), 1);
     assert_eq!(
-        rig.refused(Command::Txn(reads(2))),
+        harness.refused(Command::Txn(reads(2))),
         Rejection::RequestTooLarge
     );
     let inner = TxnRequest {
         success: vec![get("a"), Op::Txn(reads(1)), put("b")],
         ..TxnRequest::default()
     };
-    assert_eq!(rig.refused(Command::Txn(inner)), Rejection::RequestTooLarge);
+    assert_eq!(
+        harness.refused(Command::Txn(inner)),
+        Rejection::RequestTooLarge
+    );
     assert!(matches!(
-        rig.reader().read_txn(&reads(2)),
+        harness.reader().read_txn(&reads(2)),
         Err(ReadError::Rejected(Rejection::RequestTooLarge))
     ));
 }
@@ -478,12 +489,12 @@ fn a_transaction_reads_each_part_of_the_store_once() {
             .unwrap()
             .response
     };
-    for mut rig in Rig::both() {
-        rig.apply((10..40).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
-        rig.ok(delete("k10", "k20"));
+    for mut harness in Harness::both() {
+        harness.apply((10..40).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
+        harness.ok(delete("k10", "k20"));
         let view = ReadView::at(
-            &rig.machine.as_ref().unwrap().shared(),
-            rig.reader().revision(),
+            &harness.machine.as_ref().unwrap().shared(),
+            harness.reader().revision(),
         );
         let mut batch = WriteBatch::new(&view, &view.shared.leases);
         batch.record_scans();
@@ -519,8 +530,8 @@ fn a_transaction_reads_each_part_of_the_store_once() {
 
 #[test]
 fn a_transaction_reads_the_store_once_and_not_again_and_again() {
-    let mut rig = Rig::in_memory();
-    rig.apply((0..600).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
+    let mut harness = Harness::in_memory();
+    harness.apply((0..600).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
     let sorted = || {
         Op::Range(RangeRequest {
             order: SortOrder::Descend,
@@ -538,9 +549,9 @@ fn a_transaction_reads_the_store_once_and_not_again_and_again() {
         result: CompareResult::Greater,
         operand: Operand::Version(0),
     };
-    rig.ok(Command::Txn(txn(vec![sorted(), sorted()])));
+    harness.ok(Command::Txn(txn(vec![sorted(), sorted()])));
     assert_eq!(
-        rig.refused(Command::Txn(txn(vec![sorted(), sorted(), sorted()]))),
+        harness.refused(Command::Txn(txn(vec![sorted(), sorted(), sorted()]))),
         Rejection::RequestTooLarge
     );
     let compares = |count| {
@@ -549,33 +560,35 @@ fn a_transaction_reads_the_store_once_and_not_again_and_again() {
             ..txn(vec![])
         })
     };
-    rig.ok(compares(2));
-    assert_eq!(rig.refused(compares(3)), Rejection::RequestTooLarge);
+    harness.ok(compares(2));
+    assert_eq!(harness.refused(compares(3)), Rejection::RequestTooLarge);
     let deletes = Command::Txn(txn(vec![
         sorted(),
         sorted(),
         Op::Delete(delete_request("k", "l")),
     ]));
-    assert_eq!(rig.refused(deletes), Rejection::RequestTooLarge);
+    assert_eq!(harness.refused(deletes), Rejection::RequestTooLarge);
     // Reads of the past are never refused, because members keep different parts of it. The
     // transaction still ends.
     let past = || Op::Range(read("k", "l").at(Revision::new(600)));
-    let response = run(&mut rig, txn(vec![past(), past(), past(), put("a")]));
-    let found = response.responses[..3].iter().map(|answer| match answer {
-        OpResponse::Range(answer) => (answer.kvs.len(), answer.more),
-        other => panic!("{other:?}"),
-    });
+    let response = run(&mut harness, txn(vec![past(), past(), past(), put("a")]));
+    let found = response.responses[..3]
+        .iter()
+        .map(|response| match response {
+            OpResponse::Range(response) => (response.kvs.len(), response.more),
+            other => panic!("{other:?}"),
+        });
     assert_eq!(
         found.collect::<Vec<_>>(),
         [(599, false), (599, false), (0, true)]
     );
     assert_eq!(
-        rig.refused(Command::Txn(txn(vec![past(), past(), past()]))),
+        harness.refused(Command::Txn(txn(vec![past(), past(), past()]))),
         Rejection::RequestTooLarge
     );
     // The responses are short, but the keys are read.
     for n in 0..3 {
-        rig.put(&format!("long{n}"), &"v".repeat(2 * 1024 * 1024));
+        harness.put(&format!("long{n}"), &"v".repeat(2 * 1024 * 1024));
     }
     let names = |count| {
         txn(vec![
@@ -586,19 +599,19 @@ fn a_transaction_reads_the_store_once_and_not_again_and_again() {
             count
         ])
     };
-    rig.ok(Command::Txn(names(1)));
+    harness.ok(Command::Txn(names(1)));
     assert_eq!(
-        rig.refused(Command::Txn(names(2))),
+        harness.refused(Command::Txn(names(2))),
         Rejection::RequestTooLarge
     );
     // Counting reads almost nothing.
-    rig.ok(Command::Txn(txn((0..100).map(|_| counted()).collect())));
+    harness.ok(Command::Txn(txn((0..100).map(|_| counted()).collect())));
 }
 
 #[test]
 fn a_sort_by_value_costs_more_than_other_sorts() {
-    let mut rig = Rig::in_memory();
-    rig.apply((0..300).map(|n| Command::Put(put_request(&format!("k{n}"), &"v".repeat(1000)))));
+    let mut harness = Harness::in_memory();
+    harness.apply((0..300).map(|n| Command::Put(put_request(&format!("k{n}"), &"v".repeat(1000)))));
     let sorted = |target| {
         Op::Range(RangeRequest {
             order: SortOrder::Descend,
@@ -607,9 +620,9 @@ fn a_sort_by_value_costs_more_than_other_sorts() {
         })
     };
     let twice = |target| Command::Txn(txn(vec![sorted(target), sorted(target)]));
-    rig.ok(twice(model::SortTarget::Mod));
+    harness.ok(twice(model::SortTarget::Mod));
     assert_eq!(
-        rig.refused(twice(model::SortTarget::Value)),
+        harness.refused(twice(model::SortTarget::Value)),
         Rejection::RequestTooLarge
     );
 }
@@ -617,8 +630,8 @@ fn a_sort_by_value_costs_more_than_other_sorts() {
 /// Conditions on single keys, and the previous versions of written ones, can be as large as ranges.
 #[test]
 fn a_transaction_reads_single_large_values_only_so_often() {
-    let mut rig = Rig::in_memory();
-    rig.put("a", &"x".repeat(50_000));
+    let mut harness = Harness::in_memory();
+    harness.put("a", &"x".repeat(50_000));
     let condition = || Compare {
         range: span("a", ""),
         result: CompareResult::Greater,
@@ -630,35 +643,35 @@ fn a_transaction_reads_single_large_values_only_so_often() {
             ..txn(vec![])
         })
     };
-    rig.ok(compares(10));
-    assert_eq!(rig.refused(compares(30)), Rejection::RequestTooLarge);
+    harness.ok(compares(10));
+    assert_eq!(harness.refused(compares(30)), Rejection::RequestTooLarge);
     let large: Vec<String> = (0..30).map(|n| format!("k{n}")).collect();
     for key in &large {
-        rig.put(key, &"x".repeat(50_000));
+        harness.put(key, &"x".repeat(50_000));
     }
     let written = |op: fn(&str) -> Op| Command::Txn(txn(large.iter().map(|key| op(key)).collect()));
-    assert_eq!(rig.refused(written(put)), Rejection::RequestTooLarge);
+    assert_eq!(harness.refused(written(put)), Rejection::RequestTooLarge);
     assert_eq!(
-        rig.refused(written(|key| Op::Delete(delete_request(key, "")))),
+        harness.refused(written(|key| Op::Delete(delete_request(key, "")))),
         Rejection::RequestTooLarge
     );
 }
 
 #[test]
 fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
-    let mut rig = Rig::in_memory();
+    let mut harness = Harness::in_memory();
     for key in ["a1", "b1", "c1"] {
-        rig.put(key, &"x".repeat(600_000));
+        harness.put(key, &"x".repeat(600_000));
     }
-    rig.flush();
+    harness.flush();
     let deletes = ["a", "b"].map(|start| Op::Delete(delete_request(start, &format!("{start}2"))));
     assert_eq!(
-        rig.refused(Command::Txn(txn(deletes.into()))),
+        harness.refused(Command::Txn(txn(deletes.into()))),
         Rejection::RequestTooLarge
     );
     let view = ReadView::at(
-        &rig.machine.as_ref().unwrap().shared(),
-        rig.reader().revision(),
+        &harness.machine.as_ref().unwrap().shared(),
+        harness.reader().revision(),
     );
     let mut batch = WriteBatch::new(&view, &view.shared.leases);
     batch.record_scans();
@@ -668,13 +681,13 @@ fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
 
 #[test]
 fn a_bounded_count_gives_up_at_large_values() {
-    let mut rig = Rig::in_memory();
-    rig.put("a1", &"x".repeat(100_000));
+    let mut harness = Harness::in_memory();
+    harness.put("a1", &"x".repeat(100_000));
     let count = RangeRequest {
         count_only: true,
         ..read("a", "b")
     };
-    assert_eq!(rig.reader().range_within(&count, 10).unwrap(), None);
+    assert_eq!(harness.reader().range_within(&count, 10).unwrap(), None);
 }
 
 #[test]
@@ -690,8 +703,8 @@ fn a_small_write_does_not_keep_the_memory_of_its_large_entry() {
     let Payload::Command(encoded) = padded.payload.clone() else {
         unreachable!()
     };
-    let mut rig = Rig::in_memory();
-    let applied = rig.machine().apply(vec![padded]).unwrap();
+    let mut harness = Harness::in_memory();
+    let applied = harness.machine().apply(vec![padded]).unwrap();
     assert_eq!(applied.batch.changes[0].events[0].kv.value, "v");
     assert!(encoded.is_unique());
 }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use bytes::Bytes;
-use model::{Level, RangeRequest};
+use model::{ClusterVersion, RangeRequest};
 
-use super::rig::{Rig, bytes, put, span};
+use super::harness::{Harness, bytes, put, span};
 use crate::{
-    Fault, FjallPlace, Machine, MemoryPlace, MemoryStorage, Options, Storage, StorePlace, format,
+    Fault, FjallLocation, Machine, MemoryLocation, MemoryStorage, Options, Storage, StoreLocation,
+    format,
 };
 
 fn both(test: impl Fn(&dyn Storage)) {
@@ -20,9 +21,9 @@ fn both(test: impl Fn(&dyn Storage)) {
     test(&*open(directory.path().join("state")).unwrap());
 }
 
-/// The current store of a place on disk.
+/// The current store of a location on disk.
 fn open(path: impl AsRef<Path>) -> Result<Arc<dyn Storage>, Fault> {
-    FjallPlace::at(path)?.open()
+    FjallLocation::at(path)?.open()
 }
 
 fn ingest(storage: &dyn Storage, group: &[(&str, Option<&str>)]) {
@@ -222,8 +223,8 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
 #[test]
 fn deleted_tables_give_their_space_back_bit_by_bit() {
     let directory = tempfile::tempdir().unwrap();
-    let place = FjallPlace::at(directory.path().join("state")).unwrap();
-    let storage = place.open().unwrap();
+    let location = FjallLocation::at(directory.path().join("state")).unwrap();
+    let storage = location.open().unwrap();
     let write = |storage: &dyn Storage, first: u8, round: u8| {
         // Noise, because one of the partitions is compressed.
         let mut noise = u32::from(round);
@@ -267,7 +268,7 @@ fn deleted_tables_give_their_space_back_bit_by_bit() {
             .collect(),
     );
 
-    let mut staging = place.stage().unwrap();
+    let mut staging = location.stage().unwrap();
     staging
         .ingest(&mut std::iter::once((bytes("k"), Some(bytes("v")))))
         .unwrap();
@@ -320,11 +321,11 @@ fn large_files(path: &Path) -> Vec<PathBuf> {
 
 fn wait_until_short(files: Vec<(fs::File, PathBuf)>) {
     assert!(!files.is_empty());
-    let mut looks_left = 6_000;
+    let mut visits_left = 6_000;
     for (file, path) in files {
         while path.exists() || file.metadata().unwrap().len() > 5_000_000 {
-            assert!(looks_left > 0, "{} keeps its space", path.display());
-            looks_left -= 1;
+            assert!(visits_left > 0, "{} keeps its space", path.display());
+            visits_left -= 1;
             thread::sleep(Duration::from_millis(10));
         }
     }
@@ -391,10 +392,10 @@ fn foreign_files_are_refused_and_not_changed() {
 }
 
 #[test]
-fn a_store_of_another_program_or_level_is_refused() {
+fn a_store_of_another_program_or_cluster_version_is_refused() {
     let open = |storage: MemoryStorage| {
         Machine::open(
-            Arc::new(MemoryPlace::over(Arc::new(storage))),
+            Arc::new(MemoryLocation::over(Arc::new(storage))),
             Options::default(),
         )
         .map(drop)
@@ -417,10 +418,10 @@ fn a_store_of_another_program_or_level_is_refused() {
             .unwrap();
         storage
     };
-    let newer = Some(Level::NEWEST.next().get());
+    let newer = Some(ClusterVersion::NEWEST.next().get());
     assert!(matches!(
         open(marked(&format::MAGIC, newer)),
-        Err(Fault::UnsupportedLevel(_))
+        Err(Fault::UnsupportedClusterVersion(_))
     ));
     assert!(matches!(
         open(marked(b"QUORATE", newer)),
@@ -433,20 +434,20 @@ fn a_store_of_another_program_or_level_is_refused() {
 }
 
 #[test]
-fn a_flipped_bit_is_a_fault_not_an_answer() {
-    let mut rig = Rig::on_disk();
-    rig.put("k", &"value".repeat(100));
-    rig.flush();
-    let tables = rig.tables();
+fn a_flipped_bit_is_a_fault_not_a_response() {
+    let mut harness = Harness::on_disk();
+    harness.put("k", &"value".repeat(100));
+    harness.flush();
+    let tables = harness.tables();
     assert!(!tables.is_empty());
-    rig.close();
+    harness.close();
     for table in tables {
         let mut content = fs::read(&table).unwrap();
         // The first block begins with its header; this is in the data.
         content[60] ^= 1;
         fs::write(&table, content).unwrap();
     }
-    let storage = rig.place.open().unwrap();
+    let storage = harness.location.open().unwrap();
     assert!(storage.view().get(&format::current_key(b"k")).is_err());
     assert!(
         storage
@@ -455,37 +456,41 @@ fn a_flipped_bit_is_a_fault_not_an_answer() {
             .any(|entry| entry.is_err())
     );
     drop(storage);
-    assert!(Machine::open(Arc::clone(&rig.place), Options::default()).is_err());
+    assert!(Machine::open(Arc::clone(&harness.location), Options::default()).is_err());
 }
 
 /// For every flipped bit in flushed data, a read returns the written data or a fault: never other
 /// data, and no panic.
 #[test]
-fn k22_a_flipped_bit_changes_no_answer_wherever_it_is() {
-    const PLACES: usize = 40;
-    let mut rig = Rig::on_disk();
+fn k22_a_flipped_bit_changes_no_response_wherever_it_is() {
+    const POSITIONS: usize = 40;
+    let mut harness = Harness::on_disk();
     for key in 0..50 {
-        rig.put(&format!("k{key}"), &format!("{key} ").repeat(key));
+        harness.put(&format!("k{key}"), &format!("{key} ").repeat(key));
     }
-    rig.flush();
-    let tables = rig.tables();
-    rig.close();
-    let all = |place: &dyn StorePlace| -> Result<Vec<(Bytes, Bytes)>, Fault> {
-        place.open()?.view().range(Unbounded, Unbounded).collect()
+    harness.flush();
+    let tables = harness.tables();
+    harness.close();
+    let all = |location: &dyn StoreLocation| -> Result<Vec<(Bytes, Bytes)>, Fault> {
+        location
+            .open()?
+            .view()
+            .range(Unbounded, Unbounded)
+            .collect()
     };
-    let whole = all(&*rig.place).unwrap();
+    let whole = all(&*harness.location).unwrap();
     let mut faults = 0;
     for table in tables {
         let content = fs::read(&table).unwrap();
-        for place in 0..PLACES {
+        for location in 0..POSITIONS {
             let mut damaged = content.clone();
-            damaged[content.len() * place / PLACES] ^= 1 << (place % 8);
+            damaged[content.len() * location / POSITIONS] ^= 1 << (location % 8);
             fs::write(&table, damaged).unwrap();
-            match all(&*rig.place) {
+            match all(&*harness.location) {
                 Ok(read) => assert_eq!(
                     read,
                     whole,
-                    "bit at {place}/{PLACES} of {}",
+                    "bit at {location}/{POSITIONS} of {}",
                     table.display()
                 ),
                 Err(_) => faults += 1,
@@ -493,42 +498,42 @@ fn k22_a_flipped_bit_changes_no_answer_wherever_it_is() {
         }
         fs::write(&table, content).unwrap();
     }
-    assert!(faults > PLACES, "most of a table is data, and was read");
-    assert_eq!(all(&*rig.place).unwrap(), whole);
+    assert!(faults > POSITIONS, "most of a table is data, and was read");
+    assert_eq!(all(&*harness.location).unwrap(), whole);
 }
 
 /// A closed store with the keys k0000 to k1999 and a flipped bit in one of its tables, and the
 /// original content of that table.
-fn damaged() -> (Rig, PathBuf, Vec<u8>) {
-    let mut rig = Rig::on_disk();
+fn damaged() -> (Harness, PathBuf, Vec<u8>) {
+    let mut harness = Harness::on_disk();
     for key in 0..2_000 {
-        rig.put(&format!("k{key:04}"), &"value ".repeat(20));
+        harness.put(&format!("k{key:04}"), &"value ".repeat(20));
     }
-    rig.flush();
-    let table = rig
+    harness.flush();
+    let table = harness
         .tables()
         .into_iter()
         .max_by_key(|table| fs::metadata(table).unwrap().len())
         .unwrap();
-    rig.close();
+    harness.close();
     let whole = fs::read(&table).unwrap();
     let mut damaged = whole.clone();
     damaged[whole.len() / 2] ^= 1;
     fs::write(&table, damaged).unwrap();
-    (rig, table, whole)
+    (harness, table, whole)
 }
 
 /// After a failed merge, fjall stops merging, and the store would only grow. The next flushes
 /// report it.
 #[test]
 fn k22_a_merge_that_fails_is_noticed() {
-    let (mut rig, ..) = damaged();
-    rig.restart();
+    let (mut harness, ..) = damaged();
+    harness.restart();
     let has_failed = (0..5_000).any(|_| {
-        rig.put("k0000", "first");
-        rig.put("k1999", "last");
-        rig.flush();
-        rig.reader().has_failed()
+        harness.put("k0000", "first");
+        harness.put("k1999", "last");
+        harness.flush();
+        harness.reader().has_failed()
     });
     assert!(has_failed, "no merge has read the damaged table");
 }
@@ -536,9 +541,9 @@ fn k22_a_merge_that_fails_is_noticed() {
 /// Opening a store that has failed before reads all of it; opening another one does not.
 #[test]
 fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again() {
-    let (rig, table, whole) = damaged();
+    let (harness, table, whole) = damaged();
     let damaged = fs::read(&table).unwrap();
-    let storage = rig.place.open().unwrap();
+    let storage = harness.location.open().unwrap();
     storage.examine().unwrap();
     assert!(!storage.has_failed());
     assert!(
@@ -551,15 +556,15 @@ fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again(
     drop(storage);
     for _ in 0..2 {
         assert!(matches!(
-            rig.place.open().unwrap().examine(),
+            harness.location.open().unwrap().examine(),
             Err(Fault::Storage(_))
         ));
     }
     fs::write(&table, whole).unwrap();
-    rig.place.open().unwrap().examine().unwrap();
+    harness.location.open().unwrap().examine().unwrap();
     // The store was found intact, so the next opening does not check it again.
     fs::write(&table, damaged).unwrap();
-    rig.place.open().unwrap().examine().unwrap();
+    harness.location.open().unwrap().examine().unwrap();
 }
 
 #[cfg(target_os = "linux")]
@@ -575,10 +580,10 @@ fn a_seek_among_long_keys_reads_little() {
             .unwrap()
     };
     let key = |number: usize| format!("{}{number:05}", "k".repeat(4000));
-    let mut rig = Rig::on_disk();
-    rig.apply((0..2500).map(|number| put(&key(number), "")));
-    rig.flush();
-    let reader = rig.reader();
+    let mut harness = Harness::on_disk();
+    harness.apply((0..2500).map(|number| put(&key(number), "")));
+    harness.flush();
+    let reader = harness.reader();
     let before = bytes_read();
     for number in (0..2000).step_by(100) {
         let one = RangeRequest::new(span(&key(number), &key(number + 1)));

@@ -39,7 +39,7 @@ impl PeerUrl {
     ///
     /// # Errors
     ///
-    /// The defect of `text`.
+    /// `text` is not a valid peer URL. Show the reason to the operator.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if let Some((path, is_tls)) = unix_path(text) {
             // As in etcd, a path can have the form `HOST:PORT`.

@@ -1,4 +1,4 @@
-//! Tests of calls with one response: requests, answers, deadlines and errors.
+//! Tests of calls with one response: requests, responses, deadlines and errors.
 
 use std::sync::Arc;
 use std::time::Duration;

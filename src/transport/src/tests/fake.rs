@@ -1,4 +1,5 @@
-//! Fake member. It answers each call with data from the request, or all calls with the same error.
+//! Fake member. It responds to each call with data from the request, or all calls with the same
+//! error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,7 @@ type OnSnapshot = dyn Fn(Requests<SnapshotChunk>) -> BoxFuture<'static, Result<S
 
 /// A fake member.
 pub(super) struct Fake {
-    /// Error that answers every call.
+    /// Error that fails every call.
     pub(super) failure: Option<CallError>,
     /// Whether calls with one response get none.
     pub(super) is_stuck: bool,

@@ -52,7 +52,8 @@ async fn calls_given_up_while_a_member_starts_do_not_cost_the_connection() {
     };
     tokio::select! {
         biased;
-        response = peer.probe(TIMEOUT) => drop(response.expect("it was asked before the member served")),
+        response = peer.probe(TIMEOUT) =>
+            drop(response.expect("it was asked before the member served")),
         () = served => unreachable!("it is never stopped"),
     }
 }
@@ -187,7 +188,7 @@ async fn a_stopping_member_serves_the_requests_that_it_read() {
         tokio::task::yield_now().await;
     }
     let stopping = served.begin_stop();
-    // It reads no more questions. So a new one has no effect, and its error shows that.
+    // It reads no more requests. So a new one has no effect, and its error shows that.
     let late = loop {
         match peer
             .heartbeat(entry(2, "x"), Duration::from_millis(50))

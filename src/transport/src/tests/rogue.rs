@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use crate::{CallError, Dialer, Network};
 
-/// Returns the error of a call to a server that answers every request with `headers` and
+/// Returns the error of a call to a server that responds to every request with `headers` and
 /// `trailers`.
 async fn responding_with(
     status: u16,

@@ -12,7 +12,7 @@ use super::fake::{Fake, appended, entry};
 use super::served::always;
 use crate::{CallError, Dialer, Listener, Network, Peer, SetupError, Tls};
 
-/// Folder with an authority, and with a certificate from it for a member on the loopback.
+/// Folder with a CA, and with a certificate from it for a member on the loopback.
 struct Files {
     ca: Ca,
 }
@@ -152,7 +152,8 @@ async fn members_connect_through_unix_sockets_also_after_a_restart() {
             .expect("a socket");
         let caller = dial(&files.tls(), &url);
         tokio::select! {
-            () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) => unreachable!("it never stops"),
+            () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) =>
+                unreachable!("it never stops"),
             response = caller.probe(TIMEOUT) => drop(response.expect(scheme)),
         }
     }

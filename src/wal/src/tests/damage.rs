@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::*;
-use crate::format::{Place, Record, SECTOR, encode, frame_len};
+use crate::format::{FramePosition, Record, SECTOR, encode, frame_len};
 
 const SEGMENT: u32 = 2048;
 
@@ -236,7 +236,7 @@ fn records_that_contradict_the_log_are_refused() {
         let mut frame = Vec::new();
         encode(
             &record,
-            Place {
+            FramePosition {
                 sequence: 0,
                 offset,
             },

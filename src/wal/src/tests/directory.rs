@@ -164,9 +164,10 @@ fn a_dump_prints_every_record_and_stops_at_damage() {
         .unwrap();
     fs.edit(&last, |bytes| bytes[used - 9] ^= 4);
     let mut damaged = Vec::new();
-    assert!(
-        matches!(dump(&fs, Path::new(DIR), &mut damaged), Err(Error::Corrupt { file, .. }) if file == last)
-    );
+    assert!(matches!(
+        dump(&fs, Path::new(DIR), &mut damaged),
+        Err(Error::Corrupt { file, .. }) if file == last
+    ));
     let damaged = String::from_utf8(damaged).unwrap();
     assert!(
         text.starts_with(&damaged) && damaged.lines().count() == text.lines().count() - 2,

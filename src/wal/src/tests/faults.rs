@@ -112,7 +112,8 @@ fn recovery_may_be_interrupted_at_any_call_twice() {
                 for_each_interruption(&fs, first_fault, |fs, first| {
                     for_each_interruption(fs, Fault::PowerCut, |fs, second| {
                         let what = format!(
-                            "{fault:?} at {after}, then {first_fault:?} at {first}, then power cut at {second}"
+                            "{fault:?} at {after}, then {first_fault:?} at {first}, then power cut \
+                             at {second}"
                         );
                         let (log, recovered) =
                             open(fs, SEGMENT).unwrap_or_else(|error| panic!("{what}: {error}"));

@@ -194,10 +194,17 @@ fn run(steps: &[Step], segment_bytes: u32) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 96,
+        failure_persistence: None,
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn a_log_is_its_model(steps in prop::collection::vec(step(), 1..80), segment_bytes in 512..4096u32) {
+    fn a_log_is_its_model(
+        steps in prop::collection::vec(step(), 1..80), segment_bytes in 512..4096u32
+    ) {
         run(&steps, segment_bytes);
     }
 }

@@ -145,11 +145,11 @@ fn the_first_error_is_the_last() {
     let faults = Arc::new(AtomicBool::new(false));
     let outcomes = Outcomes::default();
     let flag = Arc::clone(&faults);
-    let answered = outcomes.clone();
+    let responded = outcomes.clone();
     let on_fault = move |_| {
         assert!(!flag.swap(true, Ordering::SeqCst));
         assert_eq!(
-            answered.lock().len(),
+            responded.lock().len(),
             1,
             "the member gets the error before the waiting callers"
         );
@@ -297,10 +297,10 @@ fn a_dropped_writer_finishes_what_is_queued() {
 fn a_panicking_callback_is_reported_as_a_fault() {
     let fs = SimFs::new();
     let (log, _) = metered(&fs);
-    let (told, has_told) = sync_channel(1);
+    let (sender, receiver) = sync_channel(1);
     let writer = Writer::spawn(
         log,
-        Box::new(move |error| told.send(error.to_string()).unwrap()),
+        Box::new(move |error| sender.send(error.to_string()).unwrap()),
     )
     .unwrap();
     let entries = vec![entry(1, 0, 10)];
@@ -310,7 +310,7 @@ fn a_panicking_callback_is_reported_as_a_fault() {
         entries,
         done,
     });
-    assert_eq!(has_told.recv().unwrap(), Error::Stopped.to_string());
+    assert_eq!(receiver.recv().unwrap(), Error::Stopped.to_string());
     drop(writer);
 }
 

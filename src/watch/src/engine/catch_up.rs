@@ -3,21 +3,21 @@
 //!
 //! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise,
 //! the hub scans the history. Each scan serves watchers that are about equally far behind. The
-//! readers take turns. A scan starts at the watcher of its reader that is furthest behind: this one
-//! soon reaches the others, and shares the remaining scans with them.
+//! readers are served round-robin. A scan starts at the watcher of its reader that is furthest
+//! behind: this one soon reaches the others, and shares the remaining scans with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::Revision;
 
-use super::{BYTES_PER_LOOK, Engine, LOOKS_MAX, RANGE_BYTES_MAX};
+use super::{BYTES_PER_VISIT, Engine, RANGE_BYTES_MAX, VISITS_MAX};
+use crate::keys::{StreamKey, WatcherKey};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::reader_id::ReaderId;
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
 use crate::scanned_memory::{Charge, ScanningStream};
-use crate::slab::Key;
-use crate::watcher::{Position, Stream, Watcher};
+use crate::watcher::Position;
 
 /// Maximum number of watchers that one scan serves.
 const TARGETS_MAX: usize = 512;
@@ -27,7 +27,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 impl Engine {
     /// Lists a stream for [`serve`](Self::serve) if it has watchers that are behind.
-    pub(super) fn start_serving(&mut self, key: Key<Stream>) {
+    pub(super) fn start_serving(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get_mut(key) else {
             return;
         };
@@ -37,8 +37,8 @@ impl Engine {
         }
     }
 
-    /// Serves the listed readers in turn, one watcher at a time. Stops when there is no more work,
-    /// or after about `checks` checked events.
+    /// Serves the listed readers round-robin, one watcher at a time. Stops when there is no more
+    /// work, or after about `checks` checked events.
     pub(super) fn serve(&mut self, checks: usize) {
         let mut left = checks;
         while left > 0 {
@@ -60,7 +60,7 @@ impl Engine {
 
     /// Sends one message with missed events to a watcher. Returns the number of checked events;
     /// `None` if its stream has to wait for memory.
-    fn advance(&mut self, key: Key<Watcher>, next: Revision) -> Option<usize> {
+    fn advance(&mut self, key: WatcherKey, next: Revision) -> Option<usize> {
         let Some(watcher) = self.watchers.get(key) else {
             return Some(0);
         };
@@ -71,7 +71,7 @@ impl Engine {
         if next < self.recent.start() || starts_too_early {
             if !self
                 .scanned_memory
-                .has_room_for(&self.streams.get(watcher.stream)?.queue)
+                .has_capacity_for(&self.streams.get(watcher.stream)?.queue)
             {
                 return None;
             }
@@ -82,7 +82,7 @@ impl Engine {
         let mut bytes = 0;
         let mut checks = 0;
         let mut reached = next;
-        let checks_per_event = 1 + watcher.range_bytes() / BYTES_PER_LOOK;
+        let checks_per_event = 1 + watcher.range_bytes() / BYTES_PER_VISIT;
         for kept in self.recent.since(next) {
             reached = kept.change.revision.next();
             checks += kept.change.events.len() * checks_per_event;
@@ -94,16 +94,16 @@ impl Engine {
                 break;
             }
         }
-        if self.hand_over(key, self.revision(), selections, bytes, None) {
-            self.place(key, reached);
+        if self.deliver_missed(key, self.revision(), selections, bytes, None) {
+            self.set_position(key, reached);
         }
         Some(checks)
     }
 
     /// Sends missed events to a watcher. Returns false if the queue has no space for them.
-    fn hand_over(
+    fn deliver_missed(
         &mut self,
-        key: Key<Watcher>,
+        key: WatcherKey,
         revision: Revision,
         selections: Vec<Selection>,
         bytes: usize,
@@ -142,7 +142,7 @@ impl Engine {
                 .get(key)
                 .is_some_and(|watcher| watcher.prev_kv)
         };
-        let (reader, watchers) = self.remote.next_turn(TARGETS_MAX, needs_previous)?;
+        let (reader, watchers) = self.remote.next_round(TARGETS_MAX, needs_previous)?;
         let mut targets = Vec::new();
         let mut range_bytes = 0;
         for (next, key) in watchers {
@@ -171,7 +171,7 @@ impl Engine {
     /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue
     /// has no space, or its reader no memory, the watcher keeps its revision.
     pub(crate) fn finish_scan(&mut self, scanned: Scanned) {
-        self.remote.end_turn(scanned.reader.as_ref());
+        self.remote.end_round(scanned.reader.as_ref());
         let charges = self.charges(&scanned);
         for (key, finding) in scanned.findings {
             let Some(watcher) = self.watchers.get(key) else {
@@ -184,20 +184,20 @@ impl Engine {
             match finding {
                 Finding::Compacted(left) => self.lose(key, left),
                 Finding::Postponed => self.put(key, Position::Remote, next),
-                // The scan ended before this watcher's revision. The watcher must not miss the turn
-                // of its reader.
+                // The scan ended before this watcher's revision. The watcher must not miss the
+                // round of its reader.
                 Finding::Events { .. } if next >= scanned.next => {
                     self.put(key, Position::Remote, next)
                 }
                 #[cfg(feature = "seeded-bugs")]
                 Finding::Events { .. } if model::seeded_bug("watch that skips what it missed") => {
-                    self.place(key, next.max(scanned_next));
+                    self.set_position(key, next.max(scanned_next));
                 }
                 Finding::Events { selections, bytes } => {
                     let charge = self.reader_of(key).and_then(|reader| charges.get(&reader));
                     let is_refused = bytes > 0 && charge.is_some_and(Option::is_none);
                     if !is_refused
-                        && self.hand_over(
+                        && self.deliver_missed(
                             key,
                             scanned.revision,
                             selections,
@@ -205,7 +205,7 @@ impl Engine {
                             charge.cloned().flatten(),
                         )
                     {
-                        self.place(key, next.max(scanned.next));
+                        self.set_position(key, next.max(scanned.next));
                     } else {
                         self.put(key, Position::Behind, next);
                     }
@@ -236,7 +236,7 @@ impl Engine {
         found.into_iter().map(charge).collect()
     }
 
-    fn reader_of(&self, key: Key<Watcher>) -> Option<ReaderId> {
+    fn reader_of(&self, key: WatcherKey) -> Option<ReaderId> {
         self.streams
             .get(self.watchers.get(key)?.stream)?
             .queue
@@ -244,7 +244,7 @@ impl Engine {
     }
 
     /// Ends a watcher whose next revision was compacted.
-    fn lose(&mut self, key: Key<Watcher>, compact_revision: Revision) {
+    fn lose(&mut self, key: WatcherKey, compact_revision: Revision) {
         let Some(watcher) = self.watchers.get(key) else {
             return;
         };
@@ -276,11 +276,11 @@ impl Engine {
                 self.known = self.revision();
             }
             MissedChanges::Changes { changes, next } => {
-                self.looks = 0;
+                self.visits = 0;
                 for change in &changes {
                     self.pass_over(change.revision);
                     // The hub reads the remaining changes again, and other tasks run meanwhile.
-                    if self.looks > LOOKS_MAX {
+                    if self.visits > VISITS_MAX {
                         return;
                     }
                     self.fan_out(change);
@@ -288,7 +288,9 @@ impl Engine {
                 self.pass_over(next);
             }
             MissedChanges::Compacted(left) => {
-                tracing::info!(from = %due, to = %left, "changes were compacted before watchers got them");
+                tracing::info!(
+                    from = %due, to = %left, "changes were compacted before watchers got them"
+                );
                 self.skip_to(left);
             }
         }
@@ -320,7 +322,7 @@ impl Engine {
             .watchers
             .iter()
             .filter(|(_, watcher)| watcher.position == Position::Live);
-        let cut_off: Vec<(Key<Watcher>, Revision)> = live
+        let cut_off: Vec<(WatcherKey, Revision)> = live
             .map(|(key, watcher)| (key, watcher.next.max(due)))
             .filter(|(_, next)| *next < left)
             .collect();

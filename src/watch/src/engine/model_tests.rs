@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Event, KeyRange, Revision};
+use testkit::Rng;
 
 use super::is_synced;
 use crate::recent_changes::RecentChanges;
 use crate::request::watched;
 use crate::scan::{MissedChanges, Scanned};
-use crate::testing::{Dice, Rig, TestStore, Write, now, revision};
+use crate::testing::{Harness, TestStore, Write, now, revision};
 use crate::{
     Filters, History, ReaderId, Refusal, WatchEvents, WatchMessage, WatchRequest, WatchStream,
 };
@@ -22,19 +23,19 @@ const KEYS: [&str; 6] = ["a", "b", "ba", "bb", "c", "d"];
 /// A client's view of its stream.
 struct Client {
     stream: WatchStream,
-    /// Requests that no message has answered yet.
-    asked: VecDeque<Asked>,
+    /// Requests that no message has responded to yet.
+    pending: VecDeque<PendingRequest>,
     watchers: BTreeMap<i64, Seen>,
     next_id: i64,
     /// The revision of the last message about the whole stream.
-    told: Revision,
-    heard: Tally,
+    notified: Revision,
+    received: Tally,
 }
 
 /// Number of messages of each kind. It proves that the random steps reach every case.
 type Tally = BTreeMap<&'static str, u64>;
 
-enum Asked {
+enum PendingRequest {
     Create(WatchRequest),
     Cancel(i64),
 }
@@ -50,7 +51,7 @@ struct Seen {
 
 impl Seen {
     fn wants(&self, event: &Event) -> bool {
-        self.range.contains(&event.kv.key) && self.request.filters.lets_through(event.kind)
+        self.range.contains(&event.kv.key) && self.request.filters.accepts(event.kind)
     }
 
     /// Returns the next expected events and their revision.
@@ -94,19 +95,19 @@ impl Seen {
 }
 
 impl Client {
-    fn ask(&mut self, dice: &mut Dice, store: &Arc<TestStore>) {
-        match dice.roll(8) {
+    fn send_request(&mut self, rng: &mut Rng, store: &Arc<TestStore>) {
+        match rng.below(8) {
             0..=3 => {
-                let request = random_request(dice, store);
+                let request = random_request(rng, store);
                 // The test drops a call that has to wait. Such a call must not have sent a request.
                 if now(self.stream.create(request.clone())).is_some() {
-                    self.asked.push_back(Asked::Create(request));
+                    self.pending.push_back(PendingRequest::Create(request));
                 }
             }
             4..=5 => {
-                let id = dice.choose(&[0, 1, 2, 3, 4]);
+                let id = rng.pick(&[0, 1, 2, 3, 4]);
                 if now(self.stream.cancel(id)).is_some() {
-                    self.asked.push_back(Asked::Cancel(id));
+                    self.pending.push_back(PendingRequest::Cancel(id));
                 }
             }
             _ => _ = now(self.stream.request_progress()),
@@ -119,7 +120,7 @@ impl Client {
             let Some(message) = self.stream.try_recv() else {
                 return nth;
             };
-            *self.heard.entry(kind(&message)).or_default() += 1;
+            *self.received.entry(kind(&message)).or_default() += 1;
             self.receive(store, &message);
         }
         count
@@ -156,23 +157,23 @@ impl Client {
                 seen.check_progress(store, *revision);
             }
             WatchMessage::Progress { id: None, revision } => {
-                assert!(!self.watchers.is_empty() && *revision >= self.told);
-                self.told = *revision;
+                assert!(!self.watchers.is_empty() && *revision >= self.notified);
+                self.notified = *revision;
                 self.watchers
                     .values()
                     .for_each(|seen| seen.check_progress(store, *revision));
             }
             WatchMessage::Canceled { id, .. } => {
-                while let Some(asked) = self.asked.pop_front() {
-                    let Asked::Cancel(asked) = asked else {
-                        panic!("a create without an answer")
+                while let Some(pending) = self.pending.pop_front() {
+                    let PendingRequest::Cancel(pending) = pending else {
+                        panic!("a create without a response")
                     };
-                    if asked == *id {
+                    if pending == *id {
                         break;
                     }
                     assert!(
-                        !self.watchers.contains_key(&asked),
-                        "a cancel without an answer"
+                        !self.watchers.contains_key(&pending),
+                        "a cancel without a response"
                     );
                 }
                 assert!(self.watchers.remove(id).is_some());
@@ -194,8 +195,8 @@ impl Client {
 
     fn created(&mut self, store: &Arc<TestStore>, id: i64, at: Revision) {
         let request = self.next_create();
-        if let Some(asked) = request.id {
-            assert_eq!(id, asked);
+        if let Some(pending) = request.id {
+            assert_eq!(id, pending);
         } else {
             while self.watchers.contains_key(&self.next_id) {
                 self.next_id += 1;
@@ -223,15 +224,19 @@ impl Client {
         assert!(taken.is_none());
     }
 
-    /// Returns the oldest create without an answer. Earlier cancels must have had no watcher to
+    /// Returns the oldest create without a response. Earlier cancels must have had no watcher to
     /// cancel.
     fn next_create(&mut self) -> WatchRequest {
         loop {
-            match self.asked.pop_front().expect("an answer without a request") {
-                Asked::Create(request) => return request,
-                Asked::Cancel(id) => assert!(
+            match self
+                .pending
+                .pop_front()
+                .expect("a response without a request")
+            {
+                PendingRequest::Create(request) => return request,
+                PendingRequest::Cancel(id) => assert!(
                     !self.watchers.contains_key(&id),
-                    "a cancel without an answer"
+                    "a cancel without a response"
                 ),
             }
         }
@@ -259,33 +264,33 @@ fn kind(message: &WatchMessage) -> &'static str {
     }
 }
 
-fn random_request(dice: &mut Dice, store: &Arc<TestStore>) -> WatchRequest {
-    let key = Bytes::from(dice.choose(&KEYS));
-    let range = match dice.roll(6) {
+fn random_request(rng: &mut Rng, store: &Arc<TestStore>) -> WatchRequest {
+    let key = Bytes::from(rng.pick(&KEYS));
+    let range = match rng.below(6) {
         0..=1 => KeyRange::Single(key),
         2 => KeyRange::From(key),
         3 => KeyRange::prefix(key),
-        _ => KeyRange::from_wire(key, Bytes::from(dice.choose(&KEYS))),
+        _ => KeyRange::from_wire(key, Bytes::from(rng.pick(&KEYS))),
     };
     let current = store.revision().get();
     let compacted = store.compact_revision().get();
-    let start = match dice.roll(10) {
+    let start = match rng.below(10) {
         0..=2 => 0,
         3 => compacted,
-        4 => current + 1 + i64::try_from(dice.roll(4)).unwrap(),
-        5 if dice.roll(4) == 0 => -1,
-        _ => 1 + i64::try_from(dice.roll(current.unsigned_abs())).unwrap(),
+        4 => current + 1 + i64::try_from(rng.below(4)).unwrap(),
+        5 if rng.below(4) == 0 => -1,
+        _ => 1 + i64::try_from(rng.below(current.unsigned_abs())).unwrap(),
     };
     WatchRequest {
         range,
         start_revision: revision(start),
         filters: Filters {
-            no_put: dice.roll(6) == 0,
-            no_delete: dice.roll(6) == 0,
+            no_put: rng.below(6) == 0,
+            no_delete: rng.below(6) == 0,
         },
-        prev_kv: dice.roll(2) == 0,
-        progress_notify: dice.roll(2) == 0,
-        id: (dice.roll(3) == 0).then(|| dice.choose(&[0, 1, 2, 3])),
+        prev_kv: rng.below(2) == 0,
+        progress_notify: rng.below(2) == 0,
+        id: (rng.below(3) == 0).then(|| rng.pick(&[0, 1, 2, 3])),
     }
 }
 
@@ -296,8 +301,8 @@ enum Reading {
 }
 
 struct World {
-    dice: Dice,
-    rig: Rig,
+    rng: Rng,
+    harness: Harness,
     clients: Vec<Client>,
     reading: Option<Reading>,
     /// Counts of the messages that streams received, and of their sources.
@@ -306,15 +311,15 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut dice = Dice(seed);
-        let store = TestStore::with_read_max(dice.choose(&[0, 1, 3]));
-        let mut rig = Rig::new(&store, dice.choose(&[1, 4, 100]));
-        rig.engine.recent =
-            RecentChanges::new(rig.revision().next(), dice.choose(&[1, 3, 10, 1024]));
-        rig.engine.missed_max = dice.choose(&[1, 5, 1024]);
+        let mut rng = Rng::new(seed);
+        let store = TestStore::with_read_max(rng.pick(&[0, 1, 3]));
+        let mut harness = Harness::new(&store, rng.pick(&[1, 4, 100]));
+        harness.engine.recent =
+            RecentChanges::new(harness.revision().next(), rng.pick(&[1, 3, 10, 1024]));
+        harness.engine.missed_max = rng.pick(&[1, 5, 1024]);
         Self {
-            dice,
-            rig,
+            rng,
+            harness,
             clients: Vec::new(),
             reading: None,
             tally: Tally::new(),
@@ -322,29 +327,29 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.dice.roll(20) {
+        match self.rng.below(20) {
             0..=4 => self.write(),
             5 => self.compact(),
             6 => self.open_or_drop(),
             7..=8 => {
-                if let Some(client) = pick(&mut self.dice, &mut self.clients) {
-                    client.ask(&mut self.dice, &self.rig.store);
+                if let Some(client) = pick(&mut self.rng, &mut self.clients) {
+                    client.send_request(&mut self.rng, &self.harness.store);
                 }
             }
             9..=11 => {
-                let count = self.dice.choose(&[1, 1, 3, 100]);
-                if let Some(client) = pick(&mut self.dice, &mut self.clients) {
-                    client.read(&self.rig.store, count);
+                let count = self.rng.pick(&[1, 1, 3, 100]);
+                if let Some(client) = pick(&mut self.rng, &mut self.clients) {
+                    client.read(&self.harness.store, count);
                 }
             }
-            12..=14 => _ = self.rig.take_batch(),
-            15..=16 => self.rig.engine.take_turn(),
+            12..=14 => _ = self.harness.take_batch(),
+            15..=16 => self.harness.engine.run_round(),
             17 => self.read_history(),
-            18 => self.rig.engine.tick(),
-            _ if self.dice.roll(10) == 0 => self.rig.handle.reset(),
-            _ => self.rig.engine.serve(1),
+            18 => self.harness.engine.tick(),
+            _ if self.rng.below(10) == 0 => self.harness.handle.reset(),
+            _ => self.harness.engine.serve(1),
         }
-        let engine = &self.rig.engine;
+        let engine = &self.harness.engine;
         for (_, stream) in engine.streams.iter() {
             let mut watchers = stream
                 .watchers
@@ -361,55 +366,55 @@ impl World {
     fn write(&mut self) {
         let mut writes: Vec<Write<'_>> = Vec::new();
         for key in KEYS {
-            if self.dice.roll(4) == 0 {
-                writes.push((key, self.dice.choose(&[None, Some("x"), Some("yy")])));
+            if self.rng.below(4) == 0 {
+                writes.push((key, self.rng.pick(&[None, Some("x"), Some("yy")])));
             }
         }
-        let batch = self.rig.store.write(&writes);
+        let batch = self.harness.store.write(&writes);
         // Rarely, the change comes with a snapshot instead of a batch.
-        if self.dice.roll(50) == 0 {
-            self.rig.handle.reset();
+        if self.rng.below(50) == 0 {
+            self.harness.handle.reset();
         } else {
-            self.rig.handle.publish(batch);
+            self.harness.handle.publish(batch);
         }
     }
 
     fn compact(&mut self) {
-        let current = self.rig.revision().get();
-        let back = if self.dice.roll(3) == 0 {
+        let current = self.harness.revision().get();
+        let back = if self.rng.below(3) == 0 {
             0
         } else {
-            i64::try_from(self.dice.roll(20)).unwrap()
+            i64::try_from(self.rng.below(20)).unwrap()
         };
-        if self.dice.roll(10) == 0 && current > back {
-            self.rig.store.compact(revision(current - back));
-        } else if self.dice.roll(200) == 0 {
-            self.rig.store.set_forward(3);
-            self.rig.handle.reset();
+        if self.rng.below(10) == 0 && current > back {
+            self.harness.store.compact(revision(current - back));
+        } else if self.rng.below(200) == 0 {
+            self.harness.store.set_forward(3);
+            self.harness.handle.reset();
         }
     }
 
     fn open_or_drop(&mut self) {
         if self.clients.len() < 4 {
             let stream = self
-                .rig
+                .harness
                 .handle
-                .open_stream(self.dice.choose(&[1, 2, 5, 50]));
+                .open_stream(self.rng.pick(&[1, 2, 5, 50]));
             stream.set_reader(ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]));
-            let asked = VecDeque::new();
+            let pending = VecDeque::new();
             let watchers = BTreeMap::new();
             self.clients.push(Client {
                 stream,
-                asked,
+                pending,
                 watchers,
                 next_id: 0,
-                told: Revision::ZERO,
-                heard: Tally::new(),
+                notified: Revision::ZERO,
+                received: Tally::new(),
             });
-        } else if self.dice.roll(4) == 0 {
-            let nth = self.dice.roll(4);
+        } else if self.rng.below(4) == 0 {
+            let nth = self.rng.below(4);
             let client = self.clients.swap_remove(usize::try_from(nth).unwrap());
-            self.count(&client.heard);
+            self.count(&client.received);
         }
     }
 
@@ -422,26 +427,26 @@ impl World {
                     MissedChanges::Compacted(_) => "missed and compacted",
                 };
                 *self.tally.entry(kind).or_default() += 1;
-                self.rig.engine.take_missed(missed);
+                self.harness.engine.take_missed(missed);
             }
             Some(Reading::Scanned(scanned)) => {
                 *self.tally.entry("scanned").or_default() += 1;
-                self.rig.engine.finish_scan(scanned);
+                self.harness.engine.finish_scan(scanned);
             }
             None => {
-                if let Some(from) = self.rig.engine.next_missing() {
+                if let Some(from) = self.harness.engine.next_missing() {
                     self.reading = Some(Reading::Missed(
-                        MissedChanges::read(&self.rig.store, from).unwrap(),
+                        MissedChanges::read(&self.harness.store, from).unwrap(),
                     ));
-                } else if let Some(scan) = self.rig.engine.next_scan() {
-                    self.reading = Some(Reading::Scanned(scan.run(&self.rig.store).unwrap()));
+                } else if let Some(scan) = self.harness.engine.next_scan() {
+                    self.reading = Some(Reading::Scanned(scan.run(&self.harness.store).unwrap()));
                 }
             }
         }
     }
 
-    fn count(&mut self, heard: &Tally) {
-        for (kind, count) in heard {
+    fn count(&mut self, received: &Tally) {
+        for (kind, count) in received {
             *self.tally.entry(kind).or_default() += count;
         }
     }
@@ -452,8 +457,8 @@ impl World {
             self.read_history();
         }
         loop {
-            self.rig.settle();
-            let store = &self.rig.store;
+            self.harness.settle();
+            let store = &self.harness.store;
             if self
                 .clients
                 .iter_mut()
@@ -468,13 +473,13 @@ impl World {
 
     fn check_end(mut self) -> Tally {
         self.finish();
-        let store = Arc::clone(&self.rig.store);
+        let store = Arc::clone(&self.harness.store);
         let count: usize = self
             .clients
             .iter()
             .map(|client| client.watchers.len())
             .sum();
-        let counters = self.rig.handle.counters();
+        let counters = self.harness.handle.counters();
         assert_eq!(counters.behind.get(), 0);
         assert_eq!(counters.watchers.get(), count as u64);
         for client in &mut self.clients {
@@ -483,13 +488,13 @@ impl World {
             }
             assert!(
                 !client
-                    .asked
+                    .pending
                     .iter()
-                    .any(|asked| matches!(asked, Asked::Create(_))),
+                    .any(|pending| matches!(pending, PendingRequest::Create(_))),
                 "not answered"
             );
-            client.asked.clear();
-            client.told = Revision::ZERO;
+            client.pending.clear();
+            client.notified = Revision::ZERO;
             now(client.stream.request_progress()).expect("space for a request");
         }
         self.finish();
@@ -499,13 +504,13 @@ impl World {
             } else {
                 Revision::ZERO
             };
-            assert_eq!(client.told, expected, "progress");
+            assert_eq!(client.notified, expected, "progress");
         }
         for client in std::mem::take(&mut self.clients) {
-            self.count(&client.heard);
+            self.count(&client.received);
         }
-        self.rig.settle();
-        let counters = self.rig.handle.counters();
+        self.harness.settle();
+        let counters = self.harness.handle.counters();
         assert_eq!(
             (
                 counters.watchers.get(),
@@ -515,7 +520,7 @@ impl World {
             (0, 0, 0)
         );
         for key in KEYS {
-            self.rig.engine.index.visit(key.as_bytes(), |watcher| {
+            self.harness.engine.index.visit(key.as_bytes(), |watcher| {
                 panic!("{watcher:?} is still there")
             });
         }
@@ -523,8 +528,8 @@ impl World {
     }
 }
 
-fn pick<'a, T>(dice: &mut Dice, items: &'a mut [T]) -> Option<&'a mut T> {
-    let nth = dice.roll(items.len().max(1) as u64);
+fn pick<'a, T>(rng: &mut Rng, items: &'a mut [T]) -> Option<&'a mut T> {
+    let nth = rng.below(items.len().max(1) as u64);
     items.get_mut(usize::try_from(nth).unwrap())
 }
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use model::Revision;
 
 use super::Engine;
+use crate::keys::{StreamKey, WatcherKey};
 use crate::message::{Refusal, WatchMessage};
 use crate::queue::{NextRequest, REQUESTS_MAX, StreamQueue};
 use crate::request::{Request, WatchRequest, watched};
-use crate::slab::Key;
 use crate::watcher::{Position, Stream, Watcher};
 
 /// Maximum number of watchers of a dropped stream that one visit removes.
@@ -27,7 +27,7 @@ impl Engine {
             match queue.next_request() {
                 NextRequest::Request(Request::Create(request)) => self.create(key, request),
                 NextRequest::Request(Request::Cancel(id)) => self.cancel(key, id),
-                NextRequest::Request(Request::Progress) => self.ask_progress(key),
+                NextRequest::Request(Request::Progress) => self.request_progress(key),
                 NextRequest::Nothing => break,
                 NextRequest::Closed => return self.close(key),
             }
@@ -35,7 +35,7 @@ impl Engine {
         self.start_serving(key);
     }
 
-    fn create(&mut self, key: Key<Stream>, request: WatchRequest) {
+    fn create(&mut self, key: StreamKey, request: WatchRequest) {
         let revision = self.store_revision();
         let delivered = self.revision();
         let Some(stream) = self.streams.get_mut(key) else {
@@ -87,10 +87,10 @@ impl Engine {
         }
         self.index.insert(&range, watcher);
         self.counters.watchers.add(1);
-        self.place(watcher, next);
+        self.set_position(watcher, next);
     }
 
-    fn cancel(&mut self, key: Key<Stream>, id: i64) {
+    fn cancel(&mut self, key: StreamKey, id: i64) {
         let revision = self.store_revision();
         let Some(stream) = self.streams.get_mut(key) else {
             return;
@@ -106,7 +106,7 @@ impl Engine {
 
     /// Removes a dropped stream. If it has many watchers, this takes several visits, so that the
     /// hub serves other streams in between.
-    fn close(&mut self, key: Key<Stream>) {
+    fn close(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get_mut(key) else {
             return;
         };
@@ -125,7 +125,7 @@ impl Engine {
         }
     }
 
-    fn forget(&mut self, key: Key<Watcher>) {
+    fn forget(&mut self, key: WatcherKey) {
         let Some(watcher) = self.watchers.get(key) else {
             return;
         };
@@ -143,11 +143,11 @@ impl Engine {
         self.counters.watchers.subtract(1);
     }
 
-    /// Notes a request for progress. The answer must cover all writes that were acknowledged before
-    /// the request, so the hub catches up with the store first. All requests that wait for this get
-    /// one answer. A stream without watchers gets no answer, even if it gets a watcher before the
-    /// answer is due.
-    fn ask_progress(&mut self, key: Key<Stream>) {
+    /// Notes a request for progress. The response must cover all writes that were acknowledged
+    /// before the request, so the hub catches up with the store first. All requests that wait for
+    /// this get one response. A stream without watchers gets no response, even if it gets a watcher
+    /// before the response is due.
+    fn request_progress(&mut self, key: StreamKey) {
         let revision = self.store_revision();
         let Some(stream) = self
             .streams
@@ -157,15 +157,15 @@ impl Engine {
             return;
         };
         if stream.progress_due.replace(revision).is_none() {
-            self.asking.push(key);
+            self.requesting.push(key);
         }
     }
 
-    /// Answers the requests for progress whose revision the hub has reached.
-    pub(super) fn answer_progress(&mut self) {
+    /// Responds to the requests for progress whose revision the hub has reached.
+    pub(super) fn send_progress(&mut self) {
         let revision = self.revision();
         let streams = &mut self.streams;
-        self.asking.retain(|key| {
+        self.requesting.retain(|key| {
             let Some(stream) = streams.get_mut(*key) else {
                 return false;
             };

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use model::KeyRange;
 
-use super::{LOOKS_PER_PAUSE, MISSED_MAX, RANGE_BYTES_MAX};
-use crate::testing::{Rig, TestStore, events, now, prefix, revision, single};
+use super::{MISSED_MAX, RANGE_BYTES_MAX, VISITS_PER_PAUSE};
+use crate::testing::{Harness, TestStore, events, now, prefix, revision, single};
 use crate::{Filters, ReaderId, Refusal, WatchMessage, WatchRequest};
 
 /// A store at revision 6: `a` put, changed, deleted (2, 3, 4), `b` put (5), `a` put again (6).
-fn rig() -> Rig {
-    let rig = Rig::new(&TestStore::with_read_max(0), 100);
+fn harness() -> Harness {
+    let harness = Harness::new(&TestStore::with_read_max(0), 100);
     for write in [
         ("a", Some("1")),
         ("a", Some("2")),
@@ -17,16 +17,16 @@ fn rig() -> Rig {
         ("b", Some("3")),
         ("a", Some("4")),
     ] {
-        rig.write(&[write]);
+        harness.write(&[write]);
     }
-    rig
+    harness
 }
 
 /// The same store, compacted at `compact_revision`, and a new hub, which has no changes in memory.
-fn restarted(compact_revision: i64) -> Rig {
-    let store = rig().store;
+fn restarted(compact_revision: i64) -> Harness {
+    let store = harness().store;
     store.compact(revision(compact_revision));
-    Rig::new(&store, 100)
+    Harness::new(&store, 100)
 }
 
 fn created(id: i64, at: i64) -> WatchMessage {
@@ -77,18 +77,18 @@ fn start_revision_decides_what_comes_first() {
         (8, 6, Some(6)),
     ];
     for (start, compact, first) in rows {
-        for mut rig in [restarted(compact), rig()] {
-            rig.settle();
-            rig.store.compact(revision(compact));
-            let (stream, mut messages) = rig.watch(all().starting_at(revision(start)));
+        for mut harness in [restarted(compact), harness()] {
+            harness.settle();
+            harness.store.compact(revision(compact));
+            let (stream, mut messages) = harness.watch(all().starting_at(revision(start)));
             assert_eq!(
                 messages[0],
                 created(0, 6),
                 "start {start}, compacted {compact}"
             );
-            rig.write(&[("c", Some("5"))]);
-            rig.write(&[("c", Some("6"))]);
-            messages.extend(rig.received(&stream));
+            harness.write(&[("c", Some("5"))]);
+            harness.write(&[("c", Some("6"))]);
+            messages.extend(harness.received(&stream));
             let expected = first.map_or(pairs(&[]), |first| pairs(&WHOLE[first..]));
             assert_eq!(
                 events(&messages),
@@ -113,73 +113,73 @@ fn start_revision_decides_what_comes_first() {
 #[test]
 fn a_store_that_comes_with_revisions_without_changes_is_followed() {
     let store = TestStore::with_read_max(0);
-    let mut rig = Rig::new(&store, 100);
-    let (early, _) = rig.watch(all());
+    let mut harness = Harness::new(&store, 100);
+    let (early, _) = harness.watch(all());
     store.write(&[("a", Some("1"))]);
     store.set_forward(1_000);
-    rig.handle.reset();
+    harness.handle.reset();
     assert_eq!(
-        rig.received(&early),
+        harness.received(&early),
         [WatchMessage::Compacted {
             id: 0,
             compact_revision: revision(1_002)
         }]
     );
     for start in [0, 1_002, 1_003] {
-        let (stream, messages) = rig.watch(all().starting_at(revision(start)));
-        assert_eq!(messages, [created(0, rig.revision().get())]);
+        let (stream, messages) = harness.watch(all().starting_at(revision(start)));
+        assert_eq!(messages, [created(0, harness.revision().get())]);
         now(stream.request_progress()).unwrap();
         let progress = WatchMessage::Progress {
             id: None,
-            revision: rig.revision(),
+            revision: harness.revision(),
         };
-        let is_due = start <= rig.revision().get();
+        let is_due = start <= harness.revision().get();
         assert_eq!(
-            rig.received(&stream),
+            harness.received(&stream),
             if is_due { vec![progress] } else { Vec::new() },
             "start {start}"
         );
     }
-    let (stream, _) = rig.watch(all());
-    rig.write(&[("b", Some("2"))]);
-    assert_eq!(events(&rig.received(&stream)), pairs(&[(1_003, "b")]));
+    let (stream, _) = harness.watch(all());
+    harness.write(&[("b", Some("2"))]);
+    assert_eq!(events(&harness.received(&stream)), pairs(&[(1_003, "b")]));
 }
 
 #[test]
 fn what_would_take_long_to_read_holds_up_no_live_watcher() {
-    let mut rig = rig();
-    let (stream, _) = rig.watch(all());
+    let mut harness = harness();
+    let (stream, _) = harness.watch(all());
     for _ in 0..=MISSED_MAX {
-        rig.store.write(&[("c", Some("5"))]);
+        harness.store.write(&[("c", Some("5"))]);
     }
-    rig.handle.reset();
-    rig.engine.look_for_missed();
+    harness.handle.reset();
+    harness.engine.check_for_missed();
     assert_eq!(
-        rig.engine.next_missing(),
+        harness.engine.next_missing(),
         None,
         "the watcher reads it by itself"
     );
     let mut due = 7;
-    while let heard = rig.received(&stream)
-        && !heard.is_empty()
+    while let received = harness.received(&stream)
+        && !received.is_empty()
     {
-        for (revision, _) in events(&heard) {
+        for (revision, _) in events(&received) {
             assert_eq!(revision, due);
             due += 1;
         }
     }
-    assert_eq!(due, rig.revision().next().get());
+    assert_eq!(due, harness.revision().next().get());
 }
 
 #[test]
 fn a_negative_start_is_refused_before_anything_else_is_looked_at() {
-    let mut rig = rig();
+    let mut harness = harness();
     let empty = KeyRange::Span {
         start: Bytes::from_static(b"b"),
         end: Bytes::from_static(b"a"),
     };
     for range in [prefix(""), empty] {
-        let (_, messages) = rig.watch(WatchRequest::new(range).starting_at(revision(-1)));
+        let (_, messages) = harness.watch(WatchRequest::new(range).starting_at(revision(-1)));
         let reason = Refusal::NegativeRevision;
         assert_eq!(
             messages,
@@ -197,10 +197,10 @@ fn a_negative_start_is_refused_before_anything_else_is_looked_at() {
 
 #[test]
 fn an_empty_range_is_refused() {
-    let mut rig = rig();
+    let mut harness = harness();
     for (start, end) in [("b", "b"), ("b", "a")] {
         let range = KeyRange::from_wire(Bytes::from(start), Bytes::from(end));
-        let (_, messages) = rig.watch(WatchRequest::new(range));
+        let (_, messages) = harness.watch(WatchRequest::new(range));
         let reason = Refusal::EmptyRange;
         assert_eq!(
             messages,
@@ -215,32 +215,35 @@ fn an_empty_range_is_refused() {
 
 #[test]
 fn an_empty_key_is_the_first_possible_one() {
-    let mut rig = rig();
-    let (stream, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+    let mut harness = harness();
+    let (stream, _) = harness.watch(WatchRequest::new(KeyRange::from_wire(
         Bytes::new(),
         Bytes::new(),
     )));
-    let (from, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+    let (from, _) = harness.watch(WatchRequest::new(KeyRange::from_wire(
         Bytes::new(),
         Bytes::from_static(&[0]),
     )));
-    let (span, _) = rig.watch(WatchRequest::new(KeyRange::from_wire(
+    let (span, _) = harness.watch(WatchRequest::new(KeyRange::from_wire(
         Bytes::new(),
         Bytes::from_static(b"a"),
     )));
-    rig.write(&[("\0", Some("")), ("a", Some(""))]);
-    assert_eq!(events(&rig.received(&stream)), pairs(&[(7, "\0")]));
-    assert_eq!(events(&rig.received(&from)), pairs(&[(7, "\0"), (7, "a")]));
-    assert_eq!(events(&rig.received(&span)), pairs(&[(7, "\0")]));
+    harness.write(&[("\0", Some("")), ("a", Some(""))]);
+    assert_eq!(events(&harness.received(&stream)), pairs(&[(7, "\0")]));
+    assert_eq!(
+        events(&harness.received(&from)),
+        pairs(&[(7, "\0"), (7, "a")])
+    );
+    assert_eq!(events(&harness.received(&span)), pairs(&[(7, "\0")]));
 }
 
 #[test]
 fn ids_count_up_around_those_given() {
-    let mut rig = rig();
-    let stream = rig.handle.open_stream(100);
+    let mut harness = harness();
+    let stream = harness.handle.open_stream(100);
     let mut ids = Vec::new();
     for id in [None, Some(2), Some(-1), None, None, None, Some(0)] {
-        for message in rig.create(&stream, WatchRequest { id, ..all() }) {
+        for message in harness.create(&stream, WatchRequest { id, ..all() }) {
             ids.push(match message {
                 WatchMessage::Created { id, .. } => Ok(id),
                 WatchMessage::CreateRefused { reason, .. } => Err(reason),
@@ -267,19 +270,19 @@ fn ids_count_up_around_those_given() {
 
     now(stream.cancel(0)).unwrap();
     assert_eq!(
-        rig.received(&stream),
+        harness.received(&stream),
         [WatchMessage::Canceled {
             id: 0,
             revision: revision(6)
         }]
     );
     assert_eq!(
-        rig.create(&stream, all()),
+        harness.create(&stream, all()),
         [created(5, 6)],
         "an id that was given is not given again"
     );
     assert_eq!(
-        rig.create(
+        harness.create(
             &stream,
             WatchRequest {
                 id: Some(0),
@@ -289,31 +292,31 @@ fn ids_count_up_around_those_given() {
         [created(0, 6)],
         "unless asked for"
     );
-    let (_, messages) = rig.watch(all());
+    let (_, messages) = harness.watch(all());
     assert_eq!(messages, [created(0, 6)], "each stream counts for itself");
 }
 
 #[test]
-fn a_cancel_is_answered_once_and_ends_the_events() {
-    let mut rig = rig();
-    let (stream, _) = rig.watch(all());
-    rig.settle();
+fn a_cancel_is_acknowledged_once_and_ends_the_events() {
+    let mut harness = harness();
+    let (stream, _) = harness.watch(all());
+    harness.settle();
     now(stream.cancel(0)).unwrap();
     now(stream.cancel(0)).unwrap();
     now(stream.cancel(7)).unwrap();
     assert_eq!(
-        rig.received(&stream),
+        harness.received(&stream),
         [WatchMessage::Canceled {
             id: 0,
             revision: revision(6)
         }]
     );
-    rig.write(&[("a", Some("5"))]);
-    assert_eq!(rig.received(&stream), []);
+    harness.write(&[("a", Some("5"))]);
+    assert_eq!(harness.received(&stream), []);
     assert_eq!(
         (
-            rig.handle.counters().watchers.get(),
-            rig.handle.counters().streams.get()
+            harness.handle.counters().watchers.get(),
+            harness.handle.counters().streams.get()
         ),
         (0, 1)
     );
@@ -321,8 +324,8 @@ fn a_cancel_is_answered_once_and_ends_the_events() {
 
 #[test]
 fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
-    let mut rig = restarted(4);
-    let (stream, messages) = rig.watch(all().starting_at(revision(2)));
+    let mut harness = restarted(4);
+    let (stream, messages) = harness.watch(all().starting_at(revision(2)));
     assert_eq!(
         messages,
         [
@@ -342,9 +345,9 @@ fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
         reason: Refusal::DuplicateId,
         revision: revision(6),
     };
-    assert_eq!(rig.create(&stream, again.clone()), [refused]);
+    assert_eq!(harness.create(&stream, again.clone()), [refused]);
     assert_eq!(
-        rig.create(
+        harness.create(
             &stream,
             WatchRequest {
                 id: Some(1),
@@ -355,20 +358,20 @@ fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
     );
     now(stream.request_progress()).unwrap();
     assert_eq!(
-        rig.received(&stream),
+        harness.received(&stream),
         [],
         "it is not synced, and never will be"
     );
-    rig.write(&[("a", Some("5"))]);
+    harness.write(&[("a", Some("5"))]);
     assert_eq!(
-        events(&rig.received(&stream)),
+        events(&harness.received(&stream)),
         pairs(&[(7, "a")]),
         "for the other one only"
     );
 
     now(stream.cancel(0)).unwrap();
     assert_eq!(
-        rig.received(&stream),
+        harness.received(&stream),
         [WatchMessage::Canceled {
             id: 0,
             revision: revision(7)
@@ -376,56 +379,56 @@ fn a_compacted_watcher_keeps_its_id_until_it_is_cancelled() {
     );
     now(stream.request_progress()).unwrap();
     assert_eq!(
-        rig.received(&stream),
+        harness.received(&stream),
         [WatchMessage::Progress {
             id: None,
             revision: revision(7)
         }]
     );
-    assert_eq!(rig.create(&stream, again), [created(0, 7)]);
+    assert_eq!(harness.create(&stream, again), [created(0, 7)]);
 }
 
 #[test]
 fn progress_on_request_is_for_synced_streams_only() {
-    let mut rig = rig();
-    let stream = rig.handle.open_stream(100);
+    let mut harness = harness();
+    let stream = harness.handle.open_stream(100);
     now(stream.request_progress()).unwrap();
-    assert_eq!(rig.received(&stream), [], "a stream without watchers");
+    assert_eq!(harness.received(&stream), [], "a stream without watchers");
 
-    rig.create(&stream, all());
+    harness.create(&stream, all());
     now(stream.request_progress()).unwrap();
     let progress = |at| WatchMessage::Progress {
         id: None,
         revision: revision(at),
     };
-    assert_eq!(rig.received(&stream), [progress(6)]);
+    assert_eq!(harness.received(&stream), [progress(6)]);
 
-    // No answer comes before the store has reached the start revision.
-    rig.create(
+    // No response comes before the store has reached the start revision.
+    harness.create(
         &stream,
         WatchRequest::new(single("x")).starting_at(revision(8)),
     );
-    for (at, answer) in [(6, vec![]), (7, vec![]), (8, vec![progress(8)])] {
-        assert_eq!(rig.revision(), revision(at));
+    for (at, response) in [(6, vec![]), (7, vec![]), (8, vec![progress(8)])] {
+        assert_eq!(harness.revision(), revision(at));
         now(stream.request_progress()).unwrap();
-        let mut messages = rig.received(&stream);
+        let mut messages = harness.received(&stream);
         messages.retain(|message| matches!(message, WatchMessage::Progress { .. }));
-        assert_eq!(messages, answer, "at {at}");
-        rig.write(&[("a", Some("5"))]);
+        assert_eq!(messages, response, "at {at}");
+        harness.write(&[("a", Some("5"))]);
     }
 }
 
 #[test]
 fn progress_on_request_waits_for_what_the_store_already_shows() {
-    let mut rig = rig();
-    let (stream, _) = rig.watch(all());
+    let mut harness = harness();
+    let (stream, _) = harness.watch(all());
     // The write is acknowledged, but the hub has not got it yet.
-    rig.write(&[("a", Some("5"))]);
+    harness.write(&[("a", Some("5"))]);
     now(stream.request_progress()).unwrap();
     now(stream.request_progress()).unwrap();
-    rig.engine.take_turn();
+    harness.engine.run_round();
     assert_eq!(stream.try_recv(), None);
-    let messages = rig.received(&stream);
+    let messages = harness.received(&stream);
     assert_eq!(events(&messages), pairs(&[(7, "a")]));
     assert_eq!(
         messages[1..],
@@ -439,19 +442,19 @@ fn progress_on_request_waits_for_what_the_store_already_shows() {
 
 #[test]
 fn progress_by_the_clock_is_for_quiet_watchers_that_want_it() {
-    let mut rig = rig();
-    let stream = rig.handle.open_stream(100);
-    let noted = |range| WatchRequest {
+    let mut harness = harness();
+    let stream = harness.handle.open_stream(100);
+    let recorded = |range| WatchRequest {
         progress_notify: true,
         ..WatchRequest::new(range)
     };
-    rig.create(&stream, noted(single("a")));
-    rig.create(&stream, noted(single("b")));
-    rig.create(&stream, all());
-    rig.create(&stream, noted(prefix("")).starting_at(revision(8)));
-    let tick = |rig: &mut Rig| {
-        rig.engine.tick();
-        let messages = rig.received(&stream);
+    harness.create(&stream, recorded(single("a")));
+    harness.create(&stream, recorded(single("b")));
+    harness.create(&stream, all());
+    harness.create(&stream, recorded(prefix("")).starting_at(revision(8)));
+    let tick = |harness: &mut Harness| {
+        harness.engine.tick();
+        let messages = harness.received(&stream);
         messages
             .into_iter()
             .filter_map(|message| match message {
@@ -462,21 +465,21 @@ fn progress_by_the_clock_is_for_quiet_watchers_that_want_it() {
             })
             .collect::<Vec<_>>()
     };
-    assert_eq!(tick(&mut rig), [(0, 6), (1, 6)]);
-    rig.write(&[("a", Some("5"))]);
-    rig.settle();
-    assert_eq!(tick(&mut rig), [(1, 7)]);
-    assert_eq!(tick(&mut rig), [(0, 7), (1, 7)]);
-    rig.write(&[("c", Some("5"))]);
-    rig.settle();
-    assert_eq!(tick(&mut rig), [(0, 8), (1, 8)]);
-    assert_eq!(tick(&mut rig), [(0, 8), (1, 8), (3, 8)]);
+    assert_eq!(tick(&mut harness), [(0, 6), (1, 6)]);
+    harness.write(&[("a", Some("5"))]);
+    harness.settle();
+    assert_eq!(tick(&mut harness), [(1, 7)]);
+    assert_eq!(tick(&mut harness), [(0, 7), (1, 7)]);
+    harness.write(&[("c", Some("5"))]);
+    harness.settle();
+    assert_eq!(tick(&mut harness), [(0, 8), (1, 8)]);
+    assert_eq!(tick(&mut harness), [(0, 8), (1, 8), (3, 8)]);
 }
 
 #[test]
 fn filters_drop_events_and_empty_messages() {
-    for mut rig in [rig(), restarted(0)] {
-        rig.settle();
+    for mut harness in [harness(), restarted(0)] {
+        harness.settle();
         let filtered = |no_put, no_delete| WatchRequest {
             filters: Filters { no_put, no_delete },
             ..all()
@@ -491,11 +494,11 @@ fn filters_drop_events_and_empty_messages() {
         ];
         let streams: Vec<_> = rows
             .iter()
-            .map(|(request, _)| rig.watch(request.clone().starting_at(revision(1))))
+            .map(|(request, _)| harness.watch(request.clone().starting_at(revision(1))))
             .collect();
-        rig.write(&[("a", Some("5")), ("b", None)]);
+        harness.write(&[("a", Some("5")), ("b", None)]);
         for ((stream, mut messages), (request, expected)) in streams.into_iter().zip(rows) {
-            messages.extend(rig.received(&stream));
+            messages.extend(harness.received(&stream));
             assert_eq!(events(&messages), expected, "{:?}", request.filters);
             let has_events = messages
                 .iter()
@@ -508,17 +511,17 @@ fn filters_drop_events_and_empty_messages() {
 #[test]
 fn the_version_before_comes_from_the_batch_or_from_history() {
     for compacted in [0, 2, 3] {
-        let mut rig = restarted(compacted);
+        let mut harness = restarted(compacted);
         let start = revision(compacted.max(1));
-        let (stream, mut messages) = rig.watch(
+        let (stream, mut messages) = harness.watch(
             WatchRequest {
                 prev_kv: true,
                 ..all()
             }
             .starting_at(start),
         );
-        rig.write(&[("b", None)]);
-        messages.extend(rig.received(&stream));
+        harness.write(&[("b", None)]);
+        messages.extend(harness.received(&stream));
         let mut previous = Vec::new();
         for message in &messages {
             let WatchMessage::Events(message) = message else {
@@ -555,12 +558,12 @@ fn the_version_before_comes_from_the_batch_or_from_history() {
 
 #[test]
 fn all_events_of_a_revision_come_in_one_message_with_their_revision() {
-    let mut rig = rig();
-    rig.settle();
-    let (stream, _) = rig.watch(WatchRequest::new(prefix("k")));
-    rig.write(&[("k1", Some("")), ("x", Some("")), ("k2", Some(""))]);
-    rig.write(&[("k1", None), ("k2", None)]);
-    let messages = rig.received(&stream);
+    let mut harness = harness();
+    harness.settle();
+    let (stream, _) = harness.watch(WatchRequest::new(prefix("k")));
+    harness.write(&[("k1", Some("")), ("x", Some("")), ("k2", Some(""))]);
+    harness.write(&[("k1", None), ("k2", None)]);
+    let messages = harness.received(&stream);
     let headers: Vec<_> = messages
         .iter()
         .map(|message| match message {
@@ -574,8 +577,8 @@ fn all_events_of_a_revision_come_in_one_message_with_their_revision() {
         "live: the revision of the events"
     );
 
-    for mut rig in [Rig::new(&rig.store, 1), rig] {
-        let (_, messages) = rig.watch(WatchRequest::new(prefix("k")).starting_at(revision(3)));
+    for mut harness in [Harness::new(&harness.store, 1), harness] {
+        let (_, messages) = harness.watch(WatchRequest::new(prefix("k")).starting_at(revision(3)));
         let [_, WatchMessage::Events(events)] = messages.as_slice() else {
             panic!("{messages:?}")
         };
@@ -595,14 +598,14 @@ fn all_events_of_a_revision_come_in_one_message_with_their_revision() {
 
 #[test]
 fn a_watcher_behind_gets_messages_of_bounded_size() {
-    let rig = Rig::new(&TestStore::with_read_max(0), 100);
+    let harness = Harness::new(&TestStore::with_read_max(0), 100);
     let value = "v".repeat(300 << 10);
     for key in ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"] {
-        rig.write(&[(key, Some(&value))]);
+        harness.write(&[(key, Some(&value))]);
     }
-    for mut rig in [Rig::new(&rig.store, 1), rig] {
-        rig.settle();
-        let (_, messages) = rig.watch(all().starting_at(revision(2)));
+    for mut harness in [Harness::new(&harness.store, 1), harness] {
+        harness.settle();
+        let (_, messages) = harness.watch(all().starting_at(revision(2)));
         assert_eq!(events(&messages).len(), 10);
         for message in &messages[1..] {
             let WatchMessage::Events(events) = message else {
@@ -616,50 +619,50 @@ fn a_watcher_behind_gets_messages_of_bounded_size() {
 
 #[test]
 fn a_watcher_without_a_start_does_not_see_what_the_store_showed_before_it() {
-    let mut rig = rig();
-    rig.settle();
+    let mut harness = harness();
+    harness.settle();
     // The write is acknowledged, and its writer then opens the watch. The hub gets the write last.
-    rig.write(&[("a", Some("5"))]);
-    let stream = rig.handle.open_stream(100);
+    harness.write(&[("a", Some("5"))]);
+    let stream = harness.handle.open_stream(100);
     now(stream.create(all())).unwrap();
-    rig.engine.take_turn();
+    harness.engine.run_round();
     assert_eq!(stream.try_recv(), Some(created(0, 7)));
-    rig.write(&[("a", Some("6"))]);
-    assert_eq!(events(&rig.received(&stream)), pairs(&[(8, "a")]));
+    harness.write(&[("a", Some("6"))]);
+    assert_eq!(events(&harness.received(&stream)), pairs(&[(8, "a")]));
 }
 
 #[test]
 fn a_snapshot_ends_only_those_whose_next_revision_is_gone() {
-    let mut rig = rig();
-    let (live, _) = rig.watch(all());
-    let (future, _) = rig.watch(all().starting_at(revision(9)));
+    let mut harness = harness();
+    let (live, _) = harness.watch(all());
+    let (future, _) = harness.watch(all().starting_at(revision(9)));
     // The leader's snapshot has revisions 7 to 9, and a compaction at 8.
     for value in ["5", "6", "7"] {
-        rig.store.write(&[("a", Some(value))]);
+        harness.store.write(&[("a", Some(value))]);
     }
-    rig.store.compact(revision(8));
-    rig.handle.reset();
+    harness.store.compact(revision(8));
+    harness.handle.reset();
     assert_eq!(
-        rig.received(&live),
+        harness.received(&live),
         [WatchMessage::Compacted {
             id: 0,
             compact_revision: revision(8)
         }]
     );
-    assert_eq!(events(&rig.received(&future)), pairs(&[(9, "a")]));
+    assert_eq!(events(&harness.received(&future)), pairs(&[(9, "a")]));
 }
 
 #[test]
 fn a_snapshot_without_compaction_loses_nothing() {
-    let mut rig = rig();
-    let (live, _) = rig.watch(WatchRequest {
+    let mut harness = harness();
+    let (live, _) = harness.watch(WatchRequest {
         prev_kv: true,
         ..all()
     });
-    rig.store.write(&[("a", Some("5"))]);
-    rig.store.write(&[("b", None)]);
-    rig.handle.reset();
-    let messages = rig.received(&live);
+    harness.store.write(&[("a", Some("5"))]);
+    harness.store.write(&[("b", None)]);
+    harness.handle.reset();
+    let messages = harness.received(&live);
     assert_eq!(events(&messages), pairs(&[(7, "a"), (8, "-b")]));
     for message in &messages {
         let WatchMessage::Events(events) = message else {
@@ -667,53 +670,53 @@ fn a_snapshot_without_compaction_loses_nothing() {
         };
         assert!(events.iter().all(|event| event.previous.is_some()));
     }
-    rig.write(&[("a", Some("6"))]);
-    assert_eq!(events(&rig.received(&live)), pairs(&[(9, "a")]));
+    harness.write(&[("a", Some("6"))]);
+    assert_eq!(events(&harness.received(&live)), pairs(&[(9, "a")]));
 }
 
 #[test]
 fn a_watcher_that_waits_for_space_is_not_overtaken() {
-    let mut rig = rig();
-    let stream = rig.handle.open_stream(2);
+    let mut harness = harness();
+    let stream = harness.handle.open_stream(2);
     for key in ["a", "b"] {
-        rig.create(&stream, WatchRequest::new(single(key)));
+        harness.create(&stream, WatchRequest::new(single(key)));
     }
     for key in ["b", "b", "a"] {
-        rig.write(&[(key, Some("5"))]);
+        harness.write(&[(key, Some("5"))]);
     }
-    rig.settle();
-    let mut heard = Vec::new();
+    harness.settle();
+    let mut received = Vec::new();
     for _ in 0..4 {
-        heard.extend(stream.try_recv());
+        received.extend(stream.try_recv());
         // This batch comes before the hub serves the waiting watchers.
-        rig.write(&[("b", Some("6"))]);
-        rig.take_batch();
-        rig.engine.take_turn();
+        harness.write(&[("b", Some("6"))]);
+        harness.take_batch();
+        harness.engine.run_round();
     }
     assert_eq!(
-        events(&heard),
+        events(&received),
         pairs(&[(7, "b"), (8, "b"), (9, "a"), (10, "b"), (11, "b")])
     );
 }
 
 #[test]
 fn dropping_a_stream_forgets_all_of_it() {
-    let mut rig = rig();
-    let stream = rig.handle.open_stream(1);
+    let mut harness = harness();
+    let stream = harness.handle.open_stream(1);
     for start in [0, 2, 5] {
         now(stream.create(all().starting_at(revision(start)))).unwrap();
     }
-    rig.settle();
+    harness.settle();
     drop(stream);
-    drop(rig.handle.open_stream(1));
-    let many = rig.handle.open_stream(100);
+    drop(harness.handle.open_stream(1));
+    let many = harness.handle.open_stream(100);
     for _ in 0..50 {
-        rig.create(&many, all());
+        harness.create(&many, all());
     }
     drop(many);
-    rig.write(&[("a", Some("5"))]);
-    rig.settle();
-    let counters = rig.handle.counters();
+    harness.write(&[("a", Some("5"))]);
+    harness.settle();
+    let counters = harness.handle.counters();
     assert_eq!(
         (
             counters.streams.get(),
@@ -727,13 +730,13 @@ fn dropping_a_stream_forgets_all_of_it() {
 #[test]
 fn a_change_of_long_keys_is_delivered_in_turns() {
     for (length, behind) in [(1, 0), (4000, 1)] {
-        let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
-        let (stream, _) = rig.watch(all());
+        let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
+        let (stream, _) = harness.watch(all());
         let keys = ["a", "b"].map(|letter| letter.repeat(length));
-        rig.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
-        rig.take_batch();
-        assert_eq!(rig.handle.counters().behind.get(), behind);
-        assert_eq!(events(&rig.received(&stream)).len(), 2);
+        harness.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
+        harness.take_batch();
+        assert_eq!(harness.handle.counters().behind.get(), behind);
+        assert_eq!(events(&harness.received(&stream)).len(), 2);
     }
 }
 
@@ -743,41 +746,41 @@ fn readers_take_turns_in_the_history() {
     for _ in 0..5 {
         store.write(&[("a", Some("1"))]);
     }
-    let mut rig = Rig::new(&store, 100);
+    let mut harness = Harness::new(&store, 100);
     let [greedy, other] = ["greedy", "other"].map(|user| {
-        let stream = rig.handle.open_stream(100);
+        let stream = harness.handle.open_stream(100);
         stream.set_reader(ReaderId::of_user(user));
         stream
     });
     now(other.create(all().starting_at(revision(5)))).unwrap();
     for _ in 0..4 {
         now(greedy.create(WatchRequest::new(single("x")).starting_at(revision(2)))).unwrap();
-        rig.engine.take_turn();
-        assert!(rig.scan());
+        harness.engine.run_round();
+        assert!(harness.scan());
     }
-    let heard: Vec<_> = std::iter::from_fn(|| other.try_recv()).collect();
-    assert_eq!(events(&heard), pairs(&[(5, "a"), (6, "a")]));
+    let received: Vec<_> = std::iter::from_fn(|| other.try_recv()).collect();
+    assert_eq!(events(&received), pairs(&[(5, "a"), (6, "a")]));
 }
 
 #[test]
 fn readers_take_turns_in_the_recent_changes() {
-    let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
+    let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
     let streams = ["greedy", "greedy", "greedy", "other"].map(|user| {
-        let stream = rig.handle.open_stream(100);
+        let stream = harness.handle.open_stream(100);
         stream.set_reader(ReaderId::of_user(user));
-        rig.create(&stream, all());
+        harness.create(&stream, all());
         stream
     });
     // The hub does not deliver a change of long keys at once.
     let keys = ["a", "b"].map(|letter| letter.repeat(4000));
-    rig.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
-    rig.take_batch();
+    harness.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
+    harness.take_batch();
     for _ in 0..2 {
-        rig.engine.serve(1);
+        harness.engine.serve(1);
     }
     let are_served = streams.each_ref().map(|stream| stream.try_recv().is_some());
     assert_eq!(
-        (are_served[3], rig.handle.counters().behind.get()),
+        (are_served[3], harness.handle.counters().behind.get()),
         (true, 2)
     );
 }
@@ -785,9 +788,9 @@ fn readers_take_turns_in_the_recent_changes() {
 #[test]
 fn no_reader_waits_for_the_previous_versions_of_another() {
     for previous in [[true, false], [false, true]] {
-        let mut rig = restarted(0);
+        let mut harness = restarted(0);
         let streams = [("a", previous[0]), ("b", previous[1])].map(|(user, prev_kv)| {
-            let stream = rig.handle.open_stream(100);
+            let stream = harness.handle.open_stream(100);
             stream.set_reader(ReaderId::of_user(user));
             now(stream.create(WatchRequest {
                 prev_kv,
@@ -796,20 +799,22 @@ fn no_reader_waits_for_the_previous_versions_of_another() {
             .unwrap();
             stream
         });
-        rig.engine.take_turn();
-        let slow = rig.engine.next_scan().unwrap();
+        harness.engine.run_round();
+        let slow = harness.engine.next_scan().unwrap();
         assert_eq!(
-            events(&rig.received(&streams[1])),
+            events(&harness.received(&streams[1])),
             pairs(&[(5, "b"), (6, "a")])
         );
         now(streams[0].create(all().starting_at(revision(6)))).unwrap();
-        rig.engine.take_turn();
+        harness.engine.run_round();
         assert!(
-            rig.engine.next_scan().is_none(),
+            harness.engine.next_scan().is_none(),
             "a reader has one scan at a time"
         );
-        rig.engine.finish_scan(slow.run(&rig.store).unwrap());
-        assert_eq!(events(&rig.received(&streams[0])).len(), 3);
+        harness
+            .engine
+            .finish_scan(slow.run(&harness.store).unwrap());
+        assert_eq!(events(&harness.received(&streams[0])).len(), 3);
     }
 }
 
@@ -819,17 +824,17 @@ fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
     let keys = ["b", "c"].map(|letter| letter.repeat(4000));
     store.write(&[("a", Some("1"))]);
     store.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
-    let mut rig = Rig::new(&store, 100);
-    let streams = [(); 3].map(|()| rig.handle.open_stream(100));
+    let mut harness = Harness::new(&store, 100);
+    let streams = [(); 3].map(|()| harness.handle.open_stream(100));
     for stream in &streams {
         now(stream.create(all().starting_at(revision(2)))).unwrap();
     }
-    rig.engine.take_turn();
-    assert!(rig.scan());
-    assert_eq!(rig.handle.counters().behind.get(), 2);
+    harness.engine.run_round();
+    assert!(harness.scan());
+    assert_eq!(harness.handle.counters().behind.get(), 2);
     for stream in &streams {
         assert_eq!(
-            events(&rig.received(stream)),
+            events(&harness.received(stream)),
             pairs(&[(2, "a"), (3, &keys[0]), (3, &keys[1])])
         );
     }
@@ -837,31 +842,34 @@ fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
 
 #[test]
 fn a_turn_and_a_scan_take_few_long_ranges() {
-    let mut rig = restarted(4);
+    let mut harness = restarted(4);
     let long = WatchRequest::new(single(&"k".repeat(RANGE_BYTES_MAX))).starting_at(revision(2));
-    let streams = [(); 2].map(|()| rig.handle.open_stream(100));
+    let streams = [(); 2].map(|()| harness.handle.open_stream(100));
     for stream in &streams {
         now(stream.create(long.clone())).unwrap();
     }
     for watchers in [1, 2] {
-        rig.engine.take_turn();
-        assert_eq!(rig.handle.counters().watchers.get(), watchers);
+        harness.engine.run_round();
+        assert_eq!(harness.handle.counters().watchers.get(), watchers);
     }
     for behind in [1, 0] {
-        assert!(rig.scan());
-        assert_eq!(rig.handle.counters().behind.get(), behind);
+        assert!(harness.scan());
+        assert_eq!(harness.handle.counters().behind.get(), behind);
     }
 }
 
 #[test]
 fn the_hub_pauses_between_changes_with_many_watchers() {
-    let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
-    let stream = rig.handle.open_stream(2 * LOOKS_PER_PAUSE);
-    for _ in 0..LOOKS_PER_PAUSE {
-        rig.create(&stream, all());
+    let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
+    let stream = harness.handle.open_stream(2 * VISITS_PER_PAUSE);
+    for _ in 0..VISITS_PER_PAUSE {
+        harness.create(&stream, all());
     }
-    let [first, second] = ["1", "2"].map(|value| rig.store.write(&[("a", Some(value))]));
-    let are_done = [&first, &second, &second].map(|batch| rig.engine.take_batch(batch));
+    let [first, second] = ["1", "2"].map(|value| harness.store.write(&[("a", Some(value))]));
+    let are_done = [&first, &second, &second].map(|batch| harness.engine.take_batch(batch));
     assert_eq!(are_done, [true, false, true]);
-    assert_eq!(events(&rig.received(&stream)).len(), 2 * LOOKS_PER_PAUSE);
+    assert_eq!(
+        events(&harness.received(&stream)).len(),
+        2 * VISITS_PER_PAUSE
+    );
 }

@@ -6,7 +6,7 @@ use model::{KeyRange, Revision};
 use tokio::task::{JoinHandle, yield_now};
 
 use super::*;
-use crate::testing::{Rig, TestStore, now, prefix, revision, single};
+use crate::testing::{Harness, TestStore, now, prefix, revision, single};
 use crate::{WatchMessage, WatchRequest, WatchStream};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -64,7 +64,7 @@ async fn create_many(stream: &WatchStream, count: usize, request: &WatchRequest)
             stream.create(request.clone()).await;
         }
     };
-    let hear = async {
+    let receive = async {
         for _ in 0..count {
             assert!(matches!(
                 stream.recv().await,
@@ -72,7 +72,7 @@ async fn create_many(stream: &WatchStream, count: usize, request: &WatchRequest)
             ));
         }
     };
-    tokio::join!(create, hear);
+    tokio::join!(create, receive);
 }
 
 #[tokio::test]
@@ -104,12 +104,12 @@ async fn a_stuck_reader_delays_no_other_and_gets_everything_in_the_end() {
     const WRITES: i64 = 5_000;
     let hub = Running::start(&TestStore::with_read_max(0));
     let stuck = hub.handle.open_stream(16);
-    let brisk = hub.handle.open_stream(16);
+    let fast = hub.handle.open_stream(16);
     create_many(&stuck, 8, &WatchRequest::new(prefix(""))).await;
-    create_many(&brisk, 1, &WatchRequest::new(prefix(""))).await;
+    create_many(&fast, 1, &WatchRequest::new(prefix(""))).await;
     for nth in 2..WRITES + 2 {
         hub.write("k", "v");
-        receive_all(&brisk, 1, revision(nth), revision(nth)).await;
+        receive_all(&fast, 1, revision(nth), revision(nth)).await;
     }
     assert_eq!(hub.handle.counters().behind.get(), 8);
     assert_eq!(
@@ -241,49 +241,49 @@ async fn quiet_watchers_get_their_progress_by_the_clock() {
 }
 
 #[test]
-fn requests_wait_while_their_answers_are_not_read() {
-    let mut rig = Rig::new(&TestStore::with_read_max(0), 1);
-    let stream = rig.handle.open_stream(1);
+fn requests_wait_while_their_responses_are_not_read() {
+    let mut harness = Harness::new(&TestStore::with_read_max(0), 1);
+    let stream = harness.handle.open_stream(1);
     let mut accepted = 0;
     for _ in 0..100 {
         accepted += usize::from(now(stream.create(WatchRequest::new(prefix("")))).is_some());
-        rig.settle();
+        harness.settle();
     }
     assert_eq!(accepted, 1 + 16, "one answered, a queue of requests");
     for id in 0..17 {
         assert_eq!(
-            rig.received(&stream),
+            harness.received(&stream),
             [WatchMessage::Created {
                 id,
                 revision: revision(1)
             }]
         );
     }
-    assert_eq!(rig.received(&stream), []);
+    assert_eq!(harness.received(&stream), []);
 }
 
 #[test]
 fn a_queue_is_bounded_by_bytes_too() {
-    let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
-    let stream = rig.handle.open_stream(100);
-    rig.create(&stream, WatchRequest::new(KeyRange::prefix("k".into())));
+    let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
+    let stream = harness.handle.open_stream(100);
+    harness.create(&stream, WatchRequest::new(KeyRange::prefix("k".into())));
     let large = "v".repeat(1 << 20);
     for _ in 0..20 {
-        rig.write(&[("k", Some(&large))]);
+        harness.write(&[("k", Some(&large))]);
     }
-    rig.settle();
-    assert_eq!(rig.handle.counters().behind.get(), 1);
+    harness.settle();
+    assert_eq!(harness.handle.counters().behind.get(), 1);
     let queued = std::iter::from_fn(|| stream.try_recv()).count();
     assert!(
         queued <= 4,
         "{queued} messages of two versions of 1 MiB each"
     );
-    let mut heard = queued;
-    while rig.handle.counters().behind.get() > 0 {
-        heard += rig.received(&stream).len();
+    let mut received = queued;
+    while harness.handle.counters().behind.get() > 0 {
+        received += harness.received(&stream).len();
     }
     assert_eq!(
-        heard + rig.received(&stream).len(),
+        received + harness.received(&stream).len(),
         20,
         "a message of its own for each that is as large"
     );

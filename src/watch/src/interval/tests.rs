@@ -73,7 +73,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn finds_what_a_scan_of_all_ranges_finds(steps in prop::collection::vec(step(), 1..80), keys in prop::collection::vec(key(), 20)) {
+    fn finds_what_a_scan_of_all_ranges_finds(
+        steps in prop::collection::vec(step(), 1..80), keys in prop::collection::vec(key(), 20)
+    ) {
         let mut index = IntervalIndex::new();
         let mut ranges: Vec<(KeyRange, usize)> = Vec::new();
         for (value, step) in steps.into_iter().enumerate() {
@@ -92,14 +94,20 @@ proptest! {
         }
         for key in &keys {
             let mut expected: Vec<usize> =
-                ranges.iter().filter(|(range, _)| range.contains(key)).map(|(_, value)| *value).collect();
+                ranges
+                    .iter()
+                    .filter(|(range, _)| range.contains(key))
+                    .map(|(_, value)| *value)
+                    .collect();
             expected.sort_unstable();
             prop_assert_eq!(found(&index, key), expected);
         }
         for (range, value) in ranges {
             index.remove(&range, value);
         }
-        prop_assert!(index.root == NIL && index.singles.is_empty() && index.vacant.len() == index.nodes.len());
+        prop_assert!(
+            index.root == NIL && index.singles.is_empty() && index.vacant.len() == index.nodes.len()
+        );
     }
 }
 

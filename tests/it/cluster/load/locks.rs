@@ -38,7 +38,7 @@ fn path_of(lock: &str, session: &str) -> String {
     }
 }
 
-/// Returns the body of a claim. A claim on a lock keeps its place when the wait ends only if the
+/// Returns the body of a claim. A claim on a lock keeps its position when the wait ends only if the
 /// body says so. A candidate always does.
 fn claim_body(lock: &str) -> &'static str {
     if lock == ELECTION {
@@ -68,7 +68,7 @@ struct Locker {
 struct Session {
     id: String,
     /// Time after which the client must assume the loss of the session. It begins when the client
-    /// sends the last answered keepalive.
+    /// sends the last acknowledged keepalive.
     lasts: Instant,
     until: Instant,
 }
@@ -189,7 +189,7 @@ impl Locker {
         }
     }
 
-    /// Releases the lock at the first member that answers. Returns the time of the first attempt.
+    /// Releases the lock at the first member that responds. Returns the time of the first attempt.
     async fn release(&mut self, path: &str, token: Revision) -> Instant {
         let request = self.shared.clock.now();
         for _ in 0..self.shared.urls.len() {
@@ -204,7 +204,7 @@ impl Locker {
         request
     }
 
-    /// Sends a REST request to the member in use. Returns none if the member did not answer or
+    /// Sends a REST request to the member in use. Returns none if the member did not respond or
     /// could not execute the request.
     async fn call(&mut self, method: &str, path: &str, headers: &str, body: &str) -> Option<Reply> {
         let base = &self.shared.urls[self.client.member()];

@@ -39,7 +39,7 @@ pub(super) struct Shared {
     pub(super) clock: Clock,
     /// Numbers for unique values.
     serial: AtomicU64,
-    /// Answered writes of the probes so far.
+    /// Acknowledged writes of the probes so far.
     completed: watch::Sender<u64>,
     /// The last revision of each watcher.
     reached: Vec<AtomicI64>,
@@ -141,7 +141,7 @@ impl Load {
         self.shared.clock.now()
     }
 
-    /// Waits until the cluster has answered so many more probes.
+    /// Waits until the cluster has acknowledged so many more probes.
     pub(crate) async fn progress(&self, writes: u64) {
         let mut responded = self.shared.completed.subscribe();
         let enough = *responded.borrow() + writes;
@@ -151,7 +151,7 @@ impl Load {
             .expect("the sender is ours");
     }
 
-    /// Writes many keys, as fast as the members answer.
+    /// Writes many keys, as fast as the members respond.
     pub(crate) async fn flood(&mut self, writes: u64) {
         self.flood.extend(probes::flood(&self.shared, writes).await);
     }

@@ -1,5 +1,5 @@
-//! Probes: one small write every few milliseconds, to each member by turns, whether earlier ones
-//! are answered or not. They show how long the cluster accepted no writes.
+//! Probes: one small write every few milliseconds, to the members round-robin, whether earlier ones
+//! are acknowledged or not. They show how long the cluster accepted no writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +71,7 @@ pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
     recorded
 }
 
-/// Writes many keys, as fast as the members answer.
+/// Writes many keys, as fast as the members respond.
 pub(super) async fn flood(shared: &Arc<Shared>, writes: u64) -> Vec<Record> {
     let mut writers = JoinSet::new();
     for number in 0..FLOOD_WIDTH {

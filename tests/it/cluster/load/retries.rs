@@ -1,4 +1,4 @@
-//! A client that repeats each write at the next member until it is answered. The time of such a
+//! A client that repeats each write at the next member until it is acknowledged. The time of such a
 //! write shows how long a client with retries waits during a failure.
 
 use std::collections::BTreeMap;

@@ -57,7 +57,7 @@ pub(super) async fn watch(shared: Arc<Shared>, number: usize, prefix: &str) -> R
             watcher.follow(&requests, stream, client.member()).await;
         }
         client.fail_over();
-        // Without this pause, a member that refuses at once would get too many requests.
+        // Without this backoff, a member that refuses at once would get too many requests.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Recorded {

@@ -46,7 +46,7 @@ pub(super) struct Contender {
 struct Session {
     lease: i64,
     /// Time after which the client must assume the loss of the lease. It begins when the client
-    /// sends the last answered renewal.
+    /// sends the last acknowledged renewal.
     lasts: Instant,
     until: Instant,
 }
@@ -302,7 +302,7 @@ impl Contender {
     }
 
     /// Renews the session, if there is one. The session is lost if the cluster reports that, or if
-    /// no member answered in time.
+    /// no member responded in time.
     async fn renew(&mut self) {
         let Some(session) = self.session else { return };
         let called = self.contest.clock.now();
@@ -343,7 +343,7 @@ impl Contender {
         }
     }
 
-    /// Sends a REST request to the member in use. Returns none if the member did not answer or
+    /// Sends a REST request to the member in use. Returns none if the member did not respond or
     /// could not execute the request.
     async fn call(&mut self, method: &str, path: &str, headers: &str, body: &str) -> Option<Reply> {
         let base = &self.contest.urls[self.client.member()];

@@ -14,8 +14,8 @@ use crate::cluster::program::Program;
 use crate::prerequisites::is_available;
 
 /// Time limit for a program to get the lock, and to end. After it, the program is killed. A program
-/// that watches the lock at a paused member detects that only after 16 seconds, and keeps its place
-/// until then.
+/// that watches the lock at a paused member detects that only after 16 seconds, and keeps its
+/// position until then.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The programs on this machine.

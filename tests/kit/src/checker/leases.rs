@@ -54,7 +54,7 @@ pub(crate) fn check(
     }
 }
 
-/// The facts about one lease.
+/// What the history records about one lease.
 struct LeaseTimeline<'a> {
     lease: i64,
     records: Vec<&'a LeaseRecord>,

@@ -6,9 +6,9 @@
 //! leaves out keys that ever had a lease, because these can be deleted without a request. It also
 //! leaves out lists, because their keys are not known before.
 //!
-//! Answers to writes have the previous value. So histories are nearly deterministic, and the search
-//! is short. A request with an unknown outcome may take effect at any time after its call, or
-//! never.
+//! Responses to writes have the previous value. So histories are nearly deterministic, and the
+//! search is short. A request with an unknown outcome may take effect at any time after its call,
+//! or never.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

@@ -1,10 +1,10 @@
 //! Checks the histories of clients against the guarantees of the API.
 //!
-//! A [`History`] has the records of all clients: requests and answers with their times, watches
+//! A [`History`] has the records of all clients: requests and responses with their times, watches
 //! with every message, leases, and locks. [`check`] returns all violations of five guarantees. Each
 //! has its own file:
 //!
-//! - `serial`: strict serializability. Every answer equals that of a replay of the store's log at
+//! - `serial`: strict serializability. Every response equals that of a replay of the store's log at
 //!   the response's revision, and revisions respect real time. This takes O(n log n), because the
 //!   revisions show the order;
 //! - `linear`: linearizability of each key by its values. It ignores revisions, so it is an

@@ -1,4 +1,4 @@
-//! Checks strict serializability by revisions. It replays the log once, and compares every answer
+//! Checks strict serializability by revisions. It replays the log once, and compares every response
 //! with the model.
 //!
 //! - A response at revision r belongs to the write of r, or to a request that changed nothing. The
@@ -108,7 +108,8 @@ fn check_unchanging(state: &State, record: &Record, violations: &mut Vec<Violati
     let (expected, changes) = state.respond(&record.request, response.revision);
     if !changes.is_empty() {
         violations.push(violation(format!(
-            "{:?} was acknowledged with {response:?}, but that is not what the log has at that revision",
+            "{:?} was acknowledged with {response:?}, but that is not what the log has at that \
+             revision",
             record.request
         )));
     } else if expected != *response {
@@ -127,7 +128,8 @@ fn check_time(
 ) {
     if revision < lowest {
         violations.push(violation(format!(
-            "{:?}, called at {} us, got revision {revision}, though others had been told of {} before",
+            "{:?}, called at {} us, got revision {revision}, though others had been told of {} \
+             before",
             record.request, record.called, lowest
         )));
     }

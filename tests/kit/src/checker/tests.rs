@@ -94,7 +94,7 @@ impl Store {
         }
     }
 
-    /// Executes a request whose answer is lost.
+    /// Executes a request whose response is lost.
     fn lost_response(&mut self, request: Request) {
         let (_, events) = self.apply(&request);
         self.deliver(events);

@@ -1,5 +1,5 @@
 //! Clients of the cluster. They send requests that the checker understands, and record the
-//! responses. If a member does not answer, they change to another one.
+//! responses. If a member does not respond, they change to another one.
 
 mod contender;
 mod leaseholder;

@@ -91,7 +91,7 @@ impl OperatorTask {
                         ..setup(members)
                     },
                 );
-                // If one of the two is silent for long, the other one may take its place.
+                // If one of the two is silent for long, the other one may replace it.
                 [other, newcomer]
                     .iter()
                     .for_each(|node| client.cluster.expect_removal(*node));

@@ -118,7 +118,8 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
             violation!(
                 cluster.trace,
                 "stable leader",
-                "{leader} led term {term} before {back} returned; {node} reports {now:?} in {now_term}"
+                "{leader} led term {term} before {back} returned; {node} reports {now:?} in \
+                 {now_term}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The rights of scopes and places.
+//! The rights of scopes and key scopes.
 
 use std::time::Duration;
 

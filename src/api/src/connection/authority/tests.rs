@@ -1,5 +1,7 @@
 //! Repair of frames that arrive in parts.
 
+use testkit::Edits;
+
 use super::*;
 
 /// A headers frame with `:method: POST`, an authority and `:path: /`. `is_coded`: the authority is
@@ -27,8 +29,8 @@ fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
 /// The bytes for the library when `sent` arrives in parts of `size` bytes.
 fn read(sent: &[u8], size: usize) -> Vec<u8> {
     let mut repair = Repair::default();
-    let mut room = vec![0; 2 * sent.len() + 64];
-    let mut buf = ReadBuf::new(&mut room);
+    let mut buffer = vec![0; 2 * sent.len() + 64];
+    let mut buf = ReadBuf::new(&mut buffer);
     for part in sent.chunks(size).chain([&[][..]]) {
         repair.receive(part);
         while repair.read(&mut buf) {}
@@ -122,12 +124,13 @@ fn frames_fuzzed() {
         headers(b"a b", false),
     ]
     .concat();
-    fuzz::run("frames of requests", vec![good], |input| {
-        let mut repair = Repair::default();
-        for part in input.chunks(16) {
-            repair.receive(part);
-            assert!(repair.received.len() <= FRAME_BYTES_MAX + FRAME_HEAD_BYTES + part.len());
-        }
-        format!("{} {}", repair.has_repaired, repair.is_over)
-    });
+    bolero::check!()
+        .with_generator(Edits::of([good]))
+        .for_each(|input| {
+            let mut repair = Repair::default();
+            for part in input.chunks(16) {
+                repair.receive(part);
+                assert!(repair.received.len() <= FRAME_BYTES_MAX + FRAME_HEAD_BYTES + part.len());
+            }
+        });
 }

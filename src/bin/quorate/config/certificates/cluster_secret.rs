@@ -41,7 +41,7 @@ impl ServerFlags {
         let tls = PeerTls {
             cert,
             key,
-            trust: Trust::Authorities(certificate.authorities()),
+            trust: Trust::CaCertificates(certificate.ca_certificates()),
             crl: None,
             allowed: Vec::new(),
             policy: self.tls.policy()?,

@@ -60,7 +60,12 @@ fn value_of(rule: &Value, context: &Value) -> Value {
 
 #[test]
 fn flagds_documented_rules_work() {
-    let context = json!({"email": "ada@example.com", "version": "2.1.0", "age": 36, "user": {"tiers": ["gold"]}});
+    let context = json!({
+        "email": "ada@example.com",
+        "version": "2.1.0",
+        "age": 36,
+        "user": {"tiers": ["gold"]}
+    });
     for (rule, expected) in [
         (
             json!({"if": [{"ends_with": [{"var": "email"}, "@example.com"]}, "on", "off"]}),

@@ -69,7 +69,7 @@ pub(crate) async fn growth(config: &Config, flags: &Workload, load: Load) -> Res
         .iter()
         .map(|(error, count)| format!("FAIL: ERROR({error}) -> {count}\n"));
     write(format!("FAIL: too many errors\n{}", counted.collect::<String>()).as_bytes())?;
-    Err(Exit::said())
+    Err(Exit::already_reported())
 }
 
 /// The memory that the member reports, in bytes.
@@ -87,7 +87,7 @@ async fn memory(member: &Client, when: &str) -> Result<f64, Exit> {
     };
     let failed = format!("FAIL: Could not read {MEMORY} {when} the put operations.");
     write(format!("fetch error: {reason}\n{failed}\n").as_bytes())?;
-    Err(Exit::said())
+    Err(Exit::already_reported())
 }
 
 /// Writes all keys. Returns the error texts with their counts.

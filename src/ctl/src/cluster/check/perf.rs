@@ -87,7 +87,7 @@ fn start(
 fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit> {
     let mut lines = Vec::new();
     let mut is_good = errors.is_empty();
-    let mut judge = |passes: bool, good: String, bad: String| {
+    let mut check = |passes: bool, good: String, bad: String| {
         is_good &= passes;
         lines.push(if passes {
             format!("PASS: {good}")
@@ -99,13 +99,13 @@ fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit>
     let rate = count / LASTS.as_secs_f64();
     let wanted = f64::from(wanted);
     let throughput = format!("{rate:.0} writes/s");
-    judge(
+    check(
         rate >= wanted * SHARE,
         format!("Throughput is {throughput}"),
         format!("Throughput too low: {throughput}"),
     );
     let slowest = durations.iter().copied().fold(0.0, f64::max);
-    judge(
+    check(
         slowest <= SLOWEST_SECS,
         format!("Slowest request took {slowest:.6}s"),
         format!("Slowest request took too long: {slowest:.6}s"),
@@ -117,7 +117,7 @@ fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit>
         .sum::<f64>()
         / count.max(1.0))
     .sqrt();
-    judge(
+    check(
         stddev <= STDDEV_SECS,
         format!("Stddev is {stddev:.6}s"),
         format!("Stddev too high: {stddev:.6}s"),
@@ -133,5 +133,9 @@ fn verdict(wanted: u32, durations: &[f64], errors: &[Error]) -> Result<(), Exit>
         "FAIL".to_owned()
     });
     write(format!("{}\n", lines.join("\n")).as_bytes())?;
-    if is_good { Ok(()) } else { Err(Exit::said()) }
+    if is_good {
+        Ok(())
+    } else {
+        Err(Exit::already_reported())
+    }
 }

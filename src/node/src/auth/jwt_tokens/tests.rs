@@ -1,8 +1,11 @@
 //! Tokens of every algorithm, and invalid tokens.
 
+use std::panic::AssertUnwindSafe;
+
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
+use testkit::Edits;
 
 use super::*;
 use crate::auth::auth_config::TokenKind;
@@ -69,7 +72,7 @@ fn what_is_signed_is_accepted_by_who_has_the_key() {
 #[test]
 fn a_private_key_alone_signs_and_checks() {
     let directory = tempfile::tempdir().unwrap();
-    let rsa = include_str!("../../../../issuers/src/tests/rsa.pem");
+    let rsa = testkit::RSA_KEY;
     let older = STANDARD.encode(
         EncodingKey::from_rsa_pem(rsa.as_bytes())
             .unwrap()
@@ -126,13 +129,13 @@ fn a_forged_token_is_none() {
         .unwrap()
         .token("root", 7, NOW_MS)
         .unwrap();
-    let mut bent = signature.to_owned();
-    bent.replace_range(..1, if bent.starts_with('A') { "B" } else { "A" });
+    let mut tampered = signature.to_owned();
+    tampered.replace_range(..1, if tampered.starts_with('A') { "B" } else { "A" });
     for forged in [
         format!("{}.{claims}.", encode(r#"{"alg":"none","typ":"JWT"}"#)),
         format!("{header}.{root}.{signature}"),
         format!("{header}.{claims}."),
-        format!("{header}.{claims}.{bent}"),
+        format!("{header}.{claims}.{tampered}"),
         format!("{header}.{claims}"),
         by_public_key,
         String::new(),
@@ -217,33 +220,32 @@ fn tokens_fuzzed() {
     let directory = tempfile::tempdir().unwrap();
     let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
     let token = jwt.token("u", 7, NOW_MS).unwrap();
-    fuzz::run("tokens", vec![token.clone().into_bytes()], |input| {
-        let Ok(text) = std::str::from_utf8(input) else {
-            return "not text".to_owned();
-        };
-        match jwt::decode::<Claims>(text, &jwt.verifying, &jwt.validation) {
-            Ok(_) => {
+    let jwt = AssertUnwindSafe(jwt);
+    bolero::check!()
+        .with_generator(Edits::of([token.as_str()]))
+        .for_each(|input| {
+            if let Ok(text) = std::str::from_utf8(input)
+                && jwt::decode::<Claims>(text, &jwt.verifying, &jwt.validation).is_ok()
+            {
                 assert_eq!(text, token, "a token that nobody signed");
-                "believed".to_owned()
             }
-            Err(error) => error.to_string(),
-        }
-    });
+        });
+}
+
+#[test]
+fn claims_of_tokens_fuzzed() {
+    let directory = tempfile::tempdir().unwrap();
+    let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
+    let token = jwt.token("u", 7, NOW_MS).unwrap();
+    let (header, _) = token.split_once('.').unwrap();
     let claims = br#"{"username":"u","revision":7,"exp":4294967295}"#.to_vec();
-    fuzz::run("claims of tokens", vec![claims], |input| {
-        let signed = format!(
-            "{}.{}",
-            token.split('.').next().unwrap(),
-            URL_SAFE_NO_PAD.encode(input)
-        );
-        let signature = jwt::sign(
-            signed.as_bytes(),
-            jwt.signing.as_ref().unwrap(),
-            Algorithm::HS256,
-        )
-        .unwrap();
-        jwt.identity(&format!("{signed}.{signature}"))
-            .map_or("none", |_| "somebody")
-            .to_owned()
-    });
+    let jwt = AssertUnwindSafe(jwt);
+    bolero::check!()
+        .with_generator(Edits::of([claims]))
+        .for_each(|input| {
+            let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(&input[..]));
+            let key = jwt.signing.as_ref().unwrap();
+            let signature = jwt::sign(signed.as_bytes(), key, Algorithm::HS256).unwrap();
+            let _ = jwt.identity(&format!("{signed}.{signature}"));
+        });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{FutureExt, future};
 use model::{ClusterId, Identity, KeyRange, LeaseId, PutRequest, RangeRequest, Rejection};
 use tempfile::TempDir;
-use transport::{Answer, Dialer, Peer, ProbeResponse};
+use transport::{Dialer, Peer, ProbeResponse, ResponseFuture};
 
 use super::*;
 use crate::lifecycle::force_new_cluster::force_new_cluster;
@@ -242,9 +242,9 @@ async fn a_backup_that_is_not_whole_is_refused_and_nothing_is_made() {
             "{length}"
         );
     }
-    for place in (12..whole.len()).step_by(7) {
+    for index in (12..whole.len()).step_by(7) {
         let mut damaged = whole.clone();
-        damaged[place] ^= 0x10;
+        damaged[index] ^= 0x10;
         refused(&damaged);
     }
     assert!(refused(&[&whole[..], b"x"].concat()).ends_with("it goes on after its end"));
@@ -355,13 +355,13 @@ async fn a_revision_that_was_set_forward_makes_all_before_it_compacted() {
 struct Others(ClusterId);
 
 impl Peer for Others {
-    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
-        let answer = ProbeResponse {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
+        let reply = ProbeResponse {
             cluster_id: self.0.get(),
             leader_id: 1,
             ..ProbeResponse::default()
         };
-        future::ready(Ok(answer)).boxed()
+        future::ready(Ok(reply)).boxed()
     }
 }
 
@@ -384,14 +384,14 @@ async fn a_request_to_force_new_cluster_holds_for_one_start_also_when_it_is_refu
             .insert(name.to_owned(), vec![format!("http://{name}:1")]);
     }
     restore(&file, &of_three).unwrap();
-    let owner = LogPlace::on_disk(data_dir.join(LOG))
+    let owner = LogLocation::on_disk(data_dir.join(LOG))
         .open()
         .unwrap()
         .owner()
         .unwrap()
         .unwrap();
 
-    crate::ask_to_recover(&data_dir).unwrap();
+    crate::request_recovery(&data_dir).unwrap();
     let refused = force_new_cluster(&config(data_dir.clone()), &Others(owner.cluster)).await;
     assert!(
         matches!(

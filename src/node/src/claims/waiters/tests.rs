@@ -4,38 +4,39 @@ use model::{
     Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term,
     TxnRequest,
 };
-use recipes::{PLACES_MAX, contender_key};
-use state::{Machine, MemoryPlace, Payload};
+use recipes::{TARGETS_MAX, contender_key};
+use state::{Machine, MemoryLocation, Payload};
 
 use super::*;
-use crate::LINE_KEYS_MAX;
+use crate::WAIT_QUEUE_KEYS_MAX;
 use crate::claims::local_contenders::USER_WEIGHT_MAX;
-use crate::inbox::{FactSender, facts};
+use crate::inbox::{ApplyEventSender, apply_events};
 
-const LINE: &[u8] = b"/locks/a/";
+const WAIT_QUEUE: &[u8] = b"/locks/a/";
 
-struct Rig {
+struct Harness {
     machine: Machine,
-    sender: FactSender,
+    sender: ApplyEventSender,
     metrics: Arc<Metrics>,
     next: u64,
 }
 
 /// A machine, and the task of its waiters, which ends with the machine.
-fn start() -> (Rig, WaitersHandle) {
-    let (rig, handle, waiters) = prepare();
+fn start() -> (Harness, WaitersHandle) {
+    let (harness, handle, waiters) = prepare();
     tokio::spawn(waiters.run());
-    (rig, handle)
+    (harness, handle)
 }
 
 /// The same with a task that does not run.
-fn prepare() -> (Rig, WaitersHandle, Waiters) {
-    let machine = Machine::open(Arc::new(MemoryPlace::new()), state::Options::default()).unwrap();
-    let (sender, receiver) = facts();
+fn prepare() -> (Harness, WaitersHandle, Waiters) {
+    let machine =
+        Machine::open(Arc::new(MemoryLocation::new()), state::Options::default()).unwrap();
+    let (sender, receiver) = apply_events();
     let metrics = Arc::<Metrics>::default();
     let (handle, waiters) = waiters(machine.reader(), Arc::clone(&metrics), receiver);
     (
-        Rig {
+        Harness {
             machine,
             sender,
             metrics,
@@ -46,7 +47,7 @@ fn prepare() -> (Rig, WaitersHandle, Waiters) {
     )
 }
 
-impl Rig {
+impl Harness {
     /// Applies a command. The test passes its changes to the waiters later.
     fn apply(&mut self, command: Command) -> Arc<AppliedBatch> {
         let log_id = LogId {
@@ -69,7 +70,7 @@ impl Rig {
     }
 
     fn enqueue(&mut self, lease: i64) -> Arc<AppliedBatch> {
-        let key = contender_key(&Bytes::from_static(LINE), LeaseId::new(lease));
+        let key = contender_key(&Bytes::from_static(WAIT_QUEUE), LeaseId::new(lease));
         self.apply(Command::Put(PutRequest {
             key,
             ..PutRequest::default()
@@ -86,7 +87,7 @@ impl Rig {
     }
 
     fn release(&mut self, lease: i64) -> Arc<AppliedBatch> {
-        let key = contender_key(&Bytes::from_static(LINE), LeaseId::new(lease));
+        let key = contender_key(&Bytes::from_static(WAIT_QUEUE), LeaseId::new(lease));
         self.apply(Command::Delete(DeleteRequest {
             range: KeyRange::Single(key),
             prev_kv: false,
@@ -97,19 +98,19 @@ impl Rig {
 /// A claim that a request made and read at `revision`.
 fn claim(lease: i64, revision: Revision) -> ClaimToWatch {
     claim_on(
-        vec![Place::Mutex {
-            prefix: Bytes::from_static(LINE),
+        vec![ClaimTarget::Mutex {
+            prefix: Bytes::from_static(WAIT_QUEUE),
         }],
         lease,
         revision,
     )
 }
 
-fn claim_on(places: Vec<Place>, lease: i64, revision: Revision) -> ClaimToWatch {
+fn claim_on(targets: Vec<ClaimTarget>, lease: i64, revision: Revision) -> ClaimToWatch {
     let claim = FollowedClaim {
         token: revision,
         lease: LeaseId::new(lease),
-        places,
+        targets,
         user: String::new(),
     };
     ClaimToWatch {
@@ -119,13 +120,14 @@ fn claim_on(places: Vec<Place>, lease: i64, revision: Revision) -> ClaimToWatch 
     }
 }
 
-/// Makes a claim that waits behind a holder in the line of `prefix`, and follows it for `user`.
-fn wait_in(rig: &mut Rig, waiters: &mut Waiters, prefix: &str, user: &str) -> ClaimWatch {
-    waiters.follow(&rig.put(format!("{prefix}1"), 0));
-    let made = rig.put(format!("{prefix}2"), 0);
+/// Makes a claim that waits behind a holder in the wait queue of `prefix`, and follows it for
+/// `user`.
+fn wait_in(harness: &mut Harness, waiters: &mut Waiters, prefix: &str, user: &str) -> ClaimWatch {
+    waiters.follow(&harness.put(format!("{prefix}1"), 0));
+    let made = harness.put(format!("{prefix}2"), 0);
     waiters.follow(&made);
     let mut waits = claim_on(
-        vec![Place::Mutex {
+        vec![ClaimTarget::Mutex {
             prefix: prefix.to_owned().into(),
         }],
         2,
@@ -135,21 +137,21 @@ fn wait_in(rig: &mut Rig, waiters: &mut Waiters, prefix: &str, user: &str) -> Cl
     waiters.register(waits).unwrap()
 }
 
-/// A claim that joins the line during a hand-off, at a newer revision than this task has seen, does
-/// not delay the hand-off until the next sweep.
+/// A claim that joins the wait queue during a hand-off, at a newer revision than this task has
+/// seen, does not delay the hand-off until the next sweep.
 #[tokio::test(start_paused = true)]
 async fn who_joins_early_does_not_hide_a_release_from_who_waits() {
-    let (mut rig, handle) = start();
+    let (mut harness, handle) = start();
 
-    let holds = rig.enqueue(1);
-    let waits = rig.enqueue(2);
-    rig.sender.send(&holds);
-    rig.sender.send(&waits);
+    let holds = harness.enqueue(1);
+    let waits = harness.enqueue(2);
+    harness.sender.send(&holds);
+    harness.sender.send(&waits);
     let mut waiting = handle.watch(claim(2, waits.revision)).await.unwrap().state;
     assert_eq!(*waiting.borrow(), Some(ClaimStatus::Queued { ahead: 1 }));
 
-    let released = rig.release(1);
-    let joined = rig.enqueue(3);
+    let released = harness.release(1);
+    let joined = harness.enqueue(3);
     let seen_at = joined.revision;
     let joining = tokio::spawn({
         let handle = handle.clone();
@@ -157,8 +159,8 @@ async fn who_joins_early_does_not_hide_a_release_from_who_waits() {
     });
     tokio::task::yield_now().await;
     let begun = Instant::now();
-    rig.sender.send(&released);
-    rig.sender.send(&joined);
+    harness.sender.send(&released);
+    harness.sender.send(&joined);
     waiting
         .wait_for(|state| *state == Some(ClaimStatus::Granted))
         .await
@@ -174,10 +176,10 @@ async fn who_joins_early_does_not_hide_a_release_from_who_waits() {
 /// position.
 #[tokio::test(start_paused = true)]
 async fn a_hand_over_wakes_the_next_alone() {
-    let (mut rig, handle) = start();
+    let (mut harness, handle) = start();
 
-    let claims: Vec<_> = (1..=4).map(|lease| rig.enqueue(lease)).collect();
-    claims.iter().for_each(|batch| rig.sender.send(batch));
+    let claims: Vec<_> = (1..=4).map(|lease| harness.enqueue(lease)).collect();
+    claims.iter().for_each(|batch| harness.sender.send(batch));
     let mut followed = Vec::new();
     for (lease, notify_on) in [
         (2, NotifyOn::Decision),
@@ -191,14 +193,14 @@ async fn a_hand_over_wakes_the_next_alone() {
         };
         followed.push(handle.watch(claim).await.unwrap().state);
     }
-    let released = rig.release(1);
-    rig.sender.send(&released);
+    let released = harness.release(1);
+    harness.sender.send(&released);
     followed[2].changed().await.unwrap();
     assert!(followed[0].has_changed().unwrap(), "it holds");
     assert!(!followed[1].has_changed().unwrap(), "it waits still");
-    let places: Vec<_> = followed.iter().map(|state| *state.borrow()).collect();
+    let targets: Vec<_> = followed.iter().map(|state| *state.borrow()).collect();
     assert_eq!(
-        places,
+        targets,
         [
             Some(ClaimStatus::Granted),
             Some(ClaimStatus::Queued { ahead: 1 }),
@@ -206,67 +208,70 @@ async fn a_hand_over_wakes_the_next_alone() {
         ]
     );
     tokio::time::sleep(2 * SWEEP_INTERVAL).await;
-    assert_eq!(rig.metrics.claim_waits.counts().count, 1);
-    assert_eq!(rig.metrics.claims_waiting.load(Ordering::Relaxed), 2);
+    assert_eq!(harness.metrics.claim_waits.counts().count, 1);
+    assert_eq!(harness.metrics.claims_waiting.load(Ordering::Relaxed), 2);
 }
 
 /// Any client can write a record with nested locks. Each of them has all keys below the innermost
 /// one.
 #[tokio::test]
 async fn a_claim_on_too_many_contenders_is_refused() {
-    let (mut rig, handle) = start();
-    let lines: Vec<Bytes> = (0..PLACES_MAX)
-        .map(|depth| [LINE, &vec![b'/'; depth]].concat().into())
+    let (mut harness, handle) = start();
+    let wait_queues: Vec<Bytes> = (0..TARGETS_MAX)
+        .map(|depth| [WAIT_QUEUE, &vec![b'/'; depth]].concat().into())
         .collect();
-    for lease in 0..=LINE_KEYS_MAX / PLACES_MAX as i64 {
-        let key = contender_key(&lines[PLACES_MAX - 1], LeaseId::new(lease));
-        rig.apply(Command::Put(PutRequest {
+    for lease in 0..=WAIT_QUEUE_KEYS_MAX / TARGETS_MAX as i64 {
+        let key = contender_key(&wait_queues[TARGETS_MAX - 1], LeaseId::new(lease));
+        harness.apply(Command::Put(PutRequest {
             key,
             ..PutRequest::default()
         }));
     }
-    let on = |lines: &[Bytes]| {
-        let places = lines
+    let on = |wait_queues: &[Bytes]| {
+        let targets = wait_queues
             .iter()
-            .map(|prefix| Place::Mutex {
+            .map(|prefix| ClaimTarget::Mutex {
                 prefix: prefix.clone(),
             })
             .collect();
-        claim_on(places, 1, Revision::FIRST)
+        claim_on(targets, 1, Revision::FIRST)
     };
-    let refused = handle.watch(on(&lines)).await.map(|watched| watched.head);
+    let refused = handle
+        .watch(on(&wait_queues))
+        .await
+        .map(|watched| watched.head);
     assert_eq!(refused, Err(Rejection::RequestTooLarge.into()));
-    assert!(handle.watch(on(&lines[1..2])).await.is_ok());
+    assert!(handle.watch(on(&wait_queues[1..2])).await.is_ok());
 }
 
 /// The task can need a third of a second for each of these requests.
 #[tokio::test(start_paused = true)]
-async fn requests_for_a_long_line_do_not_queue_up_before_those_of_another_user() {
-    let (mut rig, handle, mut waiters) = prepare();
+async fn requests_for_a_long_wait_queue_do_not_queue_up_before_those_of_another_user() {
+    let (mut harness, handle, mut waiters) = prepare();
     for number in 0..4 * QUEUED_WEIGHT_MAX {
-        rig.put(format!("/long/{number}"), 0);
+        harness.put(format!("/long/{number}"), 0);
     }
-    let ask = |user: &str, prefix: &'static str| {
-        let mut asked = claim_on(
-            vec![Place::Mutex {
+    let request = |user: &str, prefix: &'static str| {
+        let mut request = claim_on(
+            vec![ClaimTarget::Mutex {
                 prefix: prefix.into(),
             }],
             1,
             Revision::FIRST,
         );
-        asked.claim.user = user.to_owned();
+        request.claim.user = user.to_owned();
         assert!(
-            handle.watch(asked).now_or_never().is_none(),
+            handle.watch(request).now_or_never().is_none(),
             "the client hangs up"
         );
     };
     for _ in 0..3 {
-        ask("greedy", "/long/");
-        ask("other", "/short/");
+        request("greedy", "/long/");
+        request("other", "/short/");
     }
     assert_eq!(waiters.requests.len(), 1 + 3);
-    waiters.answer_queued(&mut None);
-    ask("greedy", "/long/");
+    waiters.respond_to_queued(&mut None);
+    request("greedy", "/long/");
     assert_eq!(waiters.requests.len(), 1);
 }
 
@@ -274,15 +279,15 @@ async fn requests_for_a_long_line_do_not_queue_up_before_those_of_another_user()
 async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     const LOCKS: usize = 16;
     const SETS: usize = 300;
-    let (mut rig, _handle, mut waiters) = prepare();
-    let place = |lock: usize| Place::Mutex {
+    let (mut harness, _handle, mut waiters) = prepare();
+    let target = |lock: usize| ClaimTarget::Mutex {
         prefix: format!("/locks/{lock}/").into(),
     };
-    let places: Vec<Place> = (0..LOCKS).map(place).collect();
+    let targets: Vec<ClaimTarget> = (0..LOCKS).map(target).collect();
     let for_keys = |lease: i64, op: fn(Bytes) -> Op| {
-        let success = places
+        let success = targets
             .iter()
-            .map(|place| op(place.key(LeaseId::new(lease))))
+            .map(|target| op(target.key(LeaseId::new(lease))))
             .collect();
         Command::Txn(TxnRequest {
             success,
@@ -291,14 +296,14 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     };
     let mut followed = Vec::new();
     for lease in (1..).take(SETS) {
-        let made = rig.apply(for_keys(lease, |key| {
+        let made = harness.apply(for_keys(lease, |key| {
             Op::Put(PutRequest {
                 key,
                 ..PutRequest::default()
             })
         }));
         waiters.follow(&made);
-        let set = claim_on(places.clone(), lease, made.revision);
+        let set = claim_on(targets.clone(), lease, made.revision);
         followed.push(waiters.register(set).unwrap().state);
     }
     let release = for_keys(1, |key| {
@@ -307,14 +312,14 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
             prev_kv: false,
         })
     });
-    waiters.follow(&rig.apply(release));
+    waiters.follow(&harness.apply(release));
     assert_eq!(*followed[1].borrow(), Some(ClaimStatus::Granted));
 
     waiters.begin_sweep();
     waiters.continue_sweep();
     assert!(waiters.is_sweeping(), "others go first");
-    // Each place is collected once and checked once.
-    for _ in 0..2 * LOCKS * SETS / STEP_PLACES {
+    // Each target is collected once and checked once.
+    for _ in 0..2 * LOCKS * SETS / STEP_TARGETS {
         waiters.continue_sweep();
     }
     assert!(!waiters.is_sweeping());
@@ -324,10 +329,10 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     );
 }
 
-/// Follows lock sets with the places of more than two steps. Each set has its own locks, and waits
+/// Follows lock sets with the targets of more than two steps. Each set has its own locks, and waits
 /// for the keys below `/held/`.
 fn many_waiting_sets(
-    rig: &mut Rig,
+    harness: &mut Harness,
     waiters: &mut Waiters,
 ) -> Vec<(ClaimToWatch, latest::Receiver<ClaimState>)> {
     let put = |key: Bytes| {
@@ -337,32 +342,32 @@ fn many_waiting_sets(
         })
     };
     let follow = |set: usize| {
-        let line = |lock| {
+        let wait_queue = |lock| {
             if lock == 0 {
                 format!("/held/{set}/")
             } else {
                 format!("/free/{set}/{lock}/")
             }
         };
-        let places: Vec<Place> = (0..PLACES_MAX)
-            .map(|lock| Place::Mutex {
-                prefix: line(lock).into(),
+        let targets: Vec<ClaimTarget> = (0..TARGETS_MAX)
+            .map(|lock| ClaimTarget::Mutex {
+                prefix: wait_queue(lock).into(),
             })
             .collect();
-        waiters.follow(&rig.put(format!("/held/{set}/1"), 0));
-        let success = places
+        waiters.follow(&harness.put(format!("/held/{set}/1"), 0));
+        let success = targets
             .iter()
-            .map(|place| put(place.key(LeaseId::new(2))))
+            .map(|target| put(target.key(LeaseId::new(2))))
             .collect();
-        let made = rig.apply(Command::Txn(TxnRequest {
+        let made = harness.apply(Command::Txn(TxnRequest {
             success,
             ..TxnRequest::default()
         }));
         waiters.follow(&made);
-        let asked = claim_on(places, 2, made.revision);
-        (asked.clone(), waiters.register(asked).unwrap().state)
+        let request = claim_on(targets, 2, made.revision);
+        (request.clone(), waiters.register(request).unwrap().state)
     };
-    (0..=2 * STEP_PLACES / PLACES_MAX).map(follow).collect()
+    (0..=2 * STEP_TARGETS / TARGETS_MAX).map(follow).collect()
 }
 
 #[tokio::test]
@@ -373,39 +378,40 @@ async fn one_change_decides_many_claims_in_steps() {
             prev_kv: false,
         })
     };
-    let lines = (0..=2 * STEP_PLACES / PLACES_MAX)
+    let wait_queues = (0..=2 * STEP_TARGETS / TARGETS_MAX)
         .map(|set| set.to_string())
         .chain(["other".to_owned()]);
-    let holders = lines.map(|line| KeyRange::Single(format!("/held/{line}/1").into()));
+    let holders =
+        wait_queues.map(|wait_queue| KeyRange::Single(format!("/held/{wait_queue}/1").into()));
     let changes = [
         (holders.map(delete).collect(), Some(ClaimStatus::Granted)),
         (vec![delete(KeyRange::prefix("/held/".into()))], None),
     ];
     for (success, decision) in changes {
-        let (mut rig, _handle, mut waiters) = prepare();
-        let followed = many_waiting_sets(&mut rig, &mut waiters);
-        let other = wait_in(&mut rig, &mut waiters, "/held/other/", "other");
+        let (mut harness, _handle, mut waiters) = prepare();
+        let followed = many_waiting_sets(&mut harness, &mut waiters);
+        let other = wait_in(&mut harness, &mut waiters, "/held/other/", "other");
         let undecided = || {
             followed
                 .iter()
                 .filter(|(_, state)| *state.borrow() != decision)
         };
-        waiters.follow(&rig.apply(Command::Txn(TxnRequest {
+        waiters.follow(&harness.apply(Command::Txn(TxnRequest {
             success,
             ..TxnRequest::default()
         })));
         assert_eq!(
             undecided().count(),
-            followed.len() - STEP_PLACES / PLACES_MAX
+            followed.len() - STEP_TARGETS / TARGETS_MAX
         );
         assert_eq!(
             *other.state.borrow(),
             decision,
             "another user has its own limit"
         );
-        let asked = undecided().next().unwrap().0.clone();
+        let request = undecided().next().unwrap().0.clone();
         assert_eq!(
-            *waiters.register(asked).unwrap().state.borrow(),
+            *waiters.register(request).unwrap().state.borrow(),
             decision,
             "a new request gets no old state"
         );
@@ -418,10 +424,13 @@ async fn one_change_decides_many_claims_in_steps() {
 
 #[tokio::test]
 async fn a_sweep_removes_many_closed_claims_in_steps() {
-    let (mut rig, _handle, mut waiters) = prepare();
-    let closed = many_waiting_sets(&mut rig, &mut waiters).pop().unwrap().0;
+    let (mut harness, _handle, mut waiters) = prepare();
+    let closed = many_waiting_sets(&mut harness, &mut waiters)
+        .pop()
+        .unwrap()
+        .0;
     waiters.begin_sweep();
-    assert_eq!(waiters.waiters.len(), STEP_PLACES / PLACES_MAX + 1);
+    assert_eq!(waiters.waiters.len(), STEP_TARGETS / TARGETS_MAX + 1);
     let again = waiters.register(closed).unwrap();
     while waiters.is_sweeping() {
         waiters.continue_sweep();
@@ -430,14 +439,14 @@ async fn a_sweep_removes_many_closed_claims_in_steps() {
 }
 
 #[tokio::test]
-async fn a_record_with_other_places_neither_shares_nor_ends_the_state_of_a_claim() {
-    let (mut rig, handle) = start();
-    let made = rig.enqueue(1);
-    rig.sender.send(&made);
+async fn a_record_with_other_targets_neither_shares_nor_ends_the_state_of_a_claim() {
+    let (mut harness, handle) = start();
+    let made = harness.enqueue(1);
+    harness.sender.send(&made);
     let own = handle.watch(claim(1, made.revision)).await.unwrap().state;
     for (prefix, state) in [("/other/", None), ("/locks/a/", Some(ClaimStatus::Granted))] {
         let mut forged = claim(1, made.revision);
-        forged.claim.places.push(Place::Mutex {
+        forged.claim.targets.push(ClaimTarget::Mutex {
             prefix: prefix.into(),
         });
         assert_eq!(*handle.watch(forged).await.unwrap().state.borrow(), state);
@@ -447,23 +456,23 @@ async fn a_record_with_other_places_neither_shares_nor_ends_the_state_of_a_claim
 
 #[tokio::test]
 async fn claims_with_the_same_key_are_all_lost_with_it() {
-    let (mut rig, _handle, mut waiters) = prepare();
-    let made = rig.enqueue(1);
+    let (mut harness, _handle, mut waiters) = prepare();
+    let made = harness.enqueue(1);
     waiters.follow(&made);
     let mut twice = claim(1, made.revision);
-    twice.claim.places.push(Place::Mutex {
-        prefix: LINE.into(),
+    twice.claim.targets.push(ClaimTarget::Mutex {
+        prefix: WAIT_QUEUE.into(),
     });
     let followed =
         [claim(1, made.revision), twice].map(|claim| waiters.register(claim).unwrap().state);
-    waiters.follow(&rig.release(1));
+    waiters.follow(&harness.release(1));
     assert_eq!(followed.map(|state| *state.borrow()), [None, None]);
     assert!(waiters.by_key.is_empty());
 }
 
 #[tokio::test]
-async fn a_key_joins_all_its_lines_among_similar_ones() {
-    let (mut rig, _handle, mut waiters) = prepare();
+async fn a_key_joins_all_its_wait_queues_among_similar_ones() {
+    let (mut harness, _handle, mut waiters) = prepare();
     let prefixes = [
         "/",
         "/a/",
@@ -476,7 +485,7 @@ async fn a_key_joins_all_its_lines_among_similar_ones() {
         "/a/bbc/",
         "b/",
     ];
-    let _followed = prefixes.map(|prefix| wait_in(&mut rig, &mut waiters, prefix, ""));
+    let _followed = prefixes.map(|prefix| wait_in(&mut harness, &mut waiters, prefix, ""));
     for key in [
         "/a/bbbb",
         "/a/bbb/",
@@ -487,7 +496,7 @@ async fn a_key_joins_all_its_lines_among_similar_ones() {
         "b",
         "c/",
     ] {
-        let made = rig.put(key.to_owned(), 0);
+        let made = harness.put(key.to_owned(), 0);
         waiters.follow(&made);
         for prefix in prefixes {
             let has_joined =
@@ -498,41 +507,42 @@ async fn a_key_joins_all_its_lines_among_similar_ones() {
 }
 
 #[tokio::test]
-async fn many_short_lines_of_one_namespace_end_no_wait_in_a_longer_line_of_another() {
-    let (mut rig, _handle, mut waiters) = prepare();
-    let own = wait_in(&mut rig, &mut waiters, "/own/x/", "a");
-    waiters.follow(&rig.put("/own/x/large".to_owned(), USER_WEIGHT_MAX / 8));
+async fn many_short_wait_queues_of_one_namespace_end_no_wait_in_a_longer_wait_queue_of_another() {
+    let (mut harness, _handle, mut waiters) = prepare();
+    let own = wait_in(&mut harness, &mut waiters, "/own/x/", "a");
+    waiters.follow(&harness.put("/own/x/large".to_owned(), USER_WEIGHT_MAX / 8));
     let prefixes: Vec<_> = (0..10).map(|nth| format!("/shared/{nth}/")).collect();
     let shared: Vec<_> = prefixes
         .iter()
-        .map(|prefix| wait_in(&mut rig, &mut waiters, prefix, "a"))
+        .map(|prefix| wait_in(&mut harness, &mut waiters, prefix, "a"))
         .collect();
     for prefix in prefixes {
-        waiters.follow(&rig.put(format!("{prefix}large"), USER_WEIGHT_MAX / 10));
+        waiters.follow(&harness.put(format!("{prefix}large"), USER_WEIGHT_MAX / 10));
     }
     assert!(!own.is_closed());
     assert!(shared.iter().any(ClaimWatch::is_closed));
 }
 
 #[tokio::test]
-async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
+async fn wait_queues_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
     for is_missed in [false, true] {
-        let (mut rig, _handle, mut waiters) = prepare();
-        let lines = [
+        let (mut harness, _handle, mut waiters) = prepare();
+        let wait_queues = [
             ("/a/", "a"),
             ("/a/x/", "a"),
             ("/a/small/", "a"),
             ("/b/", "b"),
         ];
-        let followed = lines.map(|(prefix, user)| wait_in(&mut rig, &mut waiters, prefix, user));
+        let followed =
+            wait_queues.map(|(prefix, user)| wait_in(&mut harness, &mut waiters, prefix, user));
         for (nth, prefix) in (0..7).flat_map(|nth| [(nth, "/a/x/"), (nth, "/b/")]) {
-            let made = rig.put(format!("{prefix}large{nth}"), USER_WEIGHT_MAX / 10);
+            let made = harness.put(format!("{prefix}large{nth}"), USER_WEIGHT_MAX / 10);
             if !is_missed {
                 waiters.follow(&made);
             }
         }
         if is_missed {
-            waiters.look_at_state();
+            waiters.resync();
         }
         assert_eq!(
             followed.each_ref().map(ClaimWatch::is_closed),
@@ -540,9 +550,9 @@ async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_a
         );
         assert!(!waiters.contenders.by_prefix.contains_key(&b"/a/"[..]));
 
-        // The claim in the outer line was the second write.
+        // The claim in the outer wait queue was the second write.
         let mut again = claim_on(
-            vec![Place::Mutex {
+            vec![ClaimTarget::Mutex {
                 prefix: "/a/".into(),
             }],
             2,

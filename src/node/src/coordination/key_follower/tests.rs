@@ -219,9 +219,9 @@ async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
         );
         put(&handle, "/ns/c").await
     };
-    let (answers, third) = tokio::join!(waiting, changes);
-    let (_, first) = answers[0].clone().unwrap();
-    for (revision, keys) in answers.into_iter().map(Result::unwrap) {
+    let (responses, third) = tokio::join!(waiting, changes);
+    let (_, first) = responses[0].clone().unwrap();
+    for (revision, keys) in responses.into_iter().map(Result::unwrap) {
         assert_eq!((revision, *keys), (third, 3));
         assert!(Arc::ptr_eq(&keys, &first));
     }

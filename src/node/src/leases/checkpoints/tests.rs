@@ -28,8 +28,8 @@ fn propose(
     proposed: Proposed,
 ) -> Option<Vec<LeaseCheckpoint>> {
     let mut entry = None;
-    checkpoints.propose_due(table, now, |lives| {
-        entry = Some(lives);
+    checkpoints.propose_due(table, now, |lifetimes| {
+        entry = Some(lifetimes);
         futures::future::ready(proposed).boxed()
     });
     entry
@@ -41,17 +41,17 @@ fn renewed(
 ) -> (
     Checkpoints,
     LeaseTable,
-    oneshot::Receiver<KeepAliveAnswer>,
+    oneshot::Receiver<KeepAliveResponse>,
     Instant,
 ) {
     let (mut table, now) = checkpointed(Instant::now());
     let mut checkpoints = Checkpoints::default();
-    let (answer, answered) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     assert_eq!(
         table.renew(id(1), now),
         crate::leases::table::Renewal::Checkpointed { ttl: TTL }
     );
-    checkpoints.void(id(1), TTL, answer);
+    checkpoints.void(id(1), TTL, reply);
     let entry = propose(&mut checkpoints, &mut table, now, proposed).unwrap();
     assert_eq!(
         entry,
@@ -60,18 +60,18 @@ fn renewed(
             remaining: 0
         }]
     );
-    (checkpoints, table, answered, now)
+    (checkpoints, table, response, now)
 }
 
 #[test]
 fn a_renewal_is_promised_when_the_log_says_nothing_else_any_more() {
-    let (mut checkpoints, mut table, mut answered, now) = renewed(Ok(LogIndex::new(7)));
-    let (again, mut answered_again) = oneshot::channel();
+    let (mut checkpoints, mut table, mut response, now) = renewed(Ok(LogIndex::new(7)));
+    let (again, mut second_response) = oneshot::channel();
     checkpoints.void(id(1), TTL, again);
     let proposed = checkpoints.proposed().now_or_never().unwrap();
-    checkpoints.answered(&mut table, proposed, LogIndex::new(6), now);
+    checkpoints.on_response(&mut table, proposed, LogIndex::new(6), now);
     assert!(
-        answered.try_recv().is_err(),
+        response.try_recv().is_err(),
         "applied, and not followed yet"
     );
     assert_eq!(
@@ -80,10 +80,10 @@ fn a_renewal_is_promised_when_the_log_says_nothing_else_any_more() {
         "one at a time"
     );
     table.checkpoint(id(1), 0, now);
-    checkpoints.told(&mut table, LogIndex::new(7));
-    assert_eq!(answered.try_recv().unwrap(), Ok(Some(TTL)));
+    checkpoints.on_applied(&mut table, LogIndex::new(7));
+    assert_eq!(response.try_recv().unwrap(), Ok(Some(TTL)));
     assert_eq!(
-        answered_again.try_recv().unwrap(),
+        second_response.try_recv().unwrap(),
         Ok(Some(TTL)),
         "one entry serves all"
     );
@@ -95,15 +95,15 @@ fn a_renewal_is_promised_when_the_log_says_nothing_else_any_more() {
 
 #[test]
 fn nothing_is_promised_when_the_entry_failed_or_the_leadership_is_over() {
-    for (error, told) in [
+    for (error, applied_index) in [
         (Unavailable::LeaderChanged, Unavailable::NoLeader),
         (Unavailable::NoLeader, Unavailable::NoLeader),
         (Unavailable::Timeout, Unavailable::Timeout),
     ] {
-        let (mut checkpoints, mut table, mut answered, now) = renewed(Err(error.into()));
+        let (mut checkpoints, mut table, mut response, now) = renewed(Err(error.into()));
         let proposed = checkpoints.proposed().now_or_never().unwrap();
-        checkpoints.answered(&mut table, proposed, LogIndex::new(9), now);
-        assert_eq!(answered.try_recv().unwrap(), Err(told));
+        checkpoints.on_response(&mut table, proposed, LogIndex::new(9), now);
+        assert_eq!(response.try_recv().unwrap(), Err(applied_index));
         let still = crate::leases::table::Renewal::Checkpointed { ttl: TTL };
         assert_eq!(
             table.renew(id(1), now),
@@ -111,19 +111,19 @@ fn nothing_is_promised_when_the_entry_failed_or_the_leadership_is_over() {
             "the checkpoint in the log still counts"
         );
     }
-    let (mut checkpoints, _, mut answered, _) = renewed(Ok(LogIndex::new(7)));
+    let (mut checkpoints, _, mut response, _) = renewed(Ok(LogIndex::new(7)));
     checkpoints.abandon();
-    assert_eq!(answered.try_recv().unwrap(), Err(Unavailable::NoLeader));
+    assert_eq!(response.try_recv().unwrap(), Err(Unavailable::NoLeader));
     assert!(checkpoints.proposed().now_or_never().is_none());
 }
 
 #[test]
 fn an_entry_of_which_nothing_is_told_holds_nothing_up() {
-    let (mut checkpoints, mut table, mut answered, now) = renewed(Ok(LogIndex::new(7)));
+    let (mut checkpoints, mut table, mut response, now) = renewed(Ok(LogIndex::new(7)));
     table.remove(id(1));
     let proposed = checkpoints.proposed().now_or_never().unwrap();
-    checkpoints.answered(&mut table, proposed, LogIndex::new(6), now);
-    assert_eq!(answered.try_recv().unwrap(), Ok(None), "it ended meanwhile");
+    checkpoints.on_response(&mut table, proposed, LogIndex::new(6), now);
+    assert_eq!(response.try_recv().unwrap(), Ok(None), "it ended meanwhile");
 }
 
 /// Counts the entries, and the checkpoints in them, for 10,000 leases of 60 s that are granted at
@@ -147,7 +147,7 @@ fn cost(apart: Duration) -> (usize, usize) {
             }
             entries.push(entry.len());
             let proposed = checkpoints.proposed().now_or_never().unwrap();
-            checkpoints.answered(&mut table, proposed, index, now);
+            checkpoints.on_response(&mut table, proposed, index, now);
         }
         while let Some(due) = table.take_due(now) {
             table.remove(due);

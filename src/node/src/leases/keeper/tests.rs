@@ -106,7 +106,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
     };
     let waiting =
         tokio::spawn(async move { member.locks().claim(Identity::default(), short).await });
-    // Without a turn, the claim would leave during these writes.
+    // Without a permit, the claim would leave during these writes.
     for _ in 0..100 {
         grant().await;
     }
@@ -149,7 +149,7 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
             .disconnect_grace(Identity::default(), lease, 0),
     );
     yield_now().await;
-    // Without a turn, the end of the session would be applied before this grant.
+    // Without a permit, the end of the session would be applied before this grant.
     grant().await;
     assert!(handle.leases().info(lease).is_some());
     busy.shutdown().await;

@@ -43,7 +43,7 @@ struct Members {
     tables: [LeaseTable; 3],
     leader: Option<usize>,
     leaders: usize,
-    told: Vec<(Instant, usize, i64)>,
+    applied_index: Vec<(Instant, usize, i64)>,
 }
 
 impl Members {
@@ -56,7 +56,7 @@ impl Members {
             tables,
             leader: None,
             leaders: 0,
-            told: Vec::new(),
+            applied_index: Vec::new(),
         }
     }
 
@@ -79,7 +79,7 @@ impl Members {
 
     /// Applies an entry: at once on the leader, later on the followers.
     fn apply(&mut self, leader: usize, remaining: i64, now: Instant) {
-        self.told.extend(
+        self.applied_index.extend(
             (0..self.tables.len())
                 .filter(|member| *member != leader)
                 .map(|m| (now + LAG, m, remaining)),
@@ -89,10 +89,10 @@ impl Members {
     }
 
     fn deliver(&mut self, now: Instant) {
-        let (due, later) = std::mem::take(&mut self.told)
+        let (due, later) = std::mem::take(&mut self.applied_index)
             .into_iter()
             .partition(|(at, ..)| *at <= now);
-        self.told = later;
+        self.applied_index = later;
         for (at, member, remaining) in due {
             self.tables[member].checkpoint(LEASE, remaining, at);
         }
@@ -135,7 +135,7 @@ fn run(plan: Plan) -> Run {
                     members.apply(leader, 0, now);
                     run.entries += 1;
                 }
-                Renewal::Ending | Renewal::Unknown => {
+                Renewal::EndCommand | Renewal::Unknown => {
                     panic!("{plan:?}: renewed in time, and gone: {run:?}")
                 }
             }
@@ -175,9 +175,9 @@ fn check(plan: Plan) -> Run {
 
 /// Times between elections: from a second to more than a TTL.
 fn tenures(ttl: i64) -> impl Iterator<Item = Duration> {
-    let life = seconds(ttl);
+    let lifetime = seconds(ttl);
     (1..=24)
-        .map(move |sixteenths| life * sixteenths / 16)
+        .map(move |sixteenths| lifetime * sixteenths / 16)
         .filter(|tenure| *tenure >= Duration::from_secs(1))
 }
 

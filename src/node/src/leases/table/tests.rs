@@ -29,7 +29,7 @@ fn a_lease_ends_when_its_time_is_up_and_is_taken_once() {
     assert_eq!(table.take_due(after(start, 10)), None);
     assert_eq!(
         table.renew(id(1), after(start, 10)),
-        Renewal::Ending,
+        Renewal::EndCommand,
         "too late: its revocation is under way"
     );
     assert!(table.remove(id(1)));
@@ -37,7 +37,7 @@ fn a_lease_ends_when_its_time_is_up_and_is_taken_once() {
 }
 
 #[test]
-fn a_keepalive_gives_the_full_life_back() {
+fn a_keepalive_gives_the_full_lifetime_back() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
@@ -47,8 +47,8 @@ fn a_keepalive_gives_the_full_life_back() {
     );
     assert_eq!(table.take_due(after(start, 18)), None);
     assert_eq!(
-        table.life(id(1), after(start, 12)),
-        Some(LeaseLife {
+        table.lifetime(id(1), after(start, 12)),
+        Some(LeaseLifetime {
             remaining: 7,
             granted_ttl: 10
         })
@@ -80,7 +80,7 @@ fn an_expired_lease_cannot_be_renewed_before_it_is_taken() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
-    assert_eq!(table.renew(id(1), after(start, 10)), Renewal::Ending);
+    assert_eq!(table.renew(id(1), after(start, 10)), Renewal::EndCommand);
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn k05_a_lease_whose_revocation_may_be_in_the_log_is_renewed_no_more() {
     table.retry_at(id(1), after(start, 13));
     table.demote(after(start, 11));
     table.resume(after(start, 12), GRACE, |_| String::new());
-    assert_eq!(table.renew(id(1), after(start, 12)), Renewal::Ending);
+    assert_eq!(table.renew(id(1), after(start, 12)), Renewal::EndCommand);
     assert_eq!(table.take_due(after(start, 12)), Some(id(1)));
 }
 
@@ -293,7 +293,7 @@ fn a_failed_revocation_is_tried_again() {
     table.retry_at(id(1), after(start, 13));
     assert_eq!(
         table.renew(id(1), after(start, 11)),
-        Renewal::Ending,
+        Renewal::EndCommand,
         "the one that failed may be in the log all the same"
     );
     assert_eq!(table.take_due(after(start, 12)), None);
@@ -332,8 +332,8 @@ fn the_leases_of_one_owner_do_not_prolong_those_of_another_after_an_election() {
     }
     table.grant(id(-1), 3, start);
     table.promote(start, GRACE, owner_of);
-    assert_eq!(table.life(id(-1), start).unwrap().remaining, 4);
-    assert_eq!(table.life(id(9000), start).unwrap().remaining, 11);
+    assert_eq!(table.lifetime(id(-1), start).unwrap().remaining, 4);
+    assert_eq!(table.lifetime(id(9000), start).unwrap().remaining, 11);
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn owners_take_turns_with_their_expired_leases() {
     table.demote(after(start, 3));
     assert_eq!(table.next_expired(), None);
     table.resume(after(start, 4), GRACE, owner_of);
-    assert_eq!(table.renew(id(-1), after(start, 4)), Renewal::Ending);
+    assert_eq!(table.renew(id(-1), after(start, 4)), Renewal::EndCommand);
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn a_new_lease_with_the_id_of_a_queued_one_does_not_expire() {
 }
 
 #[test]
-fn reconciling_follows_the_facts() {
+fn reconciling_follows_the_events() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
@@ -375,14 +375,17 @@ fn reconciling_follows_the_facts() {
     let gone = table.reconcile(&[(id(2), 10, 0), (id(3), 20, 0)], after(start, 5));
     assert_eq!(gone, vec![id(1)]);
     assert_eq!(
-        table.life(id(2), after(start, 5)).unwrap().remaining,
+        table.lifetime(id(2), after(start, 5)).unwrap().remaining,
         5,
         "known clocks go on"
     );
-    assert_eq!(table.life(id(3), after(start, 5)).unwrap().remaining, 20);
+    assert_eq!(
+        table.lifetime(id(3), after(start, 5)).unwrap().remaining,
+        20
+    );
     table.reconcile(&[(id(2), 10, 0), (id(3), 60, 0)], after(start, 6));
     assert_eq!(
-        table.life(id(3), after(start, 6)).unwrap().remaining,
+        table.lifetime(id(3), after(start, 6)).unwrap().remaining,
         60,
         "the id was given to another one"
     );
@@ -395,7 +398,7 @@ fn an_absurd_ttl_is_held() {
     table.grant(id(1), i64::MAX, start);
     table.grant(id(2), -5, start);
     assert_eq!(table.take_due(start), Some(id(2)));
-    assert!(table.life(id(1), start).unwrap().remaining > 1_000_000_000);
+    assert!(table.lifetime(id(1), start).unwrap().remaining > 1_000_000_000);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use configuration::set::ConfigSet;
 use recipes::config::Item;
 
 use crate::problem::documents::Violation;
-use crate::problem::{ProblemExtensions, Kind, Problem};
+use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::state::Rest;
 
@@ -39,8 +39,10 @@ pub(crate) async fn check_flags(
         "a flag of {}/{} is invalid at {pointer}: {detail}",
         set.app, set.env
     );
-    Err(Problem::new(Kind::InvalidFlag, detail).with(ProblemExtensions {
-        errors: Some(errors),
-        ..ProblemExtensions::default()
-    }))
+    Err(
+        Problem::new(Kind::InvalidFlag, detail).with(ProblemExtensions {
+            errors: Some(errors),
+            ..ProblemExtensions::default()
+        }),
+    )
 }

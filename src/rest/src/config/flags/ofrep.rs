@@ -51,8 +51,12 @@ pub(crate) struct EvaluationRequest {
 #[serde(rename_all = "camelCase")]
 #[schema(example = json!({
     "flags": [{"key": "new-checkout", "value": true, "variant": "on", "reason": "STATIC"}],
-    "eventStreams": [{"type": "sse",
-        "endpoint": {"requestUri": "/v1/configs/shop/prod/ofrep/v1/events?cursor=cdf818194e3a8c32.18423"}}]
+    "eventStreams": [{
+        "type": "sse",
+        "endpoint": {
+            "requestUri": "/v1/configs/shop/prod/ofrep/v1/events?cursor=cdf818194e3a8c32.18423"
+        }
+    }]
 }))]
 pub(crate) struct BulkEvaluation {
     /// All flags, by key.
@@ -73,7 +77,12 @@ pub(crate) enum EvaluatedFlag {
 
 /// The value of an evaluated flag (OpenFeature Remote Evaluation Protocol).
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
-#[schema(example = json!({"key": "new-checkout", "value": true, "variant": "on", "reason": "STATIC"}))]
+#[schema(example = json!({
+    "key": "new-checkout",
+    "value": true,
+    "variant": "on",
+    "reason": "STATIC"
+}))]
 pub(crate) struct Evaluated {
     /// The flag.
     pub(crate) key: String,
@@ -97,7 +106,11 @@ pub(crate) struct Evaluated {
 /// The error of a flag that could not be evaluated (OpenFeature Remote Evaluation Protocol).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-#[schema(example = json!({"key": "new-checkout", "errorCode": "FLAG_NOT_FOUND", "errorDetails": "there is no such flag"}))]
+#[schema(example = json!({
+    "key": "new-checkout",
+    "errorCode": "FLAG_NOT_FOUND",
+    "errorDetails": "there is no such flag"
+}))]
 pub(crate) struct NotEvaluated {
     /// The flag.
     pub(crate) key: String,
@@ -210,10 +223,14 @@ async fn configuration(
     request_body = EvaluationRequest,
     responses(
         (status = 200, description = "The value of the flag", body = Evaluated),
-        (status = 400, description = "The item is no flag, its rule failed, or the request is invalid", content(
-            (NotEvaluated = "application/json"),
-            (ProblemDocument = "application/problem+json"),
-        )),
+        (
+            status = 400,
+            description = "The item is no flag, its rule failed, or the request is invalid",
+            content(
+                (NotEvaluated = "application/json"),
+                (ProblemDocument = "application/problem+json"),
+            )
+        ),
         (status = 404, description = "There is no such flag", body = NotEvaluated),
     )
 )]

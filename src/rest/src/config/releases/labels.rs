@@ -37,7 +37,10 @@ pub(crate) struct LabelRequest {
 /// A label.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "name": "live", "resource": "/v1/configs/shop/prod/labels/live", "version": 42, "mod_revision": 18423
+    "name": "live",
+    "resource": "/v1/configs/shop/prod/labels/live",
+    "version": 42,
+    "mod_revision": 18423
 }))]
 pub(crate) struct LabelDocument {
     /// Its name.
@@ -167,8 +170,16 @@ pub(crate) async fn show(
     params(
         SetParams,
         ("label" = String, Path, description = "The label", example = "stable"),
-        ("If-Match" = Option<String>, Header, description = "The label's ETag: only if it has not moved"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if there is no such label"),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The label's ETag: only if it has not moved"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`*`: only if there is no such label"
+        ),
         IfLock,
     ),
     request_body = LabelRequest,
@@ -221,7 +232,11 @@ pub(crate) async fn put(
     params(
         SetParams,
         ("label" = String, Path, description = "The label", example = "stable"),
-        ("If-Match" = Option<String>, Header, description = "The label's ETag: only if it has not moved"),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The label's ETag: only if it has not moved"
+        ),
         IfLock,
     ),
     responses(

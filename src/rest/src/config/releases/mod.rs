@@ -40,8 +40,15 @@ use crate::state::Rest;
 /// A release that this request has made.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "version": 42, "base": 41, "message": "larger pool", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false, "label": "live", "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}], "revision": 18471
+    "version": 42,
+    "base": 41,
+    "message": "larger pool",
+    "author": "ann",
+    "released_at": "2026-12-22T09:30:00.000Z",
+    "has_schema": false,
+    "label": "live",
+    "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}],
+    "revision": 18471
 }))]
 pub(crate) struct ReleasedDocument {
     /// The release.
@@ -59,8 +66,14 @@ pub(crate) struct ReleasedDocument {
 /// A release.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "version": 42, "base": 41, "message": "larger pool", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false, "values": {"colour": "red", "pool.size": 50}, "revision": 18471
+    "version": 42,
+    "base": 41,
+    "message": "larger pool",
+    "author": "ann",
+    "released_at": "2026-12-22T09:30:00.000Z",
+    "has_schema": false,
+    "values": {"colour": "red", "pool.size": 50},
+    "revision": 18471
 }))]
 pub(crate) struct ReleaseDocument {
     /// The release.
@@ -102,8 +115,14 @@ pub(crate) struct ReleaseSummary {
 /// A release of a list.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "version": 42, "base": 41, "message": "larger pool", "author": "ann", "released_at": "2026-12-22T09:30:00.000Z",
-    "has_schema": false, "item_count": 2, "labels": ["live"]
+    "version": 42,
+    "base": 41,
+    "message": "larger pool",
+    "author": "ann",
+    "released_at": "2026-12-22T09:30:00.000Z",
+    "has_schema": false,
+    "item_count": 2,
+    "labels": ["live"]
 }))]
 pub(crate) struct ListedRelease {
     /// The release.
@@ -300,8 +319,12 @@ fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<
     params(
         SetParams,
         ("version" = i64, Path, description = "The release's number", example = 1),
-        ("view" = Option<String>, Query, description = "`values` returns the object of values alone, `full` adds the metadata of each \
-            item"),
+        (
+            "view" = Option<String>,
+            Query,
+            description = "`values` returns the object of values alone, `full` adds the metadata \
+                of each item"
+        ),
     ),
     responses(
         (status = 200, description = "The release", body = ReleaseDocument),
@@ -357,7 +380,11 @@ pub(crate) async fn show(
     params(
         SetParams,
         ("version" = i64, Path, description = "The release", example = 1),
-        ("against" = Option<i64>, Query, description = "The other release; the default is `base`, the one that was live before"),
+        (
+            "against" = Option<i64>,
+            Query,
+            description = "The other release; the default is `base`, the one that was live before"
+        ),
     ),
     responses(
         (status = 200, description = "A JSON Patch of the object of items", body = JsonPatch,

@@ -107,7 +107,10 @@ fn live() -> Option<String> {
 /// The result of a dry run.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "valid": true, "base": 41, "unchanged": false, "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}]
+    "valid": true,
+    "base": 41,
+    "unchanged": false,
+    "changes": [{"op": "replace", "path": "/pool.size", "old": 40, "value": 50}]
 }))]
 pub(crate) struct DryRun {
     /// Always true: an invalid release is a problem.
@@ -304,17 +307,38 @@ impl ReleaseRequest {
     tag = "configuration",
     params(
         SetParams,
-        ("dry_run" = Option<bool>, Query, description = "`true`: checks and compares the release, but does not publish it"),
-        ("If-Match" = Option<String>, Header, description = "The version of the newest release in quotes: only if there is no newer one"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if there is no release yet"),
+        (
+            "dry_run" = Option<bool>,
+            Query,
+            description = "`true`: checks and compares the release, but does not publish it"
+        ),
+        (
+            "If-Match" = Option<String>,
+            Header,
+            description = "The version of the newest release in quotes: only if there is no newer \
+                one"
+        ),
+        (
+            "If-None-Match" = Option<String>,
+            Header,
+            description = "`*`: only if there is no release yet"
+        ),
         IfLock, IdempotencyKey,
     ),
     request_body = ReleaseRequest,
     responses(
         (status = 201, description = "Released", body = ReleasedDocument, headers(
-            ("Location" = String, description = "The release"), ("ETag" = String, description = "Its version in quotes"))),
-        (status = 200, description = "With `dry_run`: the changes that clients would get", body = DryRun),
-        (status = 404, description = "`config-not-found`: the release in `rollback_to` does not exist"),
+            ("Location" = String, description = "The release"),
+            ("ETag" = String, description = "Its version in quotes"))),
+        (
+            status = 200,
+            description = "With `dry_run`: the changes that clients would get",
+            body = DryRun
+        ),
+        (
+            status = 404,
+            description = "`config-not-found`: the release in `rollback_to` does not exist"
+        ),
         (status = 409, description = "`rollout-active`, `draft-changed` or `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
         (status = 422, description = "`schema-violation` or `invalid-flag`, with `errors`"),
@@ -436,7 +460,7 @@ async fn stored_response(
         Some((revision, Outcome::Publish(PublishOutcome::Published { version }))) => {
             Ok(Some((revision, version)))
         }
-        // Another client has overwritten the stored answer.
+        // Another client has overwritten the stored response.
         Some(_) => Err(Problem::of_write(node::Error::KeyReused)),
     }
 }
@@ -509,8 +533,9 @@ async fn check(
 /// The problem of a release with more changes than a draft can lose at once.
 fn too_many_changes() -> Problem {
     let detail = format!(
-        "a release with \"rollout\", \"publish_at\" or \"rollback_to\" changes at most {REVERTED_MAX} items; publish the \
-         changes in parts, or move the label with PUT …/labels/{{label}}"
+        "a release with \"rollout\", \"publish_at\" or \"rollback_to\" changes at most \
+         {REVERTED_MAX} items; publish the changes in parts, or move the label with PUT \
+         …/labels/{{label}}"
     );
     Problem::new(Kind::ConfigTooLarge, detail)
 }

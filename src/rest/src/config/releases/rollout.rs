@@ -92,10 +92,20 @@ pub(crate) enum FailurePolicy {
 /// The state of a rollout.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
-    "version": 42, "label": "live", "base": 41, "state": "running", "step": 1, "baking": true, "selected": 2, "applied": 2, "failed": 0,
+    "version": 42,
+    "label": "live",
+    "base": 41,
+    "state": "running",
+    "step": 1,
+    "baking": true,
+    "selected": 2,
+    "applied": 2,
+    "failed": 0,
     "ignored_failures": 0,
-    "steps": [{"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m", "max_failures": 0},
-        {"percent": 100, "min_acks": 10, "max_failures": 1}],
+    "steps": [
+        {"selector": {"zone": "a"}, "min_acks": 2, "bake": "10m", "max_failures": 0},
+        {"percent": 100, "min_acks": 10, "max_failures": 1}
+    ],
     "on_failure": "rollback"
 }))]
 pub(crate) struct RolloutDocument {
@@ -347,14 +357,21 @@ macro_rules! control {
             tag = "configuration",
             params(
                 SetParams,
-                ("version" = Option<i64>, Query, description = "Only if the rollout is of this release"),
+                (
+                    "version" = Option<i64>,
+                    Query,
+                    description = "Only if the rollout is of this release"
+                ),
                 IfLock, IdempotencyKey,
             ),
             responses(
                 (status = 200, description = "The rollout", body = RolloutDocument),
                 (status = 404, description = "`config-not-found`"),
                 (status = 409, description = "`rollout-ended`"),
-                (status = 412, description = "`version-conflict`: the rollout is of another release"),
+                (
+                    status = 412,
+                    description = "`version-conflict`: the rollout is of another release"
+                ),
             )
         )]
         pub(crate) async fn $name(

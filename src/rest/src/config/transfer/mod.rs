@@ -73,10 +73,11 @@ pub(crate) struct ImportedSet {
         ("app" = Option<String>, Query, description = "Only sets of this application"),
         ("env" = Option<String>, Query, description = "Only sets of this environment"),
     ),
-    responses((status = 200, description = "The drafts, in the format that `Accept` names; JSON by default", content(
-        (Transfer = "application/json"),
-        (String = "application/yaml"),
-    )))
+    responses((
+        status = 200,
+        description = "The drafts, in the format that `Accept` names; JSON by default",
+        content((Transfer = "application/json"), (String = "application/yaml"),)
+    ))
 )]
 pub(crate) async fn export(
     State(rest): State<Rest>,
@@ -108,8 +109,8 @@ pub(crate) async fn export(
             let Draft { content, .. } = Draft::read(&rest, &caller, &set).await?;
             let set_bytes = total.add_set(&content);
             if total.is_too_large() {
-                let detail = "an export has at most 32 MiB, and 256 MiB when its JSON is parsed; export the applications one by \
-                    one, with the parameter app";
+                let detail = "an export has at most 32 MiB, and 256 MiB when its JSON is parsed; \
+                    export the applications one by one, with the parameter app";
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
             let convert = || TransferredSet::of(set, &content);
@@ -136,8 +137,12 @@ pub(crate) async fn export(
     operation_id = "importConfigs",
     tag = "configuration",
     params(
-        ("mode" = Option<String>, Query, description = "`merge`, which is the default, keeps items that the import does not have; \
-            `replace` deletes them"),
+        (
+            "mode" = Option<String>,
+            Query,
+            description = "`merge`, which is the default, keeps items that the import does not \
+                have; `replace` deletes them"
+        ),
         ("dry_run" = Option<bool>, Query, description = "`true`: compares, but writes nothing"),
         IfLock, IdempotencyKey,
     ),
@@ -146,9 +151,17 @@ pub(crate) async fn export(
         (String = "application/yaml"),
     ), description = "The result of an export, or a part of it"),
     responses(
-        (status = 200, description = "The changes, or with `dry_run` those that an import would make", body = Imported),
-        (status = 409, description = "`secret-unreadable`: a secret was encrypted with another key, or for another item; or \
-            `config-too-large`: the changes are too large for one response, and the import has stopped before the set in `detail`"),
+        (
+            status = 200,
+            description = "The changes, or with `dry_run` those that an import would make",
+            body = Imported
+        ),
+        (
+            status = 409,
+            description = "`secret-unreadable`: a secret was encrypted with another key, or for \
+                another item; or `config-too-large`: the changes are too large for one response, \
+                and the import has stopped before the set in `detail`"
+        ),
         (status = 422, description = "`schema-violation`: a schema is invalid; or `invalid-flag`"),
     )
 )]
@@ -274,8 +287,8 @@ impl CheckedSet {
             total.add_changes(&present.items, &content.items);
             if total.is_too_large() {
                 let detail = format!(
-                    "the import stopped before {}/{}, because its changes are too large for one response; import the remaining \
-                     sets in parts",
+                    "the import stopped before {}/{}, because its changes are too large for one \
+                     response; import the remaining sets in parts",
                     set.app, set.env
                 );
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
@@ -289,8 +302,9 @@ impl CheckedSet {
         let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
             let detail = format!(
-                "the import would change more than {ITEMS_MAX} items of {}/{}, counting its schema as one, so the member \
-                 stopped before this set; delete its old items first, or import its items in parts with mode=merge",
+                "the import would change more than {ITEMS_MAX} items of {}/{}, counting its schema \
+                 as one, so the member stopped before this set; delete its old items first, or \
+                 import its items in parts with mode=merge",
                 set.app, set.env
             );
             return Err(Problem::new(Kind::ConfigTooLarge, detail));

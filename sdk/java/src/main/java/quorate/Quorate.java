@@ -45,7 +45,7 @@ public final class Quorate implements AutoCloseable {
 
     /** The same. Other clients see {@code meta} with the holder. If {@code wait} is null, there is no limit. */
     public Held lock(String name, Duration wait, Map<String, ?> meta) {
-        var request = Map.of("hold", UUID.randomUUID(), "keep_place", !Duration.ZERO.equals(wait), "meta", meta);
+        var request = Map.of("hold", UUID.randomUUID(), "keep_position", !Duration.ZERO.equals(wait), "meta", meta);
         return new Held(this, "locks/" + name, request).take(wait);
     }
 

@@ -1,0 +1,267 @@
+//! The baseline: a gRPC server that stores nothing. It is the baseline for the other servers,
+//! because it only has the costs that none of them can avoid.
+//!
+//! In [`Mode::Fsync`], it responds to a put after it has written a record of the same size to a
+//! preallocated file and synced it. Many puts share one sync. In [`Mode::Null`], it responds at
+//! once. It responds to a range with invented keys. It has no other methods.
+
+use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use proto::etcdserverpb::kv_server::{Kv, KvServer};
+use proto::etcdserverpb::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest,
+    TxnResponse,
+};
+use proto::mvccpb::KeyValue;
+use rustix::fs::FallocateFlags;
+use tokio::sync::{mpsc, oneshot};
+use tonic::{Request, Response, Status};
+
+/// Size of a record in bytes: a put of the load, with the overhead of a log.
+const RECORD_BYTES: usize = 320;
+/// Size of each preallocation in bytes.
+const SEGMENT_BYTES: u64 = 64 << 20;
+/// Maximum number of puts in the queue for the disk. Further calls wait until the queue has space.
+const QUEUE_PUTS: usize = 65_536;
+/// Maximum number of puts in one sync.
+const GROUP_PUTS: usize = 4_096;
+/// Maximum number of keys in the response to a range.
+const RANGE_KEYS_MAX: i64 = 1_000;
+/// Size of each value in bytes, as in the load.
+const VALUE_BYTES: usize = 256;
+
+/// Cost of a put.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub(crate) enum Mode {
+    /// None: the put is acknowledged at once.
+    Null,
+    /// An fdatasync that several puts share.
+    Fsync,
+}
+
+impl Mode {
+    /// The name that the command line takes.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Fsync => "fsync",
+        }
+    }
+}
+
+/// Threads of the runtime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+pub(crate) enum Workers {
+    /// One: cheapest on few cores.
+    #[value(name = "1")]
+    One,
+    /// Two.
+    #[value(name = "2")]
+    Two,
+}
+
+impl Workers {
+    /// The name that the command line takes.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::One => "1",
+            Self::Two => "2",
+        }
+    }
+
+    fn count(self) -> usize {
+        match self {
+            Self::One => 1,
+            Self::Two => 2,
+        }
+    }
+}
+
+/// Options of the baseline.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Address to listen on.
+    #[arg(long)]
+    listen: SocketAddr,
+    /// File that the records are written to.
+    #[arg(long)]
+    file: PathBuf,
+    /// Cost of a put.
+    #[arg(long, value_enum)]
+    mode: Mode,
+    /// Threads of the runtime.
+    #[arg(long, value_enum)]
+    workers: Workers,
+}
+
+/// Serves until the process is ended.
+///
+/// # Errors
+/// The address or the file cannot be used.
+pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    let disk = match options.mode {
+        Mode::Null => None,
+        Mode::Fsync => Some(start_disk(&options.file)?),
+    };
+    let service = KvServer::new(Baseline {
+        disk,
+        value: vec![b'v'; VALUE_BYTES].into(),
+    });
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(options.workers.count())
+        .enable_all()
+        .build()?;
+    // This is the default. It is set explicitly because Nagle's algorithm would distort all
+    // figures.
+    let server = tonic::transport::Server::builder()
+        .tcp_nodelay(true)
+        .add_service(service);
+    Ok(runtime.block_on(async move {
+        // The server runs on a worker thread and not on this one, so that one worker means one
+        // thread.
+        tokio::spawn(server.serve(options.listen)).await
+    })??)
+}
+
+/// A put that waits for the disk. The response is its revision.
+type Waiting = oneshot::Sender<i64>;
+
+/// Starts the thread that writes the file.
+fn start_disk(path: &Path) -> io::Result<mpsc::Sender<Waiting>> {
+    let file = File::create(path)?;
+    let (sender, receiver) = mpsc::channel(QUEUE_PUTS);
+    std::thread::Builder::new()
+        .name("disk".to_owned())
+        .spawn(move || {
+            if let Err(error) = write_groups(&file, receiver) {
+                give_up(&error);
+            }
+        })?;
+    Ok(sender)
+}
+
+/// Ends the process after a failed write. Otherwise the baseline would seem to be fast.
+fn give_up(error: &io::Error) {
+    eprintln!("baseline: {error}");
+    std::process::exit(1);
+}
+
+/// Writes and syncs all waiting puts as one group, acknowledges them, and continues with the next
+/// group.
+fn write_groups(file: &File, mut receiver: mpsc::Receiver<Waiting>) -> io::Result<()> {
+    let records = vec![7_u8; RECORD_BYTES * GROUP_PUTS];
+    let mut group = Vec::with_capacity(GROUP_PUTS);
+    let mut revision = 1;
+    let mut offset = 0;
+    let mut allocated = 0;
+    while receiver.blocking_recv_many(&mut group, GROUP_PUTS) > 0 {
+        let bytes = RECORD_BYTES * group.len();
+        let end = offset + bytes as u64;
+        if end > allocated {
+            rustix::fs::fallocate(file, FallocateFlags::empty(), allocated, SEGMENT_BYTES)?;
+            allocated += SEGMENT_BYTES;
+            file.sync_all()?;
+        }
+        file.write_all_at(&records[..bytes], offset)?;
+        file.sync_data()?;
+        offset = end;
+        for waiting in group.drain(..) {
+            revision += 1;
+            // If the caller has closed its connection, the response is dropped.
+            waiting.send(revision).unwrap_or(());
+        }
+    }
+    Ok(())
+}
+
+struct Baseline {
+    disk: Option<mpsc::Sender<Waiting>>,
+    value: Bytes,
+}
+
+fn header(revision: i64) -> Option<ResponseHeader> {
+    Some(ResponseHeader {
+        cluster_id: 1,
+        member_id: 2,
+        revision,
+        raft_term: 3,
+    })
+}
+
+fn gone<E>(_: E) -> Status {
+    Status::unavailable("the disk thread has ended")
+}
+
+#[tonic::async_trait]
+impl Kv for Baseline {
+    type RangeStreamStream = tokio_stream::Empty<Result<RangeStreamResponse, Status>>;
+
+    async fn range(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<RangeResponse>, Status> {
+        let RangeRequest { key, limit, .. } = request.into_inner();
+        let pair = KeyValue {
+            key,
+            value: self.value.clone(),
+            create_revision: 4,
+            mod_revision: 5,
+            version: 1,
+            ..KeyValue::default()
+        };
+        let count = limit.clamp(1, RANGE_KEYS_MAX);
+        let kvs = vec![pair; usize::try_from(count).unwrap_or(1)];
+        Ok(Response::new(RangeResponse {
+            header: header(100),
+            kvs,
+            more: false,
+            count,
+        }))
+    }
+
+    async fn put(&self, _request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let revision = match &self.disk {
+            None => 1,
+            Some(disk) => {
+                let (sender, receiver) = oneshot::channel();
+                disk.send(sender).await.map_err(gone)?;
+                receiver.await.map_err(gone)?
+            }
+        };
+        Ok(Response::new(PutResponse {
+            header: header(revision),
+            prev_kv: None,
+        }))
+    }
+
+    async fn range_stream(
+        &self,
+        _: Request<RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+        Err(Status::unimplemented("the baseline has only put and range"))
+    }
+
+    async fn delete_range(
+        &self,
+        _: Request<DeleteRangeRequest>,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        Err(Status::unimplemented("the baseline has only put and range"))
+    }
+
+    async fn txn(&self, _: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        Err(Status::unimplemented("the baseline has only put and range"))
+    }
+
+    async fn compact(
+        &self,
+        _: Request<CompactionRequest>,
+    ) -> Result<Response<CompactionResponse>, Status> {
+        Err(Status::unimplemented("the baseline has only put and range"))
+    }
+}

@@ -1,0 +1,129 @@
+//! Translates gRPC responses to HTTP.
+
+use std::task::Poll;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::{Buf, Bytes};
+use futures::stream::{self, Stream, StreamExt};
+use http::StatusCode;
+use http_body::Body as HttpBody;
+use tonic::codec::{DecodeBuf, Decoder};
+use tonic::{Code, Status, Streaming};
+
+use crate::gateway::error;
+use crate::gateway::routes::{Responses, Route};
+use crate::gateway::sender::Sender;
+use crate::gateway::text::{line, text};
+use crate::large_messages::LargeMessages;
+
+/// The metadata that etcd's gateway returns.
+const METADATA: [(&str, &str); 2] = [
+    ("content-type", "application/json"),
+    ("grpc-metadata-content-type", "application/grpc"),
+];
+
+/// A part of a response.
+enum Part {
+    Message(Bytes),
+    /// Large messages, which are translated already.
+    Lines(Bytes),
+}
+
+/// Translates the response of `route`.
+///
+/// # Errors
+///
+/// The status of a failed call. A stream that has begun has it in its last line.
+pub(super) async fn translate<B>(
+    route: &Route,
+    response: http::Response<B>,
+    sender: Sender,
+) -> Result<Response, Status>
+where
+    B: HttpBody<Data = Bytes, Error = Status> + Send + 'static,
+{
+    let (head, body) = response.into_parts();
+    if let Some(status) =
+        Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok)
+    {
+        return Err(status);
+    }
+    let mut parts = parts(
+        Box::pin(messages(body)),
+        head.extensions.get::<LargeMessages>().cloned(),
+    );
+    match (route.responses, parts.next().await) {
+        (_, Some(Err(status))) => Err(status),
+        (Responses::One, Some(Ok(Part::Message(message)))) => {
+            // After a single message, only the status may follow.
+            match parts.next().await {
+                Some(Err(status)) => Err(status),
+                Some(Ok(_)) => Err(Status::internal("there is more than one response")),
+                None => Ok((
+                    METADATA,
+                    text(route.output.clone(), message, "", "", sender.pace()).await?,
+                )
+                    .into_response()),
+            }
+        }
+        (Responses::One, _) => Err(Status::internal("there is no response")),
+        (Responses::Stream, None) => Ok((METADATA, Body::empty()).into_response()),
+        (Responses::Stream, Some(first)) => {
+            let output = route.output.clone();
+            let lines = stream::iter([first]).chain(parts).then(move |part| {
+                let output = output.clone();
+                let sender = sender.clone();
+                async move {
+                    let line = match part {
+                        Ok(Part::Message(message)) => line(output, message, sender.pace()).await,
+                        Ok(Part::Lines(lines)) => Ok(lines),
+                        Err(status) => Err(status),
+                    };
+                    Ok::<_, std::convert::Infallible>(
+                        line.unwrap_or_else(|status| error::last_line(&status)),
+                    )
+                }
+            });
+            Ok((METADATA, Body::from_stream(lines)).into_response())
+        }
+    }
+}
+
+/// The small and the large messages of a response, in their order.
+fn parts(
+    mut messages: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin,
+    large: Option<LargeMessages>,
+) -> impl Stream<Item = Result<Part, Status>> + Send + Unpin {
+    stream::poll_fn(move |cx| match messages.poll_next_unpin(cx) {
+        Poll::Ready(message) => Poll::Ready(message.map(|message| message.map(Part::Message))),
+        Poll::Pending => match large.as_ref().and_then(LargeMessages::take) {
+            Some(lines) => Poll::Ready(Some(Ok(Part::Lines(lines)))),
+            None => Poll::Pending,
+        },
+    })
+}
+
+/// The messages in a gRPC body. Ends with the status if the call has failed.
+fn messages<B>(body: B) -> impl Stream<Item = Result<Bytes, Status>> + Send
+where
+    B: HttpBody<Data = Bytes, Error = Status> + Send + 'static,
+{
+    // The services limit their messages.
+    let reading = Streaming::new_response(Undecoded, body, StatusCode::OK, None, Some(usize::MAX));
+    stream::try_unfold(reading, |mut reading| async {
+        Ok(reading.message().await?.map(|message| (message, reading)))
+    })
+}
+
+/// Leaves messages as they are.
+struct Undecoded;
+
+impl Decoder for Undecoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(message.copy_to_bytes(message.remaining())))
+    }
+}

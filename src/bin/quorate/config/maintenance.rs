@@ -1,0 +1,105 @@
+//! Flags of the store's quota, and of the comparison of data between members.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use model::go_duration;
+use node::{MaintenanceConfig, QUOTA_BYTES};
+
+use crate::config::go_flags;
+
+/// Flags of the store's quota, and of the comparison of data between members.
+#[derive(Clone, Debug, Args)]
+pub(super) struct MaintenanceFlags {
+    /// Maximum size of live keys and values, in bytes; their old versions may take twice that. 0: 2
+    /// GiB, negative: unlimited
+    #[arg(
+        long,
+        env = "ETCD_QUOTA_BACKEND_BYTES",
+        allow_negative_numbers = true,
+        default_value_t = 0
+    )]
+    quota_backend_bytes: i64,
+    /// Ends the quota's alarm when there is space again
+    #[arg(long, env = "QUORATE_QUOTA_AUTO_DISARM", default_value_t = true)]
+    quota_auto_disarm: bool,
+    /// Interval at which the leader compares the data of all members. 0: never
+    #[arg(
+        long,
+        alias = "experimental-corrupt-check-time",
+        env = "ETCD_CORRUPT_CHECK_TIME",
+        default_value = "0s"
+    )]
+    corrupt_check_time: String,
+    /// Compares this member's data with that of the others before it serves clients
+    #[arg(
+        long,
+        alias = "experimental-initial-corrupt-check",
+        env = "ETCD_INITIAL_CORRUPT_CHECK"
+    )]
+    initial_corrupt_check: bool,
+    /// Compares the data of all members every hour, unless --corrupt-check-time gives an interval
+    #[arg(
+        long,
+        alias = "experimental-compact-hash-check-enabled",
+        env = "ETCD_COMPACT_HASH_CHECK_ENABLED"
+    )]
+    compact_hash_check_enabled: bool,
+    /// etcd's feature gates as NAME=true,...: InitialCorruptCheck and CompactHashCheck set the
+    /// flags of these names, all others have no effect
+    #[arg(long, env = "ETCD_FEATURE_GATES", value_delimiter = ',')]
+    feature_gates: Vec<String>,
+}
+
+/// Interval of the comparison if it is turned on without one.
+const CORRUPT_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+
+impl MaintenanceFlags {
+    /// Returns the settings.
+    ///
+    /// # Errors
+    ///
+    /// One sentence with the flag and its defect.
+    pub(super) fn maintenance(&self) -> Result<MaintenanceConfig> {
+        let quota_bytes = match self.quota_backend_bytes {
+            0 => Some(QUOTA_BYTES),
+            bytes => u64::try_from(bytes).ok(),
+        };
+        let every = go_duration(&self.corrupt_check_time).context("--corrupt-check-time")?;
+        let corrupt_check_interval = if every > Duration::ZERO {
+            Some(every)
+        } else {
+            (self.compact_hash_check_enabled || self.opens("CompactHashCheck")?)
+                .then_some(CORRUPT_CHECK_INTERVAL)
+        };
+        Ok(MaintenanceConfig {
+            quota_bytes,
+            frees_quota_alarm: self.quota_auto_disarm,
+            corrupt_check_interval,
+            checks_at_start: self.initial_corrupt_check || self.opens("InitialCorruptCheck")?,
+        })
+    }
+
+    /// Whether a feature gate is set to true.
+    fn opens(&self, gate: &str) -> Result<bool> {
+        let mut is_open = false;
+        for setting in self
+            .feature_gates
+            .iter()
+            .filter(|setting| !setting.is_empty())
+        {
+            let (name, value) = setting.split_once('=').with_context(|| {
+                format!("--feature-gates: {setting:?} is not NAME=true or NAME=false")
+            })?;
+            let value = go_flags::switch(value).parse();
+            let value = value.with_context(|| {
+                format!("--feature-gates: {setting:?} is neither true nor false")
+            })?;
+            if name == gate {
+                is_open = value;
+            }
+        }
+        Ok(is_open)
+    }
+}

@@ -1,0 +1,151 @@
+//! Requests about leases that only the leader can serve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{LeaseId, LogIndex, MemberId};
+use proto::quoratepb as pb;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use crate::handle::Handle;
+use crate::leader::keepalives::Keepalive;
+use crate::leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
+use crate::own_task::send_to_shared;
+use crate::peers::time_left;
+
+/// Interval at which leases are renewed again while the response waits for committed entries to be
+/// applied.
+const RENEW_EVERY: Duration = Duration::from_millis(500);
+
+impl Handle {
+    /// Sets the lease source for leases when this member leads. Until then it responds to other
+    /// members that it does not lead.
+    ///
+    /// # Panics
+    ///
+    /// When called twice.
+    pub fn serve_leases(&self, source: Arc<dyn LeaseSource>) {
+        assert!(self.lease_source.set(source).is_ok(), "one lease keeper");
+    }
+
+    /// Asks `leader` for the remaining time of leases; none for each that does not exist. For
+    /// `checked_at` see [`LeaseSource`].
+    ///
+    /// # Errors
+    ///
+    /// [`NotLeading`]: the member does not lead, or did not respond in time.
+    pub async fn lease_lifetimes(
+        &self,
+        leader: MemberId,
+        ids: Vec<LeaseId>,
+        checked_at: LogIndex,
+        deadline: Instant,
+    ) -> Result<Vec<Option<pb::LeaseLifetime>>, NotLeading> {
+        use pb::lease_lifetime_response::Outcome;
+        let peer = self.peers.to(leader.get()).ok_or(NotLeading)?;
+        let header = Some(self.peers.header(leader.get()));
+        let ids = ids.into_iter().map(LeaseId::get).collect();
+        let request = pb::LeaseLifetimeRequest {
+            header,
+            ids,
+            checked_at: Some(checked_at.get()),
+        };
+        let reply = peer.lease_lifetime(request, time_left(deadline)).await;
+        match reply.ok().and_then(|response| response.outcome) {
+            Some(Outcome::Lifetimes(pb::LeaseLifetimes { lifetimes })) => Ok(lifetimes
+                .into_iter()
+                .map(|lifetime| Some(lifetime).filter(|lifetime| lifetime.granted_ttl > 0))
+                .collect()),
+            Some(Outcome::NotLeader(_)) | None => Err(NotLeading),
+        }
+    }
+
+    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not
+    /// exist. With [`checked_at`](LeaseSource), this member has caught up, and has then checked
+    /// the rights of the client.
+    ///
+    /// # Errors
+    ///
+    /// [`NotLeading`]: the member does not lead, or did not respond in time. It also refuses an
+    /// unchecked keepalive while authentication is on. A retry is safe.
+    pub async fn renew_lease(
+        &self,
+        leader: MemberId,
+        id: LeaseId,
+        checked_at: Option<LogIndex>,
+        deadline: Instant,
+    ) -> KeepaliveResult {
+        let (reply, response) = oneshot::channel();
+        let keepalive = Keepalive {
+            leader,
+            id,
+            checked_at,
+            deadline,
+            reply,
+        };
+        send_to_shared(&self.keepalives, keepalive)
+            .await
+            .map_err(|_stopped| NotLeading)?;
+        response.await.unwrap_or(Err(NotLeading))
+    }
+
+    /// Asks the lease source of this member, if it leads. The response is as fresh as a
+    /// linearizable read: a quorum confirms the leadership first. Then the response counts only if
+    /// the lease source gives it after this member has applied all entries committed before.
+    /// Otherwise it could miss a lease that was just granted or revoked through a faster follower.
+    ///
+    /// The lease source is also asked before that, because a lease must not expire while its leader
+    /// waits for a slow disk.
+    ///
+    /// If an election timeout passes after the quorum's response, this method asks both again,
+    /// because another member may lead by then. A new leader gives each lease its TTL and an
+    /// election timeout, counted from the beginning of its term; a later renewal here would promise
+    /// more.
+    ///
+    /// # Errors
+    ///
+    /// [`NotLeading`] when no quorum responds within an election timeout; errors of `request`.
+    ///
+    /// # Cancel safety
+    ///
+    /// A dropped future may have renewed leases, and nothing else. It waits as long as the state
+    /// needs to apply the entries.
+    pub async fn query_as_leader<T, E: From<NotLeading>, F>(
+        &self,
+        request: impl Fn() -> F,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("renewal on a stale leader") {
+            return request().await;
+        }
+        let (mut requested_at, index) = self.confirm_leadership().await?;
+        while timeout(RENEW_EVERY, self.applied.watermark.reached(index))
+            .await
+            .is_err()
+        {
+            request().await?;
+        }
+        loop {
+            let reply = request().await?;
+            if requested_at.elapsed() < self.config.election_timeout {
+                return Ok(reply);
+            }
+            (requested_at, _) = self.confirm_leadership().await?;
+        }
+    }
+
+    /// Lets a quorum confirm that this member leads. Returns the time of the request, and the
+    /// index for which reads must wait.
+    async fn confirm_leadership(&self) -> Result<(Instant, u64), NotLeading> {
+        let requested_at = Instant::now();
+        let index = self
+            .confirmed_index(requested_at + self.config.election_timeout)
+            .await
+            .map_err(|_unconfirmed| NotLeading)?;
+        Ok((requested_at, index))
+    }
+}

@@ -1,0 +1,27 @@
+//! Access tokens of external issuers (RFC 9068): the trusted issuers, their keys, and the checks of
+//! a token.
+//!
+//! A token is accepted only if an issuer in the settings has signed it with one of its present keys
+//! and an allowed algorithm, and if it is for this service and valid now (RFC 8725). Keys that a
+//! token names itself are ignored. Keys are read when they are needed, and kept while their issuer
+//! is unreachable. Without keys, no token is accepted.
+//!
+//! The meaning of scopes and key scopes belongs to the crate `api`.
+
+mod settings;
+
+mod token;
+mod verifier;
+
+mod key_cache;
+mod key_set;
+
+mod fetch;
+mod key_source;
+
+#[cfg(test)]
+mod tests;
+
+pub use settings::{Settings, SettingsError};
+pub use token::{AccessToken, KeyScope, Refusal, Withdrawal};
+pub use verifier::Issuers;

@@ -1,0 +1,178 @@
+//! Settings of the trusted issuers: a file with a list, in YAML or JSON.
+
+use std::path::{Path, PathBuf};
+
+use crate::{Algorithm, AlgorithmFamily};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use thiserror::Error;
+
+use crate::issuers::fetch::Url;
+
+/// Longest name of an issuer in bytes. It is a part of the names of its subjects.
+const ISSUER_BYTES_MAX: usize = 256;
+
+/// Maximum number of issuers.
+const ISSUERS_MAX: usize = 64;
+
+/// The accepted algorithms unless an issuer's settings name others: signatures by key pairs without
+/// known weaknesses.
+const ALGORITHMS: [Algorithm; 4] = [
+    Algorithm::ES256,
+    Algorithm::EdDSA,
+    Algorithm::RS256,
+    Algorithm::PS256,
+];
+
+/// A trusted issuer, and the rules for its tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Settings {
+    /// Name of the issuer, exactly as in the claim `iss` of its tokens.
+    pub issuer: String,
+    /// Accepted values of `aud`: at least one.
+    pub audiences: Vec<String>,
+    /// Accepted algorithms of its signatures.
+    #[serde(default = "default_algorithms")]
+    pub algorithms: Vec<Algorithm>,
+    /// File with its keys (JWKS). It is read again when it changes.
+    pub jwks_file: Option<PathBuf>,
+    /// URL of its keys. Without a URL and a file, OpenID Connect's discovery finds them.
+    pub jwks_url: Option<String>,
+    /// File with the CAs that are trusted for this URL (PEM). Without it, those of this
+    /// machine are trusted.
+    pub ca_file: Option<PathBuf>,
+    /// Whether tokens are accepted that are not marked as access tokens (`typ` other than
+    /// `at+jwt`).
+    #[serde(default)]
+    pub plain_jwt: bool,
+    /// The only namespaces for its tokens. Empty for all, if the file omits the field. A token
+    /// without a namespace gets the first one.
+    #[serde(default, deserialize_with = "not_empty")]
+    pub namespaces: Vec<String>,
+    /// Whether its tokens may name raw key prefixes in `coord`. Such a prefix can include any
+    /// namespace, also one that `namespaces` does not list.
+    #[serde(default)]
+    pub raw_keys: bool,
+}
+
+/// Reads the list of namespaces. It refuses an empty list, because its author can mean none or all.
+fn not_empty<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<String>, D::Error> {
+    let namespaces = Vec::deserialize(field)?;
+    if namespaces.is_empty() {
+        return Err(D::Error::custom(
+            "namespaces: list at least one, or omit the field to allow all",
+        ));
+    }
+    Ok(namespaces)
+}
+
+/// Unusable file of issuers.
+#[derive(Debug, Error)]
+pub enum SettingsError {
+    /// The file cannot be read.
+    #[error("cannot read {path}: {source}", path = path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The operating system's error.
+        source: std::io::Error,
+    },
+    /// The file is not a list of issuers.
+    #[error("{path} is no list of issuers: {reason}", path = path.display())]
+    Form {
+        /// The file.
+        path: PathBuf,
+        /// The defect.
+        reason: String,
+    },
+    /// The settings of an issuer are invalid.
+    #[error("issuer {issuer:?}: {reason}")]
+    Issuer {
+        /// Name of the issuer.
+        issuer: String,
+        /// The defect.
+        reason: String,
+    },
+}
+
+impl Settings {
+    /// Reads the issuers in a file.
+    ///
+    /// # Errors
+    ///
+    /// [`SettingsError`] with the defect and the issuer.
+    pub fn read(path: &Path) -> Result<Vec<Self>, SettingsError> {
+        let text = std::fs::read_to_string(path).map_err(|source| SettingsError::File {
+            path: path.to_owned(),
+            source,
+        })?;
+        let form = |reason| SettingsError::Form {
+            path: path.to_owned(),
+            reason,
+        };
+        let issuers: Vec<Self> =
+            serde_saphyr::from_str(&text).map_err(|error| form(error.to_string()))?;
+        if issuers.is_empty() || issuers.len() > ISSUERS_MAX {
+            return Err(form(format!("it has to name 1 to {ISSUERS_MAX}")));
+        }
+        for (at, issuer) in issuers.iter().enumerate() {
+            let is_twice = issuers[..at]
+                .iter()
+                .any(|other| other.issuer == issuer.issuer);
+            let checked = if is_twice {
+                Err("it is there twice".to_owned())
+            } else {
+                issuer.check()
+            };
+            checked.map_err(|reason| SettingsError::Issuer {
+                issuer: issuer.issuer.clone(),
+                reason,
+            })?;
+        }
+        Ok(issuers)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.issuer.is_empty()
+            || self.issuer.len() > ISSUER_BYTES_MAX
+            || self.issuer.contains('#')
+        {
+            return Err(format!(
+                "its name has 1 to {ISSUER_BYTES_MAX} bytes and no '#'"
+            ));
+        }
+        if self.audiences.is_empty() || self.audiences.iter().any(String::is_empty) {
+            return Err("audiences: list the names of this service in its tokens".to_owned());
+        }
+        if self.algorithms.is_empty() {
+            return Err("algorithms: there is none".to_owned());
+        }
+        if self
+            .algorithms
+            .iter()
+            .any(|algorithm| algorithm.family() == AlgorithmFamily::Hmac)
+        {
+            return Err(
+                "algorithms: those with a shared secret (HS…) are not for public keys".to_owned(),
+            );
+        }
+        match (&self.jwks_file, &self.jwks_url) {
+            (Some(_), Some(_)) => Err("give either jwks_file or jwks_url".to_owned()),
+            (Some(_), None) if self.ca_file.is_some() => {
+                Err("ca_file is of no use with jwks_file".to_owned())
+            }
+            (Some(_), None) => Ok(()),
+            (None, Some(url)) => Url::parse(url)
+                .map(drop)
+                .map_err(|reason| format!("jwks_url: {reason}")),
+            (None, None) => Url::parse(&self.issuer).map(drop).map_err(|reason| {
+                format!("no jwks_file, no jwks_url, and not to be discovered: {reason}")
+            }),
+        }
+    }
+}
+
+fn default_algorithms() -> Vec<Algorithm> {
+    ALGORITHMS.to_vec()
+}

@@ -1,0 +1,324 @@
+//! Tests of the keys of issuers: first reads, new keys, and keys of an unreachable issuer.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::Algorithm;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use serde_json::json;
+use testkit::Edits;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use super::issuer::{Key, claims, claims_with, document, settings, trusting, verifier, verify};
+use crate::issuers::key_set::KeySet;
+use crate::issuers::{AccessToken, Issuers, Refusal, Settings};
+
+/// Web server of an issuer, on a free port: its pages by path, and the requested paths.
+struct Web {
+    url: String,
+    pages: Arc<Mutex<Vec<(String, String)>>>,
+    requests: Arc<Mutex<Vec<String>>>,
+    _serving: JoinSet<()>,
+}
+
+impl Web {
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let pages = Arc::<Mutex<Vec<(String, String)>>>::default();
+        let request = Arc::<Mutex<Vec<String>>>::default();
+        let known = Arc::clone(&pages);
+        let recorded = Arc::clone(&request);
+        let response = move |request: Request<Incoming>| {
+            let path = request.uri().path().to_owned();
+            recorded.lock().push(path.clone());
+            let page = known
+                .lock()
+                .iter()
+                .find(|(at, _)| *at == path)
+                .map(|(_, text)| text.clone());
+            let status = if page.is_some() {
+                StatusCode::OK
+            } else {
+                StatusCode::NOT_FOUND
+            };
+            let response = Response::builder()
+                .status(status)
+                .body(Full::new(Bytes::from(page.unwrap_or_default())));
+            std::future::ready(response)
+        };
+        let mut serving = JoinSet::new();
+        serving.spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let served = hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service_fn(response.clone()));
+                // The end of a client's connection does not matter to the issuer.
+                let _ = served.await;
+            }
+        });
+        Self {
+            url,
+            pages,
+            requests: request,
+            _serving: serving,
+        }
+    }
+
+    fn show(&self, path: &str, text: String) {
+        let mut pages = self.pages.lock();
+        pages.retain(|(at, _)| at != path);
+        pages.push((path.to_owned(), text));
+    }
+
+    fn requests(&self) -> usize {
+        self.requests.lock().len()
+    }
+}
+
+/// Advances the clock at once, and lets it run again. A stopped clock would jump ahead while a task
+/// waits for the network.
+async fn pass(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+fn at(url: String) -> Settings {
+    Settings {
+        jwks_file: None,
+        jwks_url: Some(url),
+        ..settings("unused".into())
+    }
+}
+
+#[tokio::test]
+async fn keys_are_discovered() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuer = format!("{}/tenant", web.url);
+    let discovery = json!({"issuer": issuer, "jwks_uri": format!("{}/keys", web.url)});
+    web.show(
+        "/tenant/.well-known/openid-configuration",
+        discovery.to_string(),
+    );
+    web.show("/keys", document(&[&key]));
+    let settings = Settings {
+        issuer: issuer.clone(),
+        jwks_file: None,
+        ..settings("unused".into())
+    };
+    let issuers = trusting(settings.clone());
+    let token = key.sign(&claims_with(&json!({"iss": issuer})));
+    assert!(verify(&issuers, &token).await.is_ok());
+    let imposed =
+        json!({"issuer": "https://other.example", "jwks_uri": format!("{}/keys", web.url)});
+    web.show(
+        "/tenant/.well-known/openid-configuration",
+        imposed.to_string(),
+    );
+    assert_eq!(
+        verify(&trusting(settings), &token).await,
+        Err(Refusal::UnknownKey),
+        "the document is another issuer's"
+    );
+}
+
+/// A new key is fetched on first use, and invented key ids cannot make this service flood the
+/// issuer.
+#[tokio::test]
+async fn unknown_keys_cause_few_requests() {
+    let web = Web::start().await;
+    let old = Key::new("old", Algorithm::ES256);
+    let new = Key::new("new", Algorithm::ES256);
+    web.show("/keys", document(&[&old]));
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    let begun = tokio::time::Instant::now();
+    assert!(verify(&issuers, &old.sign(&claims())).await.is_ok());
+    for _ in 0..20 {
+        assert_eq!(
+            verify(&issuers, &new.sign(&claims())).await,
+            Err(Refusal::UnknownKey)
+        );
+    }
+    assert!(
+        web.requests() as u64 <= 1 + begun.elapsed().as_secs(),
+        "at most one request each second"
+    );
+    web.show("/keys", document(&[&old, &new]));
+    pass(Duration::from_secs(1)).await;
+    assert!(
+        verify(&issuers, &new.sign(&claims())).await.is_ok(),
+        "forged tokens delay a new key for at most a second"
+    );
+}
+
+#[tokio::test]
+async fn an_issuer_can_withdraw_its_last_key() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    web.show("/keys", document(&[&key]));
+    assert!(verify(&issuers, &key.sign(&claims())).await.is_ok());
+    web.show("/keys", document(&[]));
+    pass(Duration::from_secs(31)).await;
+    // A token with an unknown key waits until the keys are read again.
+    for key in [Key::new("b", Algorithm::ES256), key] {
+        assert_eq!(
+            verify(&issuers, &key.sign(&claims())).await,
+            Err(Refusal::UnknownKey)
+        );
+    }
+}
+
+#[tokio::test]
+async fn keys_are_read_again_without_a_request() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    web.show("/keys", document(&[&key]));
+    assert!(verify(&issuers, &key.sign(&claims())).await.is_ok());
+    pass(Duration::from_secs(301)).await;
+    let read_again = async {
+        while web.requests() < 2 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), read_again)
+        .await
+        .expect("a second read");
+}
+
+#[tokio::test]
+async fn keys_stay_valid_while_their_issuer_is_unreachable() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    assert_eq!(
+        verify(&issuers, &key.sign(&claims())).await,
+        Err(Refusal::UnknownKey),
+        "no keys, no token"
+    );
+    web.show("/keys", document(&[&key]));
+    pass(Duration::from_secs(31)).await;
+    assert!(verify(&issuers, &key.sign(&claims())).await.is_ok());
+    for broken in ["no document", "{}", &"x".repeat(300 * 1024)] {
+        web.show("/keys", broken.to_owned());
+        let before = web.requests();
+        pass(Duration::from_secs(301)).await;
+        assert!(
+            verify(&issuers, &key.sign(&claims_with(&json!({"jti": before}))))
+                .await
+                .is_ok()
+        );
+        while web.requests() == before {
+            tokio::task::yield_now().await;
+        }
+    }
+    drop(web);
+    pass(Duration::from_secs(301)).await;
+    assert!(verify(&issuers, &key.sign(&claims())).await.is_ok());
+}
+
+/// Returns when a token gets this result. The cache reads the files once a second.
+async fn until(issuers: &Issuers<AccessToken>, token: &str, counts: bool) {
+    while verify(issuers, token).await.is_ok() != counts {
+        pass(Duration::from_millis(1100)).await;
+        tokio::task::yield_now().await;
+    }
+}
+
+/// After the withdrawal of a key, its tokens are refused, also those that were accepted before.
+#[tokio::test]
+async fn a_file_of_keys_is_read_again_when_it_changes() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = Key::new("old", Algorithm::ES256);
+    let new = Key::new("new", Algorithm::EdDSA);
+    let kept = Key::new("kept", Algorithm::ES256);
+    let issuers = verifier(directory.path(), &[&old, &kept]);
+    let of_old = old.sign(&claims());
+    let of_new = new.sign(&claims());
+    assert!(verify(&issuers, &of_new).await.is_err());
+    let withdrawn = [
+        verify(&issuers, &of_old).await,
+        verify(&issuers, &kept.sign(&claims())).await,
+    ]
+    .map(|token| token.unwrap().withdrawal.clone().flag());
+    std::fs::write(directory.path().join("jwks.json"), document(&[&kept, &new])).unwrap();
+    until(&issuers, &of_new, true).await;
+    until(&issuers, &of_old, false).await;
+    assert_eq!(
+        withdrawn.map(|flag| flag.load(Ordering::Relaxed)),
+        [true, false],
+        "streams of the old key end"
+    );
+    std::fs::remove_file(directory.path().join("jwks.json")).unwrap();
+    pass(Duration::from_secs(2)).await;
+    assert!(
+        verify(&issuers, &of_new).await.is_ok(),
+        "the last good keys stay"
+    );
+}
+
+#[test]
+fn only_public_keys_for_signatures_are_taken() {
+    let ec = Key::new("ec", Algorithm::ES256);
+    let rsa = Key::new("rsa", Algorithm::RS256);
+    let with = |key: &Key, name: &str, value: serde_json::Value| {
+        let mut jwk = key.jwk();
+        jwk[name] = value;
+        jwk
+    };
+    let short = with(&rsa, "n", "AQAB".into());
+    let secret = json!({"kty": "oct", "k": "c2VjcmV0", "kid": "s", "alg": "HS256"});
+    for useless in [
+        with(&ec, "use", "enc".into()),
+        with(&ec, "key_ops", json!(["sign"])),
+        with(&ec, "alg", "RS256".into()),
+        with(&ec, "crv", "P-521".into()),
+        short,
+        secret,
+        json!({"kty": "unknown"}),
+        json!(7),
+    ] {
+        let document = json!({"keys": [useless]}).to_string();
+        assert!(
+            KeySet::parse(document.into()).unwrap().is_empty(),
+            "{useless}"
+        );
+        let document = json!({"keys": [useless, ec.jwk()]}).to_string();
+        assert!(
+            KeySet::parse(document.into())
+                .unwrap()
+                .find(Some("ec"), Algorithm::ES256)
+                .is_some()
+        );
+    }
+    let mut plain = rsa.jwk();
+    plain.as_object_mut().unwrap().remove("alg");
+    let keys = KeySet::parse(json!({"keys": [plain]}).to_string().into()).unwrap();
+    assert!(
+        keys.find(Some("rsa"), Algorithm::PS256).is_some()
+            && keys.find(Some("rsa"), Algorithm::ES256).is_none()
+    );
+    let many = json!({"keys": vec![ec.jwk(); 101]}).to_string();
+    assert!(KeySet::parse(many.into()).is_err());
+}
+
+#[test]
+fn key_sets_fuzzed() {
+    let ec = Key::new("ec", Algorithm::ES256);
+    let rsa = Key::new("rsa", Algorithm::RS256);
+    bolero::check!()
+        .with_generator(Edits::of([document(&[&ec, &rsa])]))
+        .for_each(|input| {
+            let _ = KeySet::parse(Bytes::copy_from_slice(input));
+        });
+}

@@ -1,0 +1,92 @@
+//! Tests of files of issuers: valid ones, and errors that name the defect.
+
+use crate::issuers::{Issuers, Settings};
+
+fn read(text: &str) -> Result<Vec<Settings>, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("issuers.yaml");
+    std::fs::write(&path, text).unwrap();
+    Settings::read(&path).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_list_of_issuers_is_read() {
+    let issuers = read(
+        "
+        - issuer: https://login.example/
+          audiences: [quorate]
+        - issuer: other
+          audiences: [quorate, https://quorate.example]
+          algorithms: [ES384]
+          jwks_file: /etc/quorate/jwks.json
+          plain_jwt: true
+          namespaces: [pay]
+        ",
+    );
+    let issuers = issuers.unwrap();
+    assert_eq!(
+        (issuers[0].algorithms.len(), issuers[0].plain_jwt),
+        (4, false)
+    );
+    assert_eq!(
+        (issuers[1].algorithms.len(), issuers[1].plain_jwt),
+        (1, true)
+    );
+    let json = r#"[{"issuer": "a", "audiences": ["b"], "jwks_url": "http://127.0.0.1:1/"}]"#;
+    assert_eq!(
+        read(json).unwrap()[0].jwks_url.as_deref(),
+        Some("http://127.0.0.1:1/")
+    );
+}
+
+#[test]
+fn the_error_names_the_defect() {
+    let one = |rest: &str| format!("[{{issuer: \"https://a\", audiences: [b], {rest}}}]");
+    for (text, reason) in [
+        ("[]".to_owned(), "1 to 64"),
+        ("issuer: a".to_owned(), "no list of issuers"),
+        ("[{issuer: a}]".to_owned(), "audiences"),
+        (one("namespaces: []"), "omit the field"),
+        (
+            "[{issuer: \"https://a\", audiences: []}]".to_owned(),
+            "audiences",
+        ),
+        ("[{issuer: \"\", audiences: [b]}]".to_owned(), "its name"),
+        ("[{issuer: \"a#b\", audiences: [b]}]".to_owned(), "its name"),
+        (
+            "[{issuer: a, audiences: [b]}]".to_owned(),
+            "not to be discovered",
+        ),
+        (
+            "[{issuer: \"http://a\", audiences: [b]}]".to_owned(),
+            "https://",
+        ),
+        (one("algorithms: [HS256]"), "shared secret"),
+        (one("algorithms: [none]"), "none"),
+        (one("algorithms: []"), "there is none"),
+        (one("jwks_url: \"http://example.org/\""), "https://"),
+        (one("jwks_url: \"https://c\", jwks_file: d"), "either"),
+        (one("jwks_file: d, ca_file: e"), "ca_file"),
+        (one("secret: d"), "secret"),
+        (
+            "[{issuer: \"https://a\", audiences: [b]}, {issuer: \"https://a\", audiences: [b]}]"
+                .to_owned(),
+            "twice",
+        ),
+    ] {
+        let error = read(&text).expect_err(&text);
+        assert!(error.contains(reason), "{text}: {error}");
+    }
+    assert!(Settings::read(std::path::Path::new("/no/such/file")).is_err());
+}
+
+#[test]
+fn unreadable_cas_are_an_error_at_the_start() {
+    let mut issuers =
+        read("[{issuer: \"https://a\", audiences: [b], ca_file: /no/such/file}]").unwrap();
+    let error = Issuers::new(issuers.split_off(0), |token, _| Ok(token)).expect_err("no such file");
+    assert!(
+        error.to_string().contains("https://a") && error.to_string().contains("/no/such/file"),
+        "{error}"
+    );
+}

@@ -1,0 +1,215 @@
+//! Access tokens: the checks of header and claims, and the content of an accepted token.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use crate::errors::ErrorKind;
+use crate::{Algorithm, Header};
+use serde::{Deserialize, Deserializer};
+use thiserror::Error;
+
+/// Longest token in bytes.
+pub(crate) const TOKEN_BYTES_MAX: usize = 8192;
+
+/// Maximum difference between clocks, in seconds.
+pub(crate) const LEEWAY_S: u64 = 30;
+
+/// Longest remaining lifetime of a token, in seconds. A token without an end could not be revoked.
+const LIFETIME_MAX_S: u64 = 24 * 3600;
+
+/// Longest name of a subject in bytes (OpenID Connect's bound).
+const SUBJECT_BYTES_MAX: usize = 255;
+
+/// Type of access tokens (RFC 9068), in its short and its full form.
+const ACCESS_TOKEN: [&str; 2] = ["at+jwt", "application/at+jwt"];
+
+/// An accepted access token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccessToken {
+    /// Its issuer.
+    pub issuer: String,
+    /// Its subject, as the issuer names it.
+    pub subject: String,
+    /// Its scopes.
+    pub scopes: Vec<String>,
+    /// Key scopes that it is valid for. `None` if it names none.
+    pub key_scopes: Option<Vec<KeyScope>>,
+    /// Time at which it expires.
+    pub expires_at: SystemTime,
+    /// Whether the issuer has withdrawn its key since.
+    pub withdrawal: Withdrawal,
+}
+
+/// Record that an issuer has withdrawn a key. It is no part of a token, so all are equal.
+#[derive(Clone, Debug, Default)]
+pub struct Withdrawal(Arc<AtomicBool>);
+
+impl Withdrawal {
+    pub(crate) fn record(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// A flag that becomes true when the key is withdrawn.
+    #[must_use]
+    pub fn flag(self) -> Arc<AtomicBool> {
+        self.0
+    }
+}
+
+impl PartialEq for Withdrawal {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Withdrawal {}
+
+/// An entry of the claim `coord`: where the scopes of a token apply.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+pub enum KeyScope {
+    /// Resources of a namespace.
+    Namespace {
+        /// The namespace.
+        ns: String,
+        /// Prefix of the names. Empty for all names.
+        #[serde(default)]
+        prefix: String,
+        /// Kinds of resources. `None` for all kinds.
+        #[serde(default, deserialize_with = "not_null")]
+        kinds: Option<Vec<String>>,
+        /// Allowed verbs. `None` for all that the scopes allow.
+        #[serde(default, deserialize_with = "not_null")]
+        verbs: Option<Vec<String>>,
+    },
+    /// Raw keys, inside or outside namespaces.
+    Keys {
+        /// Prefix of the keys.
+        keys: String,
+        /// Kinds of resources. `None` for all kinds.
+        #[serde(default, deserialize_with = "not_null")]
+        kinds: Option<Vec<String>>,
+        /// Allowed verbs. `None` for all that the scopes allow.
+        #[serde(default, deserialize_with = "not_null")]
+        verbs: Option<Vec<String>>,
+    },
+}
+
+/// Reason why a token is refused. It is for logs: the client only learns whether the token has
+/// expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Refusal {
+    /// The token is not a signed JSON Web Token of an acceptable length, or has unsupported
+    /// critical headers.
+    #[error("it is malformed")]
+    Malformed,
+    /// The issuer may not sign with this algorithm.
+    #[error("its algorithm is not one of the issuer's")]
+    Algorithm,
+    /// The token is not an access token.
+    #[error("it is no access token")]
+    Type,
+    /// The issuer has no such key, or its keys cannot be read.
+    #[error("it is signed with a key that is not known")]
+    UnknownKey,
+    /// The signature does not match the key.
+    #[error("its signature is wrong")]
+    Signature,
+    /// A required claim is missing or invalid, or the token is for another service.
+    #[error("its claims are not those of a token for this service")]
+    Claims,
+    /// The token was valid, but has expired.
+    #[error("it has expired")]
+    Expired,
+}
+
+/// Claims of a token.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Claims {
+    iss: String,
+    sub: String,
+    /// Seconds since 1970, as is `iat`.
+    exp: u64,
+    iat: Option<u64>,
+    scope: Option<String>,
+    #[serde(default, deserialize_with = "not_null")]
+    coord: Option<Vec<KeyScope>>,
+}
+
+/// Reads a field that narrows a token. It refuses `null`, because an issuer may write that for an
+/// empty list, which allows nothing.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
+}
+
+/// Checks the header of a token. Other fields, above all named keys, are ignored.
+pub(crate) fn check_head(
+    head: &Header,
+    algorithms: &[Algorithm],
+    accepts_plain: bool,
+) -> Result<(), Refusal> {
+    let demands = head.crit.is_some() || head.enc.is_some() || head.zip.is_some();
+    if demands || head.extras.inner().contains_key("b64") {
+        return Err(Refusal::Malformed);
+    }
+    if !algorithms.contains(&head.alg) {
+        return Err(Refusal::Algorithm);
+    }
+    let is_access_token = head
+        .typ
+        .as_ref()
+        .is_some_and(|typ| ACCESS_TOKEN.contains(&&*typ.to_ascii_lowercase()));
+    if is_access_token || accepts_plain {
+        Ok(())
+    } else {
+        Err(Refusal::Type)
+    }
+}
+
+impl Claims {
+    /// Returns the token if its claims are within the limits. Times, issuer and audience were
+    /// checked with the signature.
+    pub(crate) fn accept(self) -> Result<AccessToken, Refusal> {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |since| since.as_secs());
+        let is_of_now = self.iat.is_none_or(|iat| iat <= now + LEEWAY_S)
+            && self.exp <= now + LIFETIME_MAX_S + LEEWAY_S;
+        let names_subject = (1..=SUBJECT_BYTES_MAX).contains(&self.sub.len())
+            && !self.sub.chars().any(char::is_control);
+        if !is_of_now || !names_subject {
+            return Err(Refusal::Claims);
+        }
+        let scopes = self
+            .scope
+            .unwrap_or_default()
+            .split(' ')
+            .filter(|scope| !scope.is_empty())
+            .map(str::to_owned)
+            .collect();
+        Ok(AccessToken {
+            issuer: self.iss,
+            subject: self.sub,
+            scopes,
+            key_scopes: self.coord,
+            // The token is valid until the end of its last second.
+            expires_at: UNIX_EPOCH + Duration::from_secs(self.exp + LEEWAY_S + 1),
+            withdrawal: Withdrawal::default(),
+        })
+    }
+}
+
+/// Returns the refusal for a failed verification.
+pub(crate) fn refusal_of(error: &crate::errors::Error) -> Refusal {
+    match error.kind() {
+        ErrorKind::ExpiredSignature => Refusal::Expired,
+        ErrorKind::InvalidSignature | ErrorKind::InvalidEcdsaKey | ErrorKind::InvalidRsaKey(_) => {
+            Refusal::Signature
+        }
+        ErrorKind::InvalidAlgorithm => Refusal::Algorithm,
+        _ => Refusal::Claims,
+    }
+}

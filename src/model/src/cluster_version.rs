@@ -1,0 +1,119 @@
+//! Cluster versions that this build supports, and the error for all others.
+//!
+//! Release 0.N brings cluster version N, and also supports version N-1. So a cluster is upgraded
+//! member by member: all its releases support the cluster version, and it rises when all members
+//! support the next one. New commands, records and messages are used only from their cluster
+//! version on.
+
+use thiserror::Error;
+
+use crate::ClusterVersion;
+
+/// The minor number of this release.
+const RELEASE: u32 = match u32::from_str_radix(env!("CARGO_PKG_VERSION_MINOR"), 10) {
+    Ok(minor) => minor,
+    Err(_) => panic!("a minor version is a decimal number"),
+};
+
+impl ClusterVersion {
+    /// The newest cluster version that this build supports. Tests build the release after this one
+    /// with the feature `next-release`.
+    pub const NEWEST: Self = Self::new(if cfg!(feature = "next-release") {
+        RELEASE + 1
+    } else {
+        RELEASE
+    });
+
+    /// The oldest cluster version that this build supports.
+    pub const OLDEST: Self = Self::new(if Self::NEWEST.get() > 1 {
+        Self::NEWEST.get() - 1
+    } else {
+        1
+    });
+
+    /// The version after this one.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self::new(self.get().saturating_add(1))
+    }
+
+    /// Checks the cluster version of stored data.
+    ///
+    /// # Errors
+    ///
+    /// [`UnsupportedClusterVersion`]: this build does not support the version. Run the release that
+    /// the message names.
+    pub fn check_data(self) -> Result<(), UnsupportedClusterVersion> {
+        self.check("these data are")
+    }
+
+    /// Checks the cluster version that another member reports.
+    ///
+    /// # Errors
+    ///
+    /// [`UnsupportedClusterVersion`]: this build does not support the version. Run the release that
+    /// the message names.
+    pub fn check_cluster(self) -> Result<(), UnsupportedClusterVersion> {
+        self.check("the cluster is")
+    }
+
+    fn check(self, subject: &'static str) -> Result<(), UnsupportedClusterVersion> {
+        let is_supported = self == Self::default() || (Self::OLDEST..=Self::NEWEST).contains(&self);
+        if is_supported {
+            Ok(())
+        } else {
+            Err(UnsupportedClusterVersion {
+                subject,
+                cluster_version: self,
+            })
+        }
+    }
+}
+
+/// This build does not support the cluster version of its data or of its cluster. Start the release
+/// that the text names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+    "{subject} at version {cluster_version}; this build ({build}) supports {oldest} to {newest}. \
+     Use 0.{cluster_version}",
+    build = env!("CARGO_PKG_VERSION"),
+    oldest = ClusterVersion::OLDEST,
+    newest = ClusterVersion::NEWEST
+)]
+pub struct UnsupportedClusterVersion {
+    subject: &'static str,
+    cluster_version: ClusterVersion,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_cluster_version_names_the_release_that_supports_it() {
+        let newer = ClusterVersion::NEWEST.next();
+        let build = env!("CARGO_PKG_VERSION");
+        for supported in [
+            ClusterVersion::default(),
+            ClusterVersion::OLDEST,
+            ClusterVersion::NEWEST,
+        ] {
+            assert_eq!(supported.check_data(), Ok(()));
+        }
+        let range = format!("{} to {}", ClusterVersion::OLDEST, ClusterVersion::NEWEST);
+        assert_eq!(
+            newer.check_data().unwrap_err().to_string(),
+            format!(
+                "these data are at version {newer}; this build ({build}) supports {range}. Use \
+                 0.{newer}"
+            )
+        );
+        assert!(
+            newer
+                .check_cluster()
+                .unwrap_err()
+                .to_string()
+                .starts_with("the cluster is at version ")
+        );
+    }
+}

@@ -1,0 +1,329 @@
+//! Corks a connection: all that one poll of its task writes is sent in one system call.
+//!
+//! hyper writes and flushes after every frame that it does not copy, several times for one message.
+//! On few cores these calls are half of the cost of a read. Here, writes stay in a buffer until the
+//! task has ended its poll, and all tasks that are ready now have had theirs. So requests that
+//! waited for the same sync or the same read index are served one after the other, and their
+//! responses leave together. No write waits for a task that is not ready.
+//!
+//! hyper and [`Cork::run`] share the socket: hyper writes to [`Corked`], and [`Cork::run`] sends. A
+//! server's connection runs both in one task, so no task has to be woken, and the lock between them
+//! is never contended.
+//!
+//! [`Corked`] is one type for all kinds of streams. So each crate compiles hyper's code, which is
+//! generic over its stream, only once.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// Maximum number of buffered bytes. Further ones are sent within the poll.
+pub const CORKED_BYTES_MAX: usize = 64 * 1024;
+
+/// A stream of any kind.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Stream with the written bytes that are not sent yet.
+struct BufferedStream {
+    stream: Box<dyn Stream>,
+    unsent: Vec<u8>,
+    /// Number of bytes of `unsent` that the stream has taken.
+    sent: usize,
+    resting_bytes: usize,
+    /// Task that sends, while it has nothing to send.
+    sender: Option<Waker>,
+    /// Task that writes, while the buffer is full.
+    writer: Option<Waker>,
+    /// Whether the writer has ended.
+    is_over: bool,
+}
+
+/// Half of the stream for hyper, which reads and writes.
+pub struct Corked(Arc<Mutex<BufferedStream>>);
+
+/// Half of the stream that sends the buffered writes.
+pub struct Cork {
+    buffered: Arc<Mutex<BufferedStream>>,
+    /// Whether the task has yielded to others since the last write.
+    has_yielded: bool,
+}
+
+/// Splits `stream` into a half that writes and a half that sends. An idle connection keeps up to
+/// `resting_bytes` of memory for its next poll. Where connections are few, this is the size of a
+/// usual poll.
+pub fn cork(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    resting_bytes: usize,
+) -> (Corked, Cork) {
+    let buffered = Arc::new(Mutex::new(BufferedStream {
+        stream: Box::new(stream),
+        unsent: Vec::new(),
+        sent: 0,
+        resting_bytes,
+        sender: None,
+        writer: None,
+        is_over: false,
+    }));
+    (
+        Corked(Arc::clone(&buffered)),
+        Cork {
+            buffered,
+            has_yielded: false,
+        },
+    )
+}
+
+impl Cork {
+    /// Runs `connection`, which writes to the other half, and sends its writes. `connection` must
+    /// shut the stream down before it ends.
+    ///
+    /// # Errors
+    ///
+    /// The stream takes no more bytes. The connection is dropped.
+    pub async fn drive<F: Future>(self, connection: F) -> io::Result<F::Output> {
+        tokio::select! {
+            biased;
+            ended = connection => Ok(ended),
+            Err(error) = self.run() => Err(error),
+        }
+    }
+
+    /// Sends the writes until the other half is dropped.
+    ///
+    /// # Errors
+    ///
+    /// The stream takes no more bytes.
+    pub async fn run(mut self) -> io::Result<()> {
+        poll_fn(|cx| self.poll(cx)).await
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut buffered = self.buffered.lock();
+        if !buffered.unsent.is_empty() {
+            if !self.has_yielded {
+                self.has_yielded = true;
+                // The runtime queues a task that wakes itself behind all ready tasks.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            ready!(buffered.poll_send(cx))?;
+        }
+        self.has_yielded = false;
+        if buffered.is_over {
+            return Poll::Ready(Ok(()));
+        }
+        if !buffered
+            .sender
+            .as_ref()
+            .is_some_and(|sender| sender.will_wake(cx.waker()))
+        {
+            buffered.sender = Some(cx.waker().clone());
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Corked {
+    fn drop(&mut self) {
+        let mut buffered = self.0.lock();
+        buffered.is_over = true;
+        if let Some(sender) = buffered.sender.take() {
+            sender.wake();
+        }
+    }
+}
+
+impl BufferedStream {
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.sent < self.unsent.len() {
+            let count =
+                ready!(Pin::new(&mut self.stream).poll_write(cx, &self.unsent[self.sent..]))?;
+            if count == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.sent += count;
+        }
+        // A stream may have its own buffer: TLS has one when the network was full.
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        self.sent = 0;
+        self.unsent.clear();
+        if self.unsent.capacity() > self.resting_bytes {
+            self.unsent = Vec::new();
+        }
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Takes the bytes that fit: at least one, unless the stream is full as well.
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.unsent.len() >= CORKED_BYTES_MAX && self.poll_send(cx)?.is_pending() {
+            self.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        if let Some(sender) = &self.sender
+            && self.unsent.is_empty()
+            && !sender.will_wake(cx.waker())
+        {
+            sender.wake_by_ref();
+        }
+        let mut taken = 0;
+        for buf in bufs {
+            let capacity = CORKED_BYTES_MAX - self.unsent.len();
+            let part = &buf[..buf.len().min(capacity)];
+            self.unsent.extend_from_slice(part);
+            taken += part.len();
+        }
+        Poll::Ready(Ok(taken))
+    }
+}
+
+impl AsyncRead for Corked {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Corked {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.0.lock().poll_write(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.0.lock().poll_write(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// Does nothing: the end of the poll flushes.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut buffered = self.0.lock();
+        ready!(buffered.poll_send(cx))?;
+        Pin::new(&mut buffered.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    const RESTING_BYTES: usize = 1000;
+
+    #[tokio::test]
+    async fn responses_that_are_ready_together_leave_together() {
+        let (stream, mut peer) = duplex(1024);
+        let (mut corked, cork) = cork(stream, RESTING_BYTES);
+        let (responses, mut responded) = mpsc::channel(1);
+        let connection = tokio::spawn(cork.drive(async move {
+            while let Some(response) = responded.recv().await {
+                corked.write_all(response).await?;
+                corked.flush().await?;
+            }
+            corked.shutdown().await
+        }));
+        // Requests that waited for the same event are tasks that become ready one after the other.
+        for response in [b"a", b"b", b"c"] {
+            let responses = responses.clone();
+            tokio::spawn(async move { responses.send(response).await });
+        }
+        let mut read = [0; 16];
+        assert_eq!(peer.read(&mut read).await.expect("bytes"), 3);
+        drop(responses);
+        connection
+            .await
+            .expect("no panic")
+            .expect("all was sent")
+            .expect("all was written");
+    }
+
+    #[tokio::test]
+    async fn a_sender_in_another_task_is_woken() {
+        let (stream, mut peer) = duplex(1024);
+        let (mut corked, cork) = cork(stream, RESTING_BYTES);
+        let sending = tokio::spawn(cork.run());
+        for _ in 0..3 {
+            corked.write_all(b"ab").await.expect("space");
+            let mut read = [0; 16];
+            assert_eq!(peer.read(&mut read).await.expect("bytes"), 2);
+        }
+        drop(corked);
+        sending.await.expect("no panic").expect("an end");
+    }
+
+    #[tokio::test]
+    async fn more_than_the_buffer_is_sent_as_the_peer_reads() {
+        let sent: Vec<u8> = (0..=250).cycle().take(3 * CORKED_BYTES_MAX + 17).collect();
+        for in_another_task in [false, true] {
+            let (stream, mut peer) = duplex(1000);
+            let (mut corked, cork) = cork(stream, RESTING_BYTES);
+            let buffered = Arc::clone(&cork.buffered);
+            let writing = async {
+                corked.write_all(&sent).await.expect("the peer is there");
+                corked.shutdown().await.expect("an end");
+            };
+            let mut received = Vec::new();
+            let reading = peer.read_to_end(&mut received);
+            let read = if in_another_task {
+                tokio::spawn(cork.run());
+                tokio::join!(writing, reading).1
+            } else {
+                tokio::join!(cork.drive(writing), reading).1
+            };
+            read.expect("all was read");
+            assert!(
+                received == sent,
+                "{} bytes of {}",
+                received.len(),
+                sent.len()
+            );
+            assert!(
+                buffered.lock().unsent.capacity() <= RESTING_BYTES,
+                "memory is kept after a burst"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn shutting_down_sends_the_rest() {
+        let (stream, mut peer) = duplex(1024);
+        let (mut corked, _cork) = cork(stream, RESTING_BYTES);
+        corked.write_all(b"last words").await.expect("space");
+        corked.shutdown().await.expect("an end");
+        let mut read = String::new();
+        peer.read_to_string(&mut read).await.expect("an end");
+        assert_eq!(read, "last words");
+    }
+}

@@ -1,0 +1,7 @@
+//! Networking that the client port, the peer port and the command line share.
+
+pub mod cork;
+pub mod grpc_timeout;
+pub mod socket;
+pub mod srv;
+pub mod tasks;

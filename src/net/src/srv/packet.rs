@@ -1,0 +1,76 @@
+//! DNS packets: queries for SRV records, and the responses of name servers.
+
+use std::io;
+
+use simple_dns::rdata::RData;
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
+
+/// Host and port of a service, from one record. Targets with a lower priority come first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(crate) priority: u16,
+    /// Empty if the domain has no such service.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+/// Response of a name server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DnsResponse {
+    /// Targets of the service, or `None` if there are no such records.
+    Targets(Option<Vec<Target>>),
+    /// The response is too long for a datagram, and must be requested over TCP.
+    Truncated,
+    /// The packet does not match the query.
+    Unrelated,
+}
+
+/// Returns a query for the SRV records with this name.
+pub(crate) fn question(id: u16, name: &str) -> io::Result<Vec<u8>> {
+    let mut packet = Packet::new_query(id);
+    packet.set_flags(PacketFlag::RECURSION_DESIRED);
+    let name =
+        Name::new(name).map_err(|_| io::Error::other("it is not a name that DNS could know"))?;
+    packet.questions.push(Question::new(
+        name,
+        TYPE::SRV.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    packet.build_bytes_vec().map_err(io::Error::other)
+}
+
+/// Reads a packet that arrived after query `id`.
+pub(crate) fn read(response: &[u8], id: u16) -> io::Result<DnsResponse> {
+    let packet = Packet::parse(response).map_err(io::Error::other)?;
+    if packet.id() != id || !packet.has_flags(PacketFlag::RESPONSE) {
+        return Ok(DnsResponse::Unrelated);
+    }
+    if packet.has_flags(PacketFlag::TRUNCATION) {
+        return Ok(DnsResponse::Truncated);
+    }
+    match packet.rcode() {
+        RCODE::NoError => {}
+        RCODE::NameError => return Ok(DnsResponse::Targets(None)),
+        refusal => return Err(io::Error::other(format!("it responds with {refusal:?}"))),
+    }
+    let target = |data: &RData<'_>| match data {
+        RData::SRV(srv) => {
+            let host = srv.target.to_string().to_ascii_lowercase();
+            Some(Target {
+                priority: srv.priority,
+                host,
+                port: srv.port,
+            })
+        }
+        _ => None,
+    };
+    let targets: Vec<_> = packet
+        .answers
+        .iter()
+        .filter_map(|record| target(&record.rdata))
+        .collect();
+    Ok(DnsResponse::Targets(
+        (!targets.is_empty()).then_some(targets),
+    ))
+}

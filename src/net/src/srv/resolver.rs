@@ -1,0 +1,175 @@
+//! Queries for SRV records to name servers: those of this machine, or a given one. The operating
+//! system's lookup of hosts does not support them.
+
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use thiserror::Error;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::timeout;
+
+use crate::srv::packet::{DnsResponse, Target, question, read};
+use crate::srv::{Scheme, Service};
+
+/// File with the name servers of this machine.
+const SETTINGS: &str = "/etc/resolv.conf";
+
+/// Port of name servers.
+const PORT: u16 = 53;
+
+/// Largest response in bytes: the maximum of a length field with two bytes.
+const RESPONSE_BYTES_MAX: usize = 65_535;
+
+/// Failed lookup of a name.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("lookup {name}: {reason}")]
+pub struct LookupError {
+    /// The name.
+    pub name: String,
+    /// The reason.
+    pub reason: String,
+}
+
+/// The name servers to ask, with timeouts. Works within a tokio runtime.
+#[derive(Clone, Debug)]
+pub struct Resolver {
+    servers: Vec<SocketAddr>,
+    /// Domains that are appended to a name without records.
+    search: Vec<String>,
+    timeout: Duration,
+    rounds: u32,
+}
+
+impl Resolver {
+    /// Uses the name servers of this machine.
+    ///
+    /// # Errors
+    ///
+    /// The machine's settings cannot be read.
+    pub fn of_machine() -> Result<Self, LookupError> {
+        let failed = |reason: String| LookupError {
+            name: SETTINGS.to_owned(),
+            reason,
+        };
+        let text = match std::fs::read(SETTINGS) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(|error| failed(error.to_string()))?,
+        };
+        let settings =
+            resolv_conf::Config::parse(text).map_err(|error| failed(error.to_string()))?;
+        let address = |server: resolv_conf::ScopedIp| SocketAddr::new(server.into(), PORT);
+        Ok(Self {
+            servers: settings
+                .get_nameservers_or_local()
+                .into_iter()
+                .map(address)
+                .collect(),
+            search: settings.get_last_search_or_domain().cloned().collect(),
+            timeout: Duration::from_secs(settings.timeout.max(1).into()),
+            rounds: settings.attempts.max(1),
+        })
+    }
+
+    /// Uses only the name server at `address`.
+    #[must_use]
+    pub fn at(address: SocketAddr) -> Self {
+        Self {
+            servers: vec![address],
+            search: Vec::new(),
+            timeout: Duration::from_secs(5),
+            rounds: 2,
+        }
+    }
+
+    /// Returns the URLs of a service's members, in the order of their priorities. The list is empty
+    /// if the domain declares that it has no such service.
+    ///
+    /// # Errors
+    ///
+    /// There are no such records, or no name server responds.
+    pub async fn urls(
+        &self,
+        service: &Service,
+        scheme: Scheme,
+    ) -> Result<Vec<String>, LookupError> {
+        let name = service.record(scheme);
+        let mut targets = self
+            .targets(&name)
+            .await
+            .map_err(|reason| LookupError { name, reason })?;
+        targets.sort();
+        let there = targets.into_iter().filter(|target| !target.host.is_empty());
+        Ok(there
+            .map(|Target { host, port, .. }| format!("{}://{host}:{port}", scheme.text()))
+            .collect())
+    }
+
+    async fn targets(&self, name: &str) -> Result<Vec<Target>, String> {
+        if let Some(targets) = self.query(name.trim_end_matches('.')).await? {
+            return Ok(targets);
+        }
+        let search = self.search.iter().filter(|_| !name.ends_with('.'));
+        for domain in search
+            .map(|domain| domain.trim_matches('.'))
+            .filter(|domain| !domain.is_empty())
+        {
+            if let Some(targets) = self.query(&format!("{name}.{domain}")).await? {
+                return Ok(targets);
+            }
+        }
+        Err("no such host".to_owned())
+    }
+
+    /// Returns the response of the first server that has one: the targets of the service, or `None`
+    /// if there are no such records.
+    async fn query(&self, name: &str) -> Result<Option<Vec<Target>>, String> {
+        let mut reason = "there is no name server".to_owned();
+        for server in (0..self.rounds).flat_map(|_| &self.servers) {
+            match timeout(self.timeout, exchange(*server, name)).await {
+                Ok(Ok(targets)) => return Ok(targets),
+                Ok(Err(error)) => reason = format!("{server}: {error}"),
+                Err(_) => reason = format!("{server}: no response within {:?}", self.timeout),
+            }
+        }
+        Err(reason)
+    }
+}
+
+/// Asks one server. If the response is too long for a datagram, it asks again over TCP.
+async fn exchange(server: SocketAddr, name: &str) -> io::Result<Option<Vec<Target>>> {
+    // An attacker that cannot see the query has to guess this id, and the port.
+    let id = rand::random();
+    let question = question(id, name)?;
+    let own: IpAddr = if server.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let socket = UdpSocket::bind((own, 0)).await?;
+    socket.connect(server).await?;
+    socket.send(&question).await?;
+    let mut response = vec![0; RESPONSE_BYTES_MAX];
+    loop {
+        let length = socket.recv(&mut response).await?;
+        match read(&response[..length], id)? {
+            DnsResponse::Targets(targets) => return Ok(targets),
+            DnsResponse::Truncated => break,
+            DnsResponse::Unrelated => {}
+        }
+    }
+    let mut stream = TcpStream::connect(server).await?;
+    let length = u16::try_from(question.len()).map_err(io::Error::other)?;
+    stream
+        .write_all(&[&length.to_be_bytes()[..], &question].concat())
+        .await?;
+    let length = stream.read_u16().await?.into();
+    stream.read_exact(&mut response[..length]).await?;
+    match read(&response[..length], id)? {
+        DnsResponse::Targets(targets) => Ok(targets),
+        DnsResponse::Truncated | DnsResponse::Unrelated => {
+            Err(io::Error::other("a response to something else"))
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Name server for tests, with fixed records, on a free port of the loopback. It runs until the
+//! runtime ends.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use simple_dns::rdata::{RData, SRV};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, UdpSocket};
+
+/// Longest response in a datagram, in bytes (RFC 1035).
+const DATAGRAM_BYTES_MAX: usize = 512;
+
+const TTL_SECS: u32 = 60;
+
+/// Record: its name, its priority, and the host and port of its target.
+pub type Record<'a> = (&'a str, u16, &'a str, u16);
+
+/// Starts a name server and returns its address.
+///
+/// # Panics
+///
+/// There is no free port.
+pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
+    let own = |(name, priority, host, port): &Record<'_>| {
+        ((*name).to_owned(), *priority, (*host).to_owned(), *port)
+    };
+    let records: Arc<[_]> = records.iter().map(own).collect();
+    let (listener, socket) = loop {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .expect("a free port");
+        // Another process may use the same port for datagrams.
+        if let Ok(socket) = UdpSocket::bind(listener.local_addr().expect("an address")).await {
+            break (listener, socket);
+        }
+    };
+    let address = socket.local_addr().expect("an address");
+    let known = Arc::clone(&records);
+    tokio::spawn(async move {
+        let mut question = [0; DATAGRAM_BYTES_MAX];
+        while let Ok((length, from)) = socket.recv_from(&mut question).await {
+            let Some(whole) = response_to(&question[..length], &known, false) else {
+                continue;
+            };
+            let is_too_long = whole.len() > DATAGRAM_BYTES_MAX;
+            let sent = if is_too_long {
+                response_to(&question[..length], &known, true)
+            } else {
+                Some(whole)
+            };
+            // The client may be gone.
+            let _ = socket.send_to(&sent.unwrap_or_default(), from).await;
+        }
+    });
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut question = vec![0; stream.read_u16().await.unwrap_or_default().into()];
+            let _ = stream.read_exact(&mut question).await;
+            let Some(response) = response_to(&question, &records, false) else {
+                continue;
+            };
+            let length = u16::try_from(response.len()).expect("few records");
+            let _ = stream
+                .write_all(&[&length.to_be_bytes()[..], &response].concat())
+                .await;
+        }
+    });
+    address
+}
+
+fn response_to(
+    question: &[u8],
+    records: &[(String, u16, String, u16)],
+    is_cut: bool,
+) -> Option<Vec<u8>> {
+    let mut packet = Packet::parse(question).ok()?.into_reply();
+    let query = packet.questions.first()?.qname.to_string();
+    let named = records.iter().filter(|(name, ..)| *name == query);
+    for (name, priority, host, port) in named.clone().filter(|_| !is_cut) {
+        let srv = SRV {
+            priority: *priority,
+            weight: 0,
+            port: *port,
+            target: Name::new_unchecked(host),
+        };
+        let name = Name::new_unchecked(name);
+        packet.answers.push(ResourceRecord::new(
+            name,
+            CLASS::IN,
+            TTL_SECS,
+            RData::SRV(srv),
+        ));
+    }
+    if is_cut {
+        packet.set_flags(PacketFlag::TRUNCATION);
+    }
+    if named.count() == 0 {
+        *packet.rcode_mut() = RCODE::NameError;
+    }
+    packet.build_bytes_vec().ok()
+}

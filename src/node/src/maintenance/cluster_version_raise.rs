@@ -1,0 +1,141 @@
+//! Raises the cluster version: the leader does so after all members have supported the next version
+//! for an hour. Until then, each member can return to the previous release.
+//!
+//! Members announce their maximum cluster version at each start (`announcement`). A new leader
+//! starts the hour again.
+
+use std::time::Duration;
+
+use consensus::Leadership;
+use model::{ClusterVersion, Command, Term};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+
+/// Time for which all members must have supported the next version. It is shorter in tests of an
+/// upgrade.
+const SUPPORTED_FOR: Duration = Duration::from_secs(if cfg!(feature = "next-release") {
+    20
+} else {
+    60 * 60
+});
+
+/// Interval of the checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Raises the cluster version in the background while this member leads.
+pub(crate) async fn run(context: Context) {
+    let mut wait = Wait::default();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Leadership::Leader { term } = *context.consensus.leadership().borrow() else {
+            continue;
+        };
+        let members = context.consensus.members();
+        let supported = members
+            .iter()
+            .map(|member| member.info.max_cluster_version)
+            .min()
+            .unwrap_or_default();
+        let Some(cluster_version) = wait.check(
+            term,
+            context.reader.cluster_version(),
+            supported,
+            Instant::now(),
+        ) else {
+            continue;
+        };
+        if let Err(error) = context
+            .proposer
+            .propose_as_leader(term, Command::RaiseClusterVersion(cluster_version))
+            .await
+        {
+            tracing::warn!(
+                %error,
+                "the cluster did not move to version {cluster_version}, will try again"
+            );
+        }
+    }
+}
+
+/// The term and the next version, and since when all members have supported it.
+#[derive(Debug, Default)]
+struct Wait(Option<(Term, ClusterVersion, Instant)>);
+
+impl Wait {
+    /// Returns the version to which the cluster can be raised now. It is at `cluster_version`, and
+    /// all members support `supported`.
+    fn check(
+        &mut self,
+        term: Term,
+        cluster_version: ClusterVersion,
+        supported: ClusterVersion,
+        now: Instant,
+    ) -> Option<ClusterVersion> {
+        if supported <= cluster_version {
+            self.0 = None;
+            return None;
+        }
+        // A new cluster has no release to go back to.
+        if cluster_version == ClusterVersion::default() {
+            return Some(supported);
+        }
+        let next = cluster_version.next();
+        let known = self
+            .0
+            .filter(|(known_term, known_next, _)| (*known_term, *known_next) == (term, next));
+        let since = known.map_or(now, |(.., since)| since);
+        self.0 = Some((term, next, since));
+        (now - since >= SUPPORTED_FOR).then_some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_cluster_version_comes_when_all_members_have_supported_it_for_an_hour() {
+        let mut wait = Wait::default();
+        let start = Instant::now();
+        let mut inspect = |term, supported, waited: Duration| {
+            wait.check(
+                Term::new(term),
+                ClusterVersion::new(3),
+                ClusterVersion::new(supported),
+                start + waited,
+            )
+            .map(ClusterVersion::get)
+        };
+        assert_eq!(inspect(1, 5, Duration::ZERO), None);
+        assert_eq!(inspect(1, 5, SUPPORTED_FOR - CHECK_INTERVAL), None);
+        assert_eq!(inspect(1, 5, SUPPORTED_FOR), Some(4), "one level at a time");
+        assert_eq!(
+            inspect(2, 5, SUPPORTED_FOR),
+            None,
+            "a new leader waits again"
+        );
+        assert_eq!(
+            inspect(2, 3, 2 * SUPPORTED_FOR),
+            None,
+            "one member went back"
+        );
+        assert_eq!(inspect(2, 4, 2 * SUPPORTED_FOR), None, "and came again");
+        assert_eq!(inspect(2, 4, 3 * SUPPORTED_FOR), Some(4));
+    }
+
+    #[test]
+    fn a_new_cluster_gets_its_cluster_version_as_soon_as_all_members_have_announced_theirs() {
+        let mut wait = Wait::default();
+        let mut inspect = |supported| {
+            wait.check(
+                Term::new(1),
+                ClusterVersion::default(),
+                ClusterVersion::new(supported),
+                Instant::now(),
+            )
+        };
+        assert_eq!(inspect(0), None);
+        assert_eq!(inspect(2), Some(ClusterVersion::new(2)));
+    }
+}

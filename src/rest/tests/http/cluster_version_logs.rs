@@ -1,0 +1,85 @@
+//! Checks that every build makes the same state from the same log. `tests/cluster-versions/` has a
+//! log of each release, with the checksum of its state.
+//!
+//! The log of this release comes from the member on which `callers.rs` tries every operation, so it
+//! has commands of every kind. `make cluster-version-log` writes it. After the publication of a
+//! release its log never changes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{ClusterVersion, LogId, LogIndex, Term};
+use state::{Entry, Machine, MemoryLocation, Options, Payload};
+use testkit::ProposalLog;
+
+/// First byte of an entry of the log that is a command: see `src/consensus/src/format.rs`.
+const COMMAND: u8 = 1;
+
+/// The log of this release.
+fn own() -> PathBuf {
+    ProposalLog::folder().join(format!("0.{}.log", ClusterVersion::NEWEST))
+}
+
+/// Writes the file of this release from the log in `dir` if `QUORATE_WRITE_CLUSTER_VERSION_LOG` is
+/// set. The member must have stopped.
+pub(crate) fn keep(dir: &Path) {
+    if std::env::var_os("QUORATE_WRITE_CLUSTER_VERSION_LOG").is_none() {
+        return;
+    }
+    let opened = wal::Log::open(Arc::new(wal::RealFs), dir, wal::Options::default());
+    let reader = opened.expect("the log of a member").0.reader();
+    let entries = reader
+        .read(0..reader.range().end, usize::MAX)
+        .expect("a log that was never purged");
+    let proposals: Vec<Bytes> = entries
+        .iter()
+        .map(|entry| {
+            Bytes::copy_from_slice(entry.payload.strip_prefix(&[COMMAND]).unwrap_or_default())
+        })
+        .collect();
+    let checksum = replay(&proposals);
+    ProposalLog {
+        checksum,
+        proposals,
+    }
+    .write(&own());
+}
+
+/// Checksum of the state after these proposals.
+fn replay(proposals: &[Bytes]) -> u32 {
+    let mut machine =
+        Machine::open(Arc::new(MemoryLocation::new()), Options::default()).expect("an empty state");
+    let entries = (0..).zip(proposals).map(|(index, proposal)| Entry {
+        log_id: LogId {
+            term: Term::new(1),
+            index: LogIndex::new(index),
+        },
+        payload: if proposal.is_empty() {
+            Payload::Blank
+        } else {
+            Payload::Command(proposal.clone())
+        },
+    });
+    machine
+        .apply(entries.collect())
+        .expect("a log that this build understands");
+    machine.reader().hash().expect("a state in memory")
+}
+
+#[test]
+fn the_log_of_each_release_makes_the_same_state() {
+    assert!(
+        own().exists(),
+        "tests/cluster-versions has no log of this release: run `make cluster-version-log`"
+    );
+    for path in ProposalLog::paths() {
+        let log = ProposalLog::read(&path);
+        assert_eq!(
+            replay(&log.proposals),
+            log.checksum,
+            "{} makes another state than in its release",
+            path.display()
+        );
+    }
+}

@@ -1,0 +1,89 @@
+//! The limit of leases per client. A lease counts towards the limit of its owner, until another
+//! client attaches a key to it or renews it. Otherwise that client could keep the owner's unused
+//! leases alive, and so fill the owner's limit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{Event, Identity, LeaseId, Rejection};
+use recipes::names::notified_session;
+
+use super::{Lease, LeaseTable, attaches_key};
+
+/// Maximum number of leases of a user other than root, or of a subject with all its tokens.
+const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
+
+/// Number of leases that are charged to each [client](Identity::owner).
+#[derive(Debug, Default)]
+pub(super) struct Charges(BTreeMap<Box<str>, usize>);
+
+impl Charges {
+    pub(super) fn add(&mut self, client: &str) {
+        match self.0.get_mut(client) {
+            Some(count) => *count += 1,
+            None => _ = self.0.insert(client.into(), 1),
+        }
+    }
+
+    pub(super) fn remove(&mut self, client: &str) {
+        match self.0.get_mut(client) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => _ = self.0.remove(client),
+        }
+    }
+}
+
+impl Lease {
+    /// The [client](Identity::owner) towards whose limit the lease counts.
+    pub(super) fn charged_client(&self) -> &str {
+        if self.charged_to.is_empty() {
+            Identity::owner_in(&self.owner)
+        } else {
+            &self.charged_to
+        }
+    }
+}
+
+impl LeaseTable {
+    /// Refuses to charge `added` more leases to a client beyond the limit for users other than
+    /// root. The cluster has no limit.
+    pub(crate) fn admit_leases(&self, client: &Identity, added: usize) -> Result<(), Rejection> {
+        let count = || self.charges.0.get(&*client.owner()).copied().unwrap_or(0);
+        let fits = added == 0 || client.user.is_empty() || count() + added <= USER_LEASES_MAX;
+        if fits {
+            Ok(())
+        } else {
+            Err(Rejection::TooManyLeases)
+        }
+    }
+
+    /// Whether a lease belongs to another client, and is not charged to `client` yet.
+    pub(crate) fn needs_charge(&self, id: LeaseId, client: &Identity) -> bool {
+        let is_of_another =
+            |lease: &Lease| lease.is_of_another(client) && lease.charged_client() != client.owner();
+        !client.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
+    }
+
+    /// The leases of other clients to which `client` attaches keys with these events, unless they
+    /// are already charged to it.
+    pub(crate) fn leases_to_charge(
+        &self,
+        events: &[Event],
+        client: &Identity,
+    ) -> BTreeSet<LeaseId> {
+        let is_charged = |Event { kv, .. }: &&Event| {
+            // Any client's command can make a member attach a notice.
+            self.needs_charge(kv.lease, client) && notified_session(&kv.key, kv.lease).is_none()
+        };
+        events
+            .iter()
+            .filter(|event| attaches_key(event))
+            .filter(is_charged)
+            .map(|event| event.kv.lease)
+            .collect()
+    }
+
+    /// Counts a lease towards the limit of this [client](Identity::owner) from now on.
+    pub(crate) fn charge(&mut self, id: LeaseId, client: &str) {
+        self.reassign(id, |lease| lease.charged_to = client.into());
+    }
+}

@@ -1,0 +1,711 @@
+//! Leases as replicated state: their TTLs and their attached keys. Expiry is decided elsewhere and
+//! arrives as a command.
+//!
+//! The machine writes under a short lock, only for commands that affect a lease, and records each
+//! change for the next flush. Keys are copied, because they outlive their log entries.
+
+mod charges;
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use model::{Event, Identity, LeaseId, LogIndex, Rejection, Right, Rights, namespace_of};
+use recipes::names::notified_session;
+use recipes::{InUse, ResourceCounts, contender_key, is_managed, is_session_record, lists_keys};
+
+use self::charges::Charges;
+use crate::budget::Budget;
+use crate::format::{self, LeaseRecord};
+use crate::{DataSize, Fault};
+
+/// Maximum number of exempt keys that the check of a lease skips.
+const EXEMPT_KEYS_MAX: usize = 100;
+
+/// Maximum size to which its owner fills a lease.
+const SIZE_FOR_OWNER_MAX: DataSize = DataSize {
+    keys: DataSize::USER_LEASE_KEYS_MAX,
+    kib: DataSize::USER_KIB_MAX,
+};
+
+/// Maximum size to which other clients fill a lease. It is far below the limits for the end of a
+/// session, so their data leaves the owner's later locks their `lock_delay`.
+const SIZE_FOR_OTHERS_MAX: DataSize = DataSize {
+    keys: OTHERS_MAX,
+    kib: OTHERS_MAX,
+};
+const OTHERS_MAX: i64 = if cfg!(test) { 250 } else { 500 };
+
+/// The rights by which a client attaches keys to its own lease.
+const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
+
+/// Owner of the leases of deleted users. An empty owner would open them to all users.
+const DELETED_USER: &str = "\0deleted";
+
+/// The present state of a lease, without its keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaseInfo {
+    /// Its TTL in seconds.
+    pub ttl: i64,
+    /// Last saved remaining life in seconds; zero means the full TTL.
+    pub remaining: i64,
+    /// The key with which the lease ends, if it was granted for one.
+    pub key: Option<Bytes>,
+    /// The [name](Identity::lease_owner) of the user or subject that owns it. Empty if the cluster
+    /// granted it to itself, or if authentication was disabled.
+    pub owner: String,
+    /// Whether a client chose its id. Ids that members choose are random, and never come back.
+    pub is_chosen: bool,
+}
+
+impl LeaseInfo {
+    /// Whether an existing user or a subject other than `client` owns the lease.
+    #[must_use]
+    pub fn is_of_another(&self, client: &Identity) -> bool {
+        !self.owner.is_empty() && self.owner != DELETED_USER && !client.owns(&self.owner)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Lease {
+    ttl: i64,
+    remaining: i64,
+    /// Shared with a command that ends the lease.
+    keys: Arc<BTreeSet<Bytes>>,
+    /// Amount of data of these keys.
+    size: DataSize,
+    /// See [`LeaseInfo::key`].
+    key: Option<Bytes>,
+    owner: Box<str>,
+    /// The last [client](Identity::owner) other than the owner and root that has attached a key or
+    /// renewed the lease. Empty if there is none.
+    charged_to: Box<str>,
+    is_chosen: bool,
+    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at). It is only in memory, so
+    /// no command may depend on it.
+    granted_at: LogIndex,
+}
+
+impl Lease {
+    fn record(&self) -> Bytes {
+        let key = self.key.as_deref().unwrap_or_default();
+        let Self {
+            ttl,
+            remaining,
+            ref owner,
+            ref charged_to,
+            is_chosen,
+            ..
+        } = *self;
+        LeaseRecord {
+            ttl,
+            remaining,
+            key,
+            owner,
+            charged_to,
+            is_chosen,
+        }
+        .encode()
+    }
+
+    /// Whether the lease has an owner other than `client`. A deleted user counts as an owner.
+    fn is_of_another(&self, client: &Identity) -> bool {
+        !self.owner.is_empty() && !client.owns(&self.owner)
+    }
+
+    /// A lease without keys belongs to its owner alone. One with keys belongs to every client that
+    /// may write all of them, as in etcd. The owner needs less: a right to each key that it has
+    /// attached itself, directly or by a recipe. Until it has attached one, nothing shows the
+    /// tenant of the lease. So a token must have the rights of the granting one.
+    fn permit(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        let is_notice = |key: &Bytes| self.is_notice(key, id);
+        let is_permitted = if rights.is_all() {
+            true
+        } else if identity.owns(&self.owner) {
+            let mut first_keys = self
+                .keys
+                .iter()
+                .take(EXEMPT_KEYS_MAX)
+                .inspect(|key| budget.spend_on_examining(key));
+            let is_of_tenant = *identity.lease_owner() == *self.owner || !first_keys.all(is_notice);
+            is_of_tenant && self.is_within(rights, &OWN_KEYS, budget, is_notice)
+        } else {
+            // Any client that can attach a key may have granted a lease without an owner.
+            let may_have_granted =
+                || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
+            (!self.keys.is_empty() || may_have_granted())
+                && self.is_within(rights, &[Right::Write], budget, is_notice)
+        };
+        if is_permitted {
+            budget.check()
+        } else {
+            Err(Rejection::PermissionDenied)
+        }
+    }
+
+    /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
+    fn is_within(
+        &self,
+        rights: &Rights,
+        needed: &[Right],
+        budget: &Budget,
+        is_exempt: impl Fn(&Bytes) -> bool,
+    ) -> bool {
+        let mut beyond = rights.beyond(needed, &self.keys, |key| budget.spend_on_examining(key));
+        beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
+    }
+
+    /// Whether this key is the notice to a session whose record is on the lease. Members attach it,
+    /// so the rights to the record decide for both.
+    fn is_notice(&self, key: &Bytes, id: LeaseId) -> bool {
+        notified_session(key, id).is_some_and(|record| self.keys.contains(&record))
+    }
+
+    /// Whether the lease has a key of a recipe in another namespace than its own
+    /// [key](LeaseInfo::key), and that key `stays` after the command.
+    fn has_recipe_key_elsewhere(&self, id: LeaseId, stays: impl Fn(&Bytes) -> bool) -> bool {
+        let home = self.key.as_deref().and_then(namespace);
+        let end_of_claims = contender_key(b"/", id);
+        let is_of_recipe = |key: &Bytes| key.ends_with(&end_of_claims) || is_managed(key);
+        self.keys
+            .iter()
+            .any(|key| namespace(key) != home && is_of_recipe(key) && stays(key))
+    }
+}
+
+/// Refuses a put of a notice to a session or of a stored response, for users other than root.
+/// Clients trust these keys, so only members write them. The stored responses are the keys on the
+/// leases of the cluster.
+pub(crate) fn refuse_key_of_members(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
+    let is_of_members =
+        lease.is_of_the_cluster() || (lease.is_some() && notified_session(key, lease).is_some());
+    if is_of_members {
+        Err(Rejection::PermissionDenied)
+    } else {
+        Ok(())
+    }
+}
+
+/// As [`refuse_key_of_members`], and also refuses a put of a claim's separate record. The record
+/// names keys that a release deletes.
+pub(crate) fn refuse_forgery(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
+    if lease.is_some() && lists_keys(key) {
+        Err(Rejection::PermissionDenied)
+    } else {
+        refuse_key_of_members(key, lease)
+    }
+}
+
+fn namespace(key: &[u8]) -> Option<&[u8]> {
+    namespace_of(key).map(|(name, _)| name)
+}
+
+/// Whether an event attaches its key to a lease that did not have the key.
+fn attaches_key(Event { kv, previous, .. }: &Event) -> bool {
+    kv.lease.is_some()
+        && previous
+            .as_ref()
+            .is_none_or(|previous| previous.lease != kv.lease)
+}
+
+/// All leases.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseTable {
+    leases: BTreeMap<LeaseId, Lease>,
+    /// Counts derived from the attached keys.
+    tally: ResourceCounts,
+    /// Derived from the leases.
+    charges: Charges,
+    /// Records that the next flush writes.
+    unflushed: LeaseRecords,
+    /// Size of those records in memory, including replaced ones.
+    unflushed_bytes: usize,
+}
+
+/// Changed records of leases and attachments.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseRecords {
+    changed: BTreeMap<Bytes, Option<Bytes>>,
+    /// Leases that ended with many keys. The flush builds the records of these keys, so that the
+    /// machine need not.
+    ended: Vec<(LeaseId, Arc<BTreeSet<Bytes>>)>,
+    all: OnceLock<BTreeMap<Bytes, Option<Bytes>>>,
+}
+
+impl LeaseRecords {
+    /// All records by stored key. They are built by the first call.
+    pub(crate) fn get(&self) -> &BTreeMap<Bytes, Option<Bytes>> {
+        if self.ended.is_empty() {
+            return &self.changed;
+        }
+        self.all.get_or_init(|| {
+            let detached = |(id, keys): &(LeaseId, Arc<BTreeSet<Bytes>>)| {
+                keys.iter()
+                    .map(|key| (format::attachment_key(*id, key), None))
+                    .collect::<Vec<_>>()
+            };
+            let mut all: BTreeMap<_, _> = self.ended.iter().flat_map(detached).collect();
+            // Keys can have been attached again to a new lease with the same id.
+            all.append(&mut self.changed.clone());
+            all
+        })
+    }
+}
+
+/// Maximum number of keys whose records are noted one by one when their lease ends.
+const RECORDED_KEYS_MAX: usize = if cfg!(test) { 2 } else { 1000 };
+
+/// Memory of a record besides its key: its node in the map, its value and the allocator's overhead.
+const RECORD_BYTES: usize = 128;
+
+impl LeaseTable {
+    /// Loads a record of the store, if it concerns a lease. Records come in ascending order, so
+    /// each lease comes before its keys.
+    pub(crate) fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), Fault> {
+        if format::is_lease(key) {
+            let (
+                id,
+                LeaseRecord {
+                    ttl,
+                    remaining,
+                    key,
+                    owner,
+                    charged_to,
+                    is_chosen,
+                },
+            ) = format::decode_lease(key, record)?;
+            let key = (!key.is_empty()).then(|| Bytes::copy_from_slice(key));
+            let owner = owner.into();
+            let charged_to = charged_to.into();
+            self.insert(
+                id,
+                Lease {
+                    ttl,
+                    remaining,
+                    key,
+                    owner,
+                    charged_to,
+                    is_chosen,
+                    ..Lease::default()
+                },
+            );
+        } else if format::is_attachment(key) {
+            let (id, key, size) = format::decode_attachment(key, record)?;
+            self.tally.add(&key);
+            let lease = self
+                .leases
+                .get_mut(&id)
+                .ok_or(Fault::Damaged("attachment without its lease"))?;
+            lease.size = lease.size + size;
+            Arc::make_mut(&mut lease.keys).insert(key);
+        }
+        Ok(())
+    }
+
+    /// Numbers of sessions, locks and elections with attached keys.
+    pub(crate) const fn in_use(&self) -> InUse {
+        self.tally.in_use()
+    }
+
+    pub(crate) fn contains(&self, id: LeaseId) -> bool {
+        self.leases.contains_key(&id)
+    }
+
+    pub(crate) fn ttl(&self, id: LeaseId) -> Option<i64> {
+        self.leases.get(&id).map(|lease| lease.ttl)
+    }
+
+    /// (id, TTL, saved remaining life) of each lease.
+    pub(crate) fn all(&self) -> Vec<(LeaseId, i64, i64)> {
+        self.leases
+            .iter()
+            .map(|(id, lease)| (*id, lease.ttl, lease.remaining))
+            .collect()
+    }
+
+    pub(crate) fn info(&self, id: LeaseId) -> Option<LeaseInfo> {
+        let lease = self.leases.get(&id)?;
+        let key = lease.key.clone();
+        let owner = lease.owner.clone().into();
+        Some(LeaseInfo {
+            ttl: lease.ttl,
+            remaining: lease.remaining,
+            key,
+            owner,
+            is_chosen: lease.is_chosen,
+        })
+    }
+
+    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at).
+    pub(crate) fn granted_at(&self, id: LeaseId) -> Option<LogIndex> {
+        self.leases.get(&id).map(|lease| lease.granted_at)
+    }
+
+    /// Amount of data of the keys of a lease.
+    pub(crate) fn size(&self, id: LeaseId) -> DataSize {
+        self.leases
+            .get(&id)
+            .map(|lease| lease.size)
+            .unwrap_or_default()
+    }
+
+    /// Refuses events that would add keys or data to a lease beyond the limits for users other than
+    /// root.
+    pub(crate) fn admit(&self, events: &[Event], identity: &Identity) -> Result<(), Rejection> {
+        let mut added = BTreeMap::<LeaseId, DataSize>::new();
+        for event in events.iter().filter(|event| event.kv.lease.is_some()) {
+            let attached = event
+                .previous
+                .as_ref()
+                .filter(|previous| previous.lease == event.kv.lease);
+            let sum = added.entry(event.kv.lease).or_default();
+            *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
+        }
+        let fits = |(id, added): (LeaseId, DataSize)| {
+            let is_of_another = self
+                .leases
+                .get(&id)
+                .is_some_and(|lease| lease.is_of_another(identity));
+            let size = self.size(id) + added;
+            let max = if is_of_another {
+                SIZE_FOR_OTHERS_MAX
+            } else {
+                SIZE_FOR_OWNER_MAX
+            };
+            (added.keys <= 0 || size.keys <= max.keys) && (added.kib <= 0 || size.kib <= max.kib)
+        };
+        if added.into_iter().all(fits) {
+            Ok(())
+        } else {
+            Err(Rejection::RequestTooLarge)
+        }
+    }
+
+    /// Whether a key is attached to a lease.
+    pub(crate) fn has_key(&self, id: LeaseId, key: &[u8]) -> bool {
+        self.leases
+            .get(&id)
+            .is_some_and(|lease| lease.keys.contains(key))
+    }
+
+    /// Whether a lease was granted for this key. [`Self::ends_for`] decides whether the lease ends
+    /// with the key.
+    pub(crate) fn is_granted_for(&self, id: LeaseId, key: &[u8]) -> bool {
+        self.leases
+            .get(&id)
+            .is_some_and(|lease| lease.key.as_deref() == Some(key))
+    }
+
+    /// Checks that a client has the rights to attach keys to a lease, renew it and end it. A
+    /// missing lease is not refused here. One command can check thousands of leases, so the check
+    /// spends its `budget`.
+    pub(crate) fn permit(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        self.leases
+            .get(&id)
+            .map_or(Ok(()), |lease| lease.permit(id, identity, rights, budget))
+    }
+
+    /// As [`Self::permit`], for a client that uses the lease as its own. A foreign lease does not
+    /// exist for that.
+    pub(crate) fn permit_use(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        self.permit(id, identity, rights, budget)?;
+        if self.is_foreign(id, identity) {
+            Err(Rejection::LeaseNotFound)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Refuses a different TTL to a client other than the owner of a lease and root. A deleted user
+    /// counts as an owner.
+    pub(crate) fn permit_ttl(
+        &self,
+        id: LeaseId,
+        ttl: i64,
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let is_changed_by_another =
+            |lease: &Lease| lease.ttl != ttl && lease.is_of_another(identity);
+        let is_refused =
+            !rights.is_all() && self.leases.get(&id).is_some_and(is_changed_by_another);
+        if is_refused {
+            Err(Rejection::PermissionDenied)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
+    pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
+        let is_of_another = |lease: &Lease| lease.is_chosen && lease.is_of_another(identity);
+        !identity.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
+    }
+
+    /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease
+    /// has keys of others too. A client other than the owner needs the right to write the further
+    /// keys, because the end deletes them.
+    ///
+    /// A claim in another namespace also keeps the lease, because the writers of the key's
+    /// namespace can make the owner delete the key. `stays` is false for the keys that the command
+    /// has written.
+    pub(crate) fn ends_for(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        stays: impl Fn(&Bytes) -> bool,
+    ) -> bool {
+        // The command has paid for all keys of the lease.
+        let paid = &Budget::unlimited();
+        self.leases.get(&id).is_some_and(|lease| {
+            let is_owner = identity.owns(&lease.owner);
+            let is_exempt = |key: &Bytes| lease.is_notice(key, id) || is_session_record(key, id);
+            let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
+            !lease.has_recipe_key_elsewhere(id, stays)
+                && lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
+                && (is_owner
+                    || lease.is_within(rights, &[Right::Write], paid, |key| {
+                        is_exempt(key) || is_own_key(key)
+                    }))
+        })
+    }
+
+    /// Adds a new lease. For `key`, `owner` and `is_chosen` see [`LeaseInfo`].
+    pub(crate) fn grant(
+        &mut self,
+        id: LeaseId,
+        ttl: i64,
+        key: Option<Bytes>,
+        owner: &str,
+        is_chosen: bool,
+        granted_at: LogIndex,
+    ) -> Result<(), Rejection> {
+        if !id.is_some() {
+            return Err(Rejection::LeaseNotFound);
+        }
+        if self.contains(id) {
+            return Err(Rejection::LeaseExists);
+        }
+        let lease = Lease {
+            ttl,
+            key,
+            owner: owner.into(),
+            is_chosen,
+            granted_at,
+            ..Lease::default()
+        };
+        self.mark_unflushed(format::lease_key(id), Some(lease.record()));
+        self.insert(id, lease);
+        Ok(())
+    }
+
+    fn insert(&mut self, id: LeaseId, lease: Lease) {
+        self.charges.add(lease.charged_client());
+        self.leases.insert(id, lease);
+    }
+
+    fn remove(&mut self, id: LeaseId) -> Option<Lease> {
+        self.leases
+            .remove(&id)
+            .inspect(|lease| self.charges.remove(lease.charged_client()))
+    }
+
+    /// Changes the TTL of a lease and resets its saved remaining life. Returns false if the lease
+    /// does not exist.
+    pub(crate) fn change_ttl(&mut self, id: LeaseId, ttl: i64) -> bool {
+        self.change(id, |lease| (lease.ttl, lease.remaining) = (ttl, 0))
+    }
+
+    /// Saves the remaining life of a lease. Returns false if the lease does not exist.
+    pub(crate) fn checkpoint(&mut self, id: LeaseId, remaining: i64) -> bool {
+        self.change(id, |lease| lease.remaining = remaining)
+    }
+
+    /// Takes the leases from a deleted user, so that a new user with the same name does not own
+    /// them and has its own limit.
+    pub(crate) fn disown(&mut self, user: &str) {
+        let own = self
+            .leases
+            .iter()
+            .filter(|(_, lease)| *lease.owner == *user || *lease.charged_to == *user);
+        for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.reassign(id, |lease| {
+                let name = if *lease.owner == *user {
+                    &mut lease.owner
+                } else {
+                    &mut lease.charged_to
+                };
+                *name = DELETED_USER.into();
+            });
+        }
+    }
+
+    /// Changes the clients of a lease, and updates their counts.
+    fn reassign(&mut self, id: LeaseId, change: impl FnOnce(&mut Lease)) {
+        let Some(mut lease) = self.remove(id) else {
+            return;
+        };
+        change(&mut lease);
+        self.mark_unflushed(format::lease_key(id), Some(lease.record()));
+        self.insert(id, lease);
+    }
+
+    fn change(&mut self, id: LeaseId, change: impl FnOnce(&mut Lease)) -> bool {
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return false;
+        };
+        change(lease);
+        let record = lease.record();
+        self.mark_unflushed(format::lease_key(id), Some(record));
+        true
+    }
+
+    /// The keys of a lease in byte order. While a caller has them, the next attachment copies them
+    /// all.
+    pub(crate) fn keys(&self, id: LeaseId) -> Option<Arc<BTreeSet<Bytes>>> {
+        self.leases.get(&id).map(|lease| Arc::clone(&lease.keys))
+    }
+
+    /// Calls `inspect` with the keys of a lease, if it exists.
+    pub(crate) fn with_keys<T>(
+        &self,
+        id: LeaseId,
+        inspect: impl FnOnce(&BTreeSet<Bytes>) -> T,
+    ) -> Option<T> {
+        self.leases.get(&id).map(|lease| inspect(&lease.keys))
+    }
+
+    /// Follows a command that ended leases: its events delete the keys of these leases, or move
+    /// them to others.
+    pub(crate) fn follow(&mut self, ended: &[LeaseId], events: &[Event]) {
+        let keys: usize = ended.iter().map(|id| self.end(*id)).sum();
+        let moved = events.iter().filter(|event| self.move_key(event)).count();
+        assert!(
+            moved >= keys,
+            "{} of {keys} keys are left on ended leases",
+            keys - moved
+        );
+    }
+
+    /// Removes a lease. Returns the number of its keys.
+    fn end(&mut self, id: LeaseId) -> usize {
+        let keys = self.remove(id).map(|lease| lease.keys).unwrap_or_default();
+        let count = keys.len();
+        keys.iter().for_each(|key| self.tally.remove(key));
+        if count <= RECORDED_KEYS_MAX {
+            keys.iter()
+                .for_each(|key| self.mark_unflushed(format::attachment_key(id, key), None));
+        } else {
+            let first = format::attachment_key(id, &[]);
+            let recorded = self
+                .unflushed
+                .changed
+                .range_mut(first.clone()..)
+                .take_while(|(key, _)| key.starts_with(&first));
+            recorded.for_each(|(_, record)| *record = None);
+            self.unflushed_bytes += keys
+                .iter()
+                .map(|key| RECORD_BYTES + key.len())
+                .sum::<usize>();
+            self.unflushed.ended.push((id, keys));
+        }
+        self.mark_unflushed(format::lease_key(id), None);
+        count
+    }
+
+    /// Moves the key of an event from its former lease to its new one. Returns whether the former
+    /// one has ended.
+    fn move_key(&mut self, event: &Event) -> bool {
+        let before = event
+            .previous
+            .as_ref()
+            .map_or(LeaseId::NONE, |previous| previous.lease);
+        let after = event.kv.lease;
+        if before == after {
+            self.resize(event);
+            return false;
+        }
+        let key = &event.kv.key;
+        let size = event
+            .previous
+            .as_ref()
+            .map(DataSize::of)
+            .unwrap_or_default();
+        let mut has_ended = false;
+        if before.is_some() {
+            match self.leases.get_mut(&before) {
+                Some(lease) => {
+                    if Arc::make_mut(&mut lease.keys).remove(key) {
+                        lease.size = lease.size - size;
+                        self.tally.remove(key);
+                    }
+                    self.mark_unflushed(format::attachment_key(before, key), None);
+                }
+                None => has_ended = true,
+            }
+        }
+        if let Some(lease) = self.leases.get_mut(&after) {
+            let kept = Bytes::copy_from_slice(key);
+            self.tally.add(&kept);
+            Arc::make_mut(&mut lease.keys).insert(kept);
+            let size = DataSize::of(&event.kv);
+            lease.size = lease.size + size;
+            self.mark_unflushed(
+                format::attachment_key(after, key),
+                Some(format::attachment_record(size)),
+            );
+        }
+        has_ended
+    }
+
+    /// Follows an event that leaves a key on its lease.
+    fn resize(&mut self, event: &Event) {
+        let step = DataSize::step(event);
+        if step != DataSize::default()
+            && let Some(lease) = self.leases.get_mut(&event.kv.lease)
+        {
+            lease.size = lease.size + step;
+            let record = format::attachment_record(DataSize::of(&event.kv));
+            self.mark_unflushed(
+                format::attachment_key(event.kv.lease, &event.kv.key),
+                Some(record),
+            );
+        }
+    }
+
+    /// Returns the records that have changed since the last call.
+    pub(crate) fn take_unflushed(&mut self) -> LeaseRecords {
+        self.unflushed_bytes = 0;
+        std::mem::take(&mut self.unflushed)
+    }
+
+    /// Size of those records in memory.
+    pub(crate) const fn unflushed_bytes(&self) -> usize {
+        self.unflushed_bytes
+    }
+
+    fn mark_unflushed(&mut self, key: Bytes, record: Option<Bytes>) {
+        self.unflushed_bytes += RECORD_BYTES + key.len();
+        self.unflushed.changed.insert(key, record);
+    }
+}

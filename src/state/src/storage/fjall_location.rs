@@ -1,0 +1,384 @@
+//! A location on disk: stores in numbered directories, and a small file with the number of the
+//! current one.
+//!
+//! ```text
+//! current       number of the current store, in decimal, with a line feed
+//! lock          locked by the process that uses this location
+//! 1, 2, ...     stores; their numbers are permanent, because an open store looks for its files in its original directory
+//! ```
+//!
+//! Only `current` decides. A store is built and synced in a directory with a new number. Then
+//! `current` is replaced by write, sync, rename and sync of the directory, so after a crash at any
+//! moment it names one of the two complete stores. The location itself is created under another
+//! name and renamed, so a directory without `current` is never ours.
+//!
+//! The directory of a former store is deleted with the last handle and view of it, on whichever
+//! thread that is, so reads in progress can finish. After a crash, the next opening deletes former
+//! and incomplete stores.
+//!
+//! A store that fails leaves a file `failed` in its directory, so that the next opening can check
+//! it for damage.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::Fault;
+use crate::storage::fjall::FjallStorage;
+use crate::storage::location::{StagedStore, StoreLocation};
+use crate::storage::{Edit, Storage};
+
+const POINTER: &str = "current";
+const LOCK: &str = "lock";
+const FAILED: &str = "failed";
+
+/// Number of the first store.
+const FIRST: u64 = 1;
+
+/// The directory of a store, shared by all that use it.
+pub(crate) struct Directory {
+    path: PathBuf,
+    is_kept: AtomicBool,
+    has_failed: AtomicBool,
+    /// The lock of the whole location.
+    _lock: Option<Arc<File>>,
+}
+
+impl Directory {
+    pub(crate) fn new(path: PathBuf, is_kept: bool, lock: Option<Arc<File>>) -> Arc<Self> {
+        Arc::new(Self {
+            path,
+            is_kept: AtomicBool::new(is_kept),
+            has_failed: AtomicBool::default(),
+            _lock: lock,
+        })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Records that the store has failed, for this process and the next one.
+    pub(crate) fn failed(
+        &self,
+        error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Fault {
+        if !self.has_failed.swap(true, Ordering::AcqRel) {
+            // If this fails too, the next process finds the damage when it reads it.
+            let _ = File::create(self.path.join(FAILED));
+        }
+        Fault::storage(error)
+    }
+
+    /// Whether the store has failed since it was opened.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
+    /// Calls `examine` if the store has failed in an earlier process, and deletes that record if
+    /// the store is intact.
+    pub(crate) fn examine(&self, examine: impl FnOnce() -> Result<(), Fault>) -> Result<(), Fault> {
+        let mark = self.path.join(FAILED);
+        if !mark.exists() {
+            return Ok(());
+        }
+        examine()?;
+        fs::remove_file(mark).map_err(Fault::storage)
+    }
+
+    fn keep(&self, is_kept: bool) {
+        self.is_kept.store(is_kept, Ordering::Release);
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        if !*self.is_kept.get_mut() {
+            // If this fails, the next opening deletes it.
+            let _ = remove(&self.path);
+        }
+    }
+}
+
+/// Stores in a directory. One process at a time.
+pub struct FjallLocation {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    root: PathBuf,
+    lock: Arc<File>,
+    numbers: Mutex<Numbers>,
+}
+
+#[derive(Default)]
+struct Numbers {
+    /// The highest number in use.
+    last: u64,
+    /// Number of the only store that may be published.
+    staged: Option<u64>,
+    /// Directories that may be in use.
+    used: BTreeMap<u64, Weak<Directory>>,
+}
+
+impl Numbers {
+    fn record(&mut self, number: u64, directory: &Arc<Directory>) {
+        self.used.retain(|_, used| used.strong_count() > 0);
+        self.used.insert(number, Arc::downgrade(directory));
+    }
+}
+
+impl Inner {
+    fn directory(&self, number: u64, is_kept: bool) -> Arc<Directory> {
+        Directory::new(
+            numbered(&self.root, number),
+            is_kept,
+            Some(Arc::clone(&self.lock)),
+        )
+    }
+
+    /// Deletes all unused stores, except the current one.
+    fn clear(&self, numbers: &Numbers, current: u64) -> io::Result<()> {
+        let is_used = |number| {
+            numbers
+                .used
+                .get(&number)
+                .is_some_and(|used| used.strong_count() > 0)
+        };
+        for file in fs::read_dir(&self.root)? {
+            let file = file?;
+            if number_of(&file.file_name())
+                .is_some_and(|number| number != current && !is_used(number))
+            {
+                remove(&file.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FjallLocation {
+    /// Opens the directory at `path`, or creates it with its parents. It must be absent, empty or
+    /// such a location. Fails if another process has it open.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::Locked`], [`Fault::ForeignDirectory`], and [`Fault::Storage`] when it cannot be
+    /// written.
+    pub fn at(path: impl AsRef<Path>) -> Result<Self, Fault> {
+        let root = path.as_ref().to_owned();
+        if !root.join(POINTER).is_file() {
+            create(&root)?;
+        }
+        let lock = Arc::new(lock(&root)?);
+        Ok(Self {
+            inner: Arc::new(Inner {
+                root,
+                lock,
+                numbers: Mutex::default(),
+            }),
+        })
+    }
+}
+
+impl StoreLocation for FjallLocation {
+    fn open(&self) -> Result<Arc<dyn Storage>, Fault> {
+        let mut numbers = self.inner.numbers.lock();
+        let current = read_pointer(&self.inner.root)?;
+        let directory = self.inner.directory(current, true);
+        let storage = FjallStorage::open(Arc::clone(&directory))?;
+        numbers.record(current, &directory);
+        self.inner
+            .clear(&numbers, current)
+            .map_err(Fault::storage)?;
+        (numbers.last, numbers.staged) = (numbers.last.max(current), None);
+        Ok(Arc::new(storage))
+    }
+
+    fn stage(&self) -> Result<Box<dyn StagedStore>, Fault> {
+        let mut numbers = self.inner.numbers.lock();
+        let number = numbers
+            .last
+            .max(highest(&self.inner.root).map_err(Fault::storage)?)
+            + 1;
+        // Stores of earlier, interrupted attempts occupy the space that this one needs.
+        if let Ok(current) = read_pointer(&self.inner.root)
+            && numbered(&self.inner.root, current).is_dir()
+        {
+            self.inner
+                .clear(&numbers, current)
+                .map_err(Fault::storage)?;
+        }
+        (numbers.last, numbers.staged) = (number, Some(number));
+        let directory = self.inner.directory(number, false);
+        let storage = Arc::new(FjallStorage::create(Arc::clone(&directory))?);
+        numbers.record(number, &directory);
+        Ok(Box::new(FjallStagedStore {
+            location: Arc::clone(&self.inner),
+            number,
+            storage,
+            directory,
+        }))
+    }
+}
+
+impl std::fmt::Debug for FjallLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FjallLocation")
+            .field("root", &self.inner.root)
+            .finish_non_exhaustive()
+    }
+}
+
+struct FjallStagedStore {
+    location: Arc<Inner>,
+    number: u64,
+    storage: Arc<FjallStorage>,
+    directory: Arc<Directory>,
+}
+
+impl StagedStore for FjallStagedStore {
+    fn ingest(&mut self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
+        self.storage.ingest(group)
+    }
+
+    fn publish(self: Box<Self>) -> Result<Arc<dyn Storage>, Fault> {
+        let Inner { root, numbers, .. } = &*self.location;
+        let mut numbers = numbers.lock();
+        if numbers.staged != Some(self.number) {
+            return Err(Fault::Superseded);
+        }
+        // If it cannot be read, the next opening deletes the former store.
+        let before = read_pointer(root).ok();
+        sync_tree(self.directory.path())
+            .and_then(|()| sync(root))
+            .map_err(Fault::storage)?;
+        // From here on it may be the current one, even if the next steps fail.
+        self.directory.keep(true);
+        write_pointer(root, self.number).map_err(Fault::storage)?;
+        numbers.staged = None;
+        let Some(before) = before else {
+            return Ok(self.storage);
+        };
+        match numbers.used.get(&before).and_then(Weak::upgrade) {
+            Some(used) => used.keep(false),
+            // If this fails, the next opening deletes it.
+            None => drop(remove(&numbered(root, before))),
+        }
+        Ok(self.storage)
+    }
+}
+
+/// Creates a location under another name and renames it, so that an interrupted creation leaves no
+/// directory that looks complete.
+fn create(root: &Path) -> Result<(), Fault> {
+    let foreign = |found| Fault::ForeignDirectory {
+        path: root.to_owned(),
+        found,
+    };
+    if root.exists() && fs::read_dir(root).map_err(Fault::storage)?.next().is_some() {
+        return Err(foreign("it holds other files"));
+    }
+    let staging = root.with_added_extension("new");
+    if staging.exists() {
+        fs::remove_dir_all(&staging).map_err(Fault::storage)?;
+    }
+    fs::create_dir_all(&staging).map_err(Fault::storage)?;
+    drop(FjallStorage::create(Directory::new(
+        numbered(&staging, FIRST),
+        true,
+        None,
+    ))?);
+    let moved = write_pointer(&staging, FIRST)
+        .and_then(|()| sync_tree(&staging))
+        .and_then(|()| {
+            fs::rename(&staging, root)?;
+            root.parent()
+                .filter(|parent| !parent.as_os_str().is_empty())
+                .map_or(Ok(()), sync)
+        });
+    moved.map_err(Fault::storage)
+}
+
+fn lock(root: &Path) -> Result<File, Fault> {
+    let file = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(root.join(LOCK))
+        .map_err(Fault::storage)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(Fault::Locked(root.to_owned())),
+        Err(TryLockError::Error(error)) => Err(Fault::storage(error)),
+    }
+}
+
+fn numbered(root: &Path, number: u64) -> PathBuf {
+    root.join(number.to_string())
+}
+
+fn number_of(name: &OsStr) -> Option<u64> {
+    name.to_str()?.parse().ok()
+}
+
+fn read_pointer(root: &Path) -> Result<u64, Fault> {
+    let content = fs::read_to_string(root.join(POINTER)).map_err(Fault::storage)?;
+    let number = content
+        .strip_suffix('\n')
+        .and_then(|digits| digits.parse().ok());
+    number.ok_or(Fault::Damaged("the number of the current store"))
+}
+
+fn write_pointer(root: &Path, number: u64) -> io::Result<()> {
+    let staging = root.join(POINTER).with_added_extension("new");
+    let mut file = File::create(&staging)?;
+    file.write_all(format!("{number}\n").as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&staging, root.join(POINTER))?;
+    sync(root)
+}
+
+/// The highest number of a directory.
+fn highest(root: &Path) -> io::Result<u64> {
+    let mut highest = 0;
+    for file in fs::read_dir(root)? {
+        highest = highest.max(number_of(&file?.file_name()).unwrap_or(0));
+    }
+    Ok(highest)
+}
+
+/// Deletes a store, if it exists.
+fn remove(path: &Path) -> io::Result<()> {
+    match disk::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Syncs a directory with its files. Files may disappear meanwhile: the store merges tables in the
+/// background, and syncs its own writes.
+fn sync_tree(path: &Path) -> io::Result<()> {
+    for file in fs::read_dir(path)? {
+        let file = file?;
+        if file.file_type()?.is_dir() {
+            sync_tree(&file.path())?;
+        } else {
+            match sync(&file.path()) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Ok(()) | Err(_) => {}
+            }
+        }
+    }
+    sync(path)
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}

@@ -1,0 +1,385 @@
+//! A machine in a minimal environment: its storage, its log, and the execution of its jobs.
+
+use std::ops::Bound;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use model::{
+    Change, Command, DeleteRequest, Identity, KeyRange, LeaseId, LogId, LogIndex, Op, Proposal,
+    PutRequest, RangeRequest, Rejection, Revision, Term, TxnRequest,
+};
+use recipes::{Claim, Enqueue, Session};
+use tempfile::TempDir;
+
+use crate::{
+    Applied, Entry, Fault, FjallLocation, Import, Imported, Machine, MemoryLocation, Options,
+    Outcome, Payload, Reader, Reply, Storage, StoreLocation,
+};
+
+/// Deletes the directory of a test on disk.
+pub(super) struct Disk(Option<TempDir>);
+
+pub(super) struct Harness {
+    pub(super) machine: Option<Machine>,
+    pub(super) location: Arc<dyn StoreLocation>,
+    disk: Disk,
+    log: Vec<Entry>,
+}
+
+/// Options with a flush size that a few writes reach.
+const OPTIONS: Options = Options {
+    flush_bytes: 4 * 1024,
+};
+
+impl Harness {
+    pub(super) fn in_memory() -> Self {
+        Self::over(Arc::new(MemoryLocation::new()), Disk(None))
+    }
+
+    pub(super) fn on_disk() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let location = FjallLocation::at(directory.path().join("state")).unwrap();
+        Self::over(Arc::new(location), Disk(Some(directory)))
+    }
+
+    /// Returns a harness on each kind of storage.
+    pub(super) fn both() -> [Self; 2] {
+        [Self::in_memory(), Self::on_disk()]
+    }
+
+    fn over(location: Arc<dyn StoreLocation>, disk: Disk) -> Self {
+        let machine = Machine::open(Arc::clone(&location), OPTIONS).unwrap();
+        Self {
+            machine: Some(machine),
+            location,
+            disk,
+            log: Vec::new(),
+        }
+    }
+
+    /// Returns a harness on a storage that may have data already.
+    pub(super) fn on(storage: Arc<dyn Storage>) -> Self {
+        Self::over(Arc::new(MemoryLocation::over(storage)), Disk(None))
+    }
+
+    /// Applies the entries of another machine's log that this one lacks.
+    pub(super) fn replay(&mut self, commands: &[Command]) {
+        self.log = (0..)
+            .zip(commands)
+            .map(|(index, command)| entry(index, command.clone()))
+            .collect();
+        self.crash();
+    }
+
+    /// The path of the location.
+    pub(super) fn path(&self) -> PathBuf {
+        self.disk.0.as_ref().unwrap().path().join("state")
+    }
+
+    /// The path of the current store.
+    fn store_path(&self) -> PathBuf {
+        self.path().join(
+            std::fs::read_to_string(self.path().join("current"))
+                .unwrap()
+                .trim(),
+        )
+    }
+
+    /// Files with flushed data.
+    pub(super) fn tables(&self) -> Vec<PathBuf> {
+        let tables = (1..=3).map(|partition| {
+            self.store_path()
+                .join(format!("keyspaces/{partition}/tables"))
+        });
+        tables
+            .flat_map(|tables| std::fs::read_dir(tables).unwrap())
+            .map(|file| file.unwrap().path())
+            .collect()
+    }
+
+    pub(super) fn close(&mut self) {
+        self.machine = None;
+    }
+
+    pub(super) fn machine(&mut self) -> &mut Machine {
+        self.machine.as_mut().unwrap()
+    }
+
+    pub(super) fn storage(&self) -> Arc<dyn Storage> {
+        Arc::clone(&self.machine.as_ref().unwrap().shared().storage)
+    }
+
+    pub(super) fn reader(&self) -> Reader {
+        self.machine.as_ref().unwrap().reader()
+    }
+
+    /// The keys attached to a lease, in byte order.
+    pub(super) fn keys_of(&self, lease: LeaseId) -> Vec<Bytes> {
+        self.reader()
+            .with_lease_keys(lease, |keys| keys.iter().cloned().collect())
+            .unwrap()
+    }
+
+    /// Applies commands as one group.
+    pub(super) fn apply(&mut self, commands: impl IntoIterator<Item = Command>) -> Applied {
+        let first = self.log.len() as u64;
+        let entries: Vec<Entry> = (first..)
+            .zip(commands)
+            .map(|(index, command)| entry(index, command))
+            .collect();
+        self.log.extend(entries.clone());
+        self.machine().apply(entries).unwrap()
+    }
+
+    /// Applies one command in a group of its own.
+    pub(super) fn reply(&mut self, command: Command) -> Reply {
+        self.apply([command]).replies.remove(0)
+    }
+
+    /// Applies one command of this identity, in a group of its own.
+    pub(super) fn reply_to(&mut self, identity: Identity, command: Command) -> Reply {
+        let entry = entry_of(self.log.len() as u64, identity, command);
+        self.log.push(entry.clone());
+        self.machine().apply(vec![entry]).unwrap().replies.remove(0)
+    }
+
+    /// Applies one command without a turn, in a group of its own. All other commands have a turn.
+    pub(super) fn reply_without_turn(&mut self, command: Command) -> Reply {
+        let id = self.log.len() as u64;
+        let proposal = Proposal {
+            id,
+            proposed_at_ms: 0,
+            identity: Identity::default(),
+            command,
+            has_turn: false,
+        };
+        let entry = Entry {
+            log_id: log_id(id),
+            payload: Payload::Command(proposal.encode()),
+        };
+        self.log.push(entry.clone());
+        self.machine().apply(vec![entry]).unwrap().replies.remove(0)
+    }
+
+    pub(super) fn ok(&mut self, command: Command) -> Outcome {
+        self.reply(command).result.unwrap()
+    }
+
+    pub(super) fn refused(&mut self, command: Command) -> Rejection {
+        self.reply(command).result.unwrap_err()
+    }
+
+    /// Puts a key without a lease and returns the revision.
+    pub(super) fn put(&mut self, key: &str, value: &str) -> Revision {
+        self.reply(put(key, value)).revision
+    }
+
+    pub(super) fn flush(&mut self) {
+        self.machine().start_flush().run().unwrap();
+    }
+
+    pub(super) fn clean(&mut self) {
+        if let Some(job) = self.machine().take_cleanup() {
+            while job.run().unwrap() {}
+        }
+    }
+
+    /// Loses all memory, and restarts from storage and log, like a real node.
+    pub(super) fn crash(&mut self) {
+        self.restart();
+        self.replay_at_most(usize::MAX);
+    }
+
+    /// Applies the next entries of the log that the machine has not applied yet.
+    pub(super) fn replay_at_most(&mut self, count: usize) {
+        let next = self
+            .machine()
+            .applied()
+            .0
+            .map_or(0, |applied| applied.index.get() + 1);
+        let lost = self
+            .log
+            .iter()
+            .skip(usize::try_from(next).unwrap())
+            .take(count)
+            .cloned()
+            .collect::<Vec<_>>();
+        if !lost.is_empty() {
+            self.machine().apply(lost).unwrap();
+        }
+    }
+
+    /// Applies the entries that another machine has applied and this one has not.
+    pub(super) fn catch_up(&mut self, other: &Self) {
+        self.log = other.log.clone();
+        self.replay_at_most(usize::MAX);
+    }
+
+    /// Imports the state of another machine, as of its last flush.
+    pub(super) fn take_over(&mut self, other: &Self) {
+        let imported = self.import(other.reader().export().unwrap().chunks(300));
+        self.machine().install(imported).unwrap();
+    }
+
+    /// Imports chunks, in many small groups.
+    pub(super) fn import(&self, chunks: impl Iterator<Item = Result<Bytes, Fault>>) -> Imported {
+        let mut import = Import::new(&self.location).unwrap().in_groups_of(1_000);
+        chunks.for_each(|chunk| import.write(chunk.unwrap()).unwrap());
+        import.finish().unwrap()
+    }
+
+    /// As [`Self::crash`], without the replay.
+    pub(super) fn restart(&mut self) {
+        self.machine = None;
+        self.machine = Some(Machine::open(Arc::clone(&self.location), OPTIONS).unwrap());
+    }
+
+    /// Number of records with this tag in the storage.
+    pub(super) fn stored(&self, tag: u8) -> usize {
+        self.storage()
+            .view()
+            .range(Bound::Included(&[tag]), Bound::Excluded(&[tag + 1]))
+            .count()
+    }
+
+    /// Everything that a client could see, for comparisons.
+    pub(super) fn everything(&self) -> (u32, u32, Vec<Change>) {
+        let reader = self.reader();
+        let changes = without_previous(
+            reader
+                .changes(reader.compact_revision(), usize::MAX)
+                .unwrap(),
+        );
+        (
+            reader.hash_kv(Revision::ZERO).unwrap().hash,
+            reader.hash().unwrap(),
+            changes,
+        )
+    }
+}
+
+/// Changes as the history has them.
+pub(super) fn without_previous(changes: Vec<Change>) -> Vec<Change> {
+    let strip = |change: Change| {
+        let events = change.events.iter().map(|event| model::Event {
+            previous: None,
+            ..event.clone()
+        });
+        Change {
+            revision: change.revision,
+            events: events.collect(),
+        }
+    };
+    changes.into_iter().map(strip).collect()
+}
+
+pub(super) fn entry(index: u64, command: Command) -> Entry {
+    entry_of(index, Identity::default(), command)
+}
+
+pub(super) fn entry_of(index: u64, identity: Identity, command: Command) -> Entry {
+    let proposal = Proposal {
+        id: index,
+        proposed_at_ms: 0,
+        has_turn: true,
+        identity,
+        command,
+    };
+    Entry {
+        log_id: log_id(index),
+        payload: Payload::Command(proposal.encode()),
+    }
+}
+
+pub(super) fn log_id(index: u64) -> LogId {
+    LogId {
+        term: Term::new(1),
+        index: LogIndex::new(index),
+    }
+}
+
+pub(super) fn bytes(text: &str) -> Bytes {
+    Bytes::copy_from_slice(text.as_bytes())
+}
+
+pub(super) fn put_request(key: &str, value: &str) -> PutRequest {
+    PutRequest {
+        key: bytes(key),
+        value: bytes(value),
+        ..PutRequest::default()
+    }
+}
+
+pub(super) fn put(key: &str, value: &str) -> Command {
+    Command::Put(put_request(key, value))
+}
+
+pub(super) fn put_leased(key: &str, lease: i64) -> Command {
+    Command::Put(PutRequest {
+        lease: LeaseId::new(lease),
+        ..put_request(key, "leased")
+    })
+}
+
+pub(super) fn grant(lease: i64) -> Command {
+    Command::LeaseGrant {
+        id: LeaseId::new(lease),
+        ttl: 10,
+        is_chosen: false,
+    }
+}
+
+pub(super) fn revoke(lease: i64) -> Command {
+    Command::LeaseRevoke {
+        id: LeaseId::new(lease),
+    }
+}
+
+pub(super) fn compact(revision: i64) -> Command {
+    Command::Compact {
+        revision: Revision::new(revision),
+    }
+}
+
+pub(super) fn span(start: &str, end: &str) -> KeyRange {
+    KeyRange::from_wire(bytes(start), bytes(end))
+}
+
+pub(super) fn delete_request(start: &str, end: &str) -> DeleteRequest {
+    DeleteRequest {
+        range: span(start, end),
+        prev_kv: true,
+    }
+}
+
+pub(super) fn delete(start: &str, end: &str) -> Command {
+    Command::Delete(delete_request(start, end))
+}
+
+pub(super) fn read(start: &str, end: &str) -> RangeRequest {
+    RangeRequest::new(span(start, end))
+}
+
+pub(super) fn txn(success: Vec<Op>) -> TxnRequest {
+    TxnRequest {
+        success,
+        ..TxnRequest::default()
+    }
+}
+
+/// A claim on the lock whose keys begin with `prefix`.
+pub(super) fn lock(prefix: &str, session: Session, enqueue: Enqueue) -> Claim {
+    let targets = vec![recipes::ClaimTarget::Mutex {
+        prefix: bytes(prefix),
+    }];
+    Claim {
+        session,
+        targets,
+        record: None,
+        enqueue,
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
+    }
+}

@@ -1,0 +1,341 @@
+//! The contract of a location, checked for both implementations; and every moment at which a
+//! process on disk can end.
+
+use std::fs;
+use std::ops::Bound::Unbounded;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::harness::bytes;
+use super::storages::copy_at_one_moment;
+use crate::{Fault, FjallLocation, MemoryLocation, StagedStore, Storage, StoreLocation, View};
+
+fn both(test: impl Fn(&dyn StoreLocation)) {
+    test(&MemoryLocation::new());
+    let directory = tempfile::tempdir().unwrap();
+    test(&FjallLocation::at(directory.path().join("state")).unwrap());
+}
+
+fn put(storage: &dyn Storage, key: &str) {
+    storage
+        .ingest(&mut std::iter::once((bytes(key), Some(Bytes::new()))))
+        .unwrap();
+}
+
+/// Data for each partition, in a group of its own.
+fn fill(staging: &mut dyn StagedStore, key: &str) {
+    for partition in ["\u{1}", "0", "@"] {
+        staging
+            .ingest(&mut std::iter::once((
+                bytes(&format!("{partition}{key}")),
+                Some(Bytes::new()),
+            )))
+            .unwrap();
+    }
+}
+
+fn keys(view: &dyn View) -> Vec<Bytes> {
+    view.range(Unbounded, Unbounded)
+        .map(|entry| entry.unwrap().0)
+        .collect()
+}
+
+#[test]
+fn a_store_is_seen_from_its_publication_on_and_the_one_before_until_its_last_view() {
+    both(|location| {
+        let before = location.open().unwrap();
+        put(&*before, "before");
+        let mut staging = location.stage().unwrap();
+        fill(&mut *staging, "new");
+        assert_eq!(keys(&*before.view()), ["before"]);
+        let view = before.view();
+        let current = staging.publish().unwrap();
+        put(&*before, "late");
+        put(&*current, "\u{2}");
+        assert_eq!(keys(&*view), ["before"]);
+        assert_eq!(keys(&*before.view()), ["before", "late"]);
+        let new = ["\u{1}new", "\u{2}", "0new", "@new"].map(bytes);
+        assert_eq!(keys(&*current.view()), new);
+        drop((before, current));
+        assert_eq!(keys(&*view), ["before"]);
+        drop(view);
+        assert_eq!(
+            keys(&*location.open().unwrap().view()),
+            new,
+            "whoever comes next finds it"
+        );
+    });
+}
+
+#[test]
+fn an_unpublished_store_is_never_visible() {
+    both(|location| {
+        let storage = location.open().unwrap();
+        put(&*storage, "kept");
+        let mut dropped = location.stage().unwrap();
+        fill(&mut *dropped, "dropped");
+        drop(dropped);
+        let mut older = location.stage().unwrap();
+        fill(&mut *older, "older");
+        let mut newer = location.stage().unwrap();
+        fill(&mut *newer, "newer");
+        assert!(matches!(older.publish(), Err(Fault::Superseded)));
+        drop(storage);
+        let storage = location.open().unwrap();
+        assert!(
+            matches!(newer.publish(), Err(Fault::Superseded)),
+            "opening gives up what was staged"
+        );
+        assert_eq!(keys(&*storage.view()), ["kept"]);
+    });
+}
+
+#[test]
+fn stores_follow_each_other() {
+    both(|location| {
+        drop(location.open().unwrap());
+        for round in 0..5 {
+            let mut staging = location.stage().unwrap();
+            fill(&mut *staging, &round.to_string());
+            let storage = staging.publish().unwrap();
+            assert_eq!(keys(&*storage.view()).len(), 3);
+            drop(storage);
+            let storage = location.open().unwrap();
+            assert_eq!(keys(&*storage.view())[0], format!("\u{1}{round}"));
+        }
+        // No process has opened the former store.
+        fill(&mut *location.stage().unwrap(), "dropped");
+        let staging = location.stage().unwrap();
+        assert_eq!(
+            keys(&*staging.publish().unwrap().view()),
+            Vec::<Bytes>::new()
+        );
+    });
+}
+
+#[test]
+fn clones_of_a_location_in_memory_are_one() {
+    let location = MemoryLocation::new();
+    put(&*location.open().unwrap(), "a");
+    assert_eq!(keys(&*location.clone().open().unwrap().view()), ["a"]);
+    drop(location.clone().stage().unwrap().publish().unwrap());
+    assert_eq!(keys(&*location.open().unwrap().view()), Vec::<Bytes>::new());
+}
+
+fn files(path: &Path) -> Vec<String> {
+    let names = fs::read_dir(path)
+        .unwrap()
+        .map(|file| file.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<_> = names.collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn directories_go_with_the_last_one_that_uses_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let location = FjallLocation::at(directory.path()).unwrap();
+    let before = location.open().unwrap();
+    assert_eq!(files(directory.path()), ["1", "current", "lock"]);
+    drop(location.stage().unwrap());
+    assert_eq!(files(directory.path()), ["1", "current", "lock"]);
+    let current = location.stage().unwrap().publish().unwrap();
+    let view = before.view();
+    drop(before);
+    assert_eq!(
+        files(directory.path()),
+        ["1", "3", "current", "lock"],
+        "numbers are not used again"
+    );
+    drop(view);
+    assert_eq!(files(directory.path()), ["3", "current", "lock"]);
+    drop(current);
+    assert_eq!(files(directory.path()), ["3", "current", "lock"]);
+    drop(location.stage().unwrap().publish().unwrap());
+    assert_eq!(files(directory.path()), ["4", "current", "lock"]);
+
+    // Opening the location does not affect the users of the former store.
+    let before = location.open().unwrap();
+    assert!(
+        matches!(location.open(), Err(Fault::Locked(_))),
+        "one at a time"
+    );
+    let staging = location.stage().unwrap();
+    let current = location.stage().unwrap().publish().unwrap();
+    put(&*before, "late");
+    drop(current);
+    let current = location.open().unwrap();
+    assert_eq!(keys(&*before.view()), ["late"]);
+    assert_eq!(files(directory.path()), ["4", "5", "6", "current", "lock"]);
+    drop((before, staging));
+    assert_eq!(files(directory.path()), ["6", "current", "lock"]);
+    assert_eq!(keys(&*current.view()), Vec::<Bytes>::new());
+}
+
+/// Opens a location whose process ended with the files in `left`. It has to find the store with
+/// `expected`, no trace of another one, and be writable.
+fn check_left(left: &Path, expected: &str) {
+    let location = FjallLocation::at(left).unwrap();
+    let storage = location.open().unwrap();
+    assert_eq!(
+        keys(&*storage.view()),
+        ["\u{1}", "0", "@"].map(|partition| format!("{partition}{expected}")),
+        "{left:?}"
+    );
+    assert_eq!(
+        files(left)
+            .iter()
+            .filter(|name| name.parse::<u64>().is_ok())
+            .count(),
+        1
+    );
+    let mut staging = location.stage().unwrap();
+    fill(&mut *staging, "next");
+    drop((storage, staging.publish().unwrap()));
+    assert_eq!(keys(&*location.open().unwrap().view())[0], "\u{1}next");
+}
+
+/// Cuts all files below a directory in half, and removes every third.
+fn damage(path: &Path) {
+    for (at, file) in fs::read_dir(path)
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .enumerate()
+    {
+        if file.is_dir() {
+            damage(&file);
+        } else if at % 3 == 0 {
+            fs::remove_file(file).unwrap();
+        } else {
+            let content = fs::read(&file).unwrap();
+            fs::write(file, &content[..content.len() / 2]).unwrap();
+        }
+    }
+}
+
+#[test]
+fn wherever_a_process_ends_the_one_store_or_the_other_is_current() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("state");
+    let mut copies = 0;
+    let mut copy = || {
+        copies += 1;
+        let left = directory.path().join(format!("left{copies}"));
+        copy_at_one_moment(&root, &left);
+        left
+    };
+    let location = FjallLocation::at(&root).unwrap();
+    let before = location.open().unwrap();
+    let group = ["\u{1}", "0", "@"]
+        .map(|partition| (bytes(&format!("{partition}old")), Some(Bytes::new())));
+    before.ingest(&mut group.into_iter()).unwrap();
+
+    let mut staging = location.stage().unwrap();
+    check_left(&copy(), "old");
+    fill(&mut *staging, "new");
+    check_left(&copy(), "old");
+    let half_written = copy();
+    damage(&half_written.join("2"));
+    check_left(&half_written, "old");
+    for length in [0, 2] {
+        let left = copy();
+        fs::write(left.join("current.new"), &b"2\n"[..length]).unwrap();
+        check_left(&left, "old");
+    }
+
+    let current = staging.publish().unwrap();
+    assert_eq!(files(&root), ["1", "2", "current", "lock"]);
+    check_left(&copy(), "new");
+    let half_removed = copy();
+    damage(&half_removed.join("1"));
+    check_left(&half_removed, "new");
+    drop(before);
+    check_left(&copy(), "new");
+    drop(current);
+    check_left(&copy(), "new");
+}
+
+/// A member that fetches its state because its store does not open may be killed repeatedly.
+#[test]
+fn a_staged_store_of_an_ended_process_frees_capacity_for_the_next() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("state");
+    let left = directory.path().join("left");
+    let location = FjallLocation::at(&root).unwrap();
+    let mut staging = location.stage().unwrap();
+    fill(&mut *staging, "half");
+    copy_at_one_moment(&root, &left);
+    damage(&left.join("1"));
+    let location = FjallLocation::at(&left).unwrap();
+    assert!(location.open().is_err());
+    let mut staging = location.stage().unwrap();
+    assert_eq!(files(&left), ["1", "3", "current", "lock"]);
+    fill(&mut *staging, "whole");
+    drop(staging.publish().unwrap());
+    assert_eq!(keys(&*location.open().unwrap().view())[0], "\u{1}whole");
+}
+
+#[test]
+fn a_store_replaces_one_whose_pointer_is_unreadable() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("state");
+    let location = FjallLocation::at(&root).unwrap();
+    fs::write(root.join("current"), "").unwrap();
+    assert!(matches!(location.open(), Err(Fault::Damaged(_))));
+    let mut staging = location.stage().unwrap();
+    fill(&mut *staging, "new");
+    drop(staging.publish().unwrap());
+    assert_eq!(keys(&*location.open().unwrap().view())[0], "\u{1}new");
+    assert_eq!(files(&root), ["2", "current", "lock"]);
+}
+
+#[test]
+fn a_location_that_was_tampered_with_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("state");
+    let location = FjallLocation::at(&root).unwrap();
+    assert!(
+        matches!(FjallLocation::at(&root), Err(Fault::Locked(path)) if path == root),
+        "one process at a time"
+    );
+    for pointer in ["", "1", "one\n", "-1\n", "99999999999999999999\n"] {
+        fs::write(root.join("current"), pointer).unwrap();
+        assert!(
+            matches!(location.open(), Err(Fault::Damaged(_))),
+            "{pointer:?}"
+        );
+    }
+    fs::write(root.join("current"), "7\n").unwrap();
+    assert!(
+        matches!(location.open(), Err(Fault::MissingStore(path)) if path == root.join("7")),
+        "none is made in its place"
+    );
+    assert_eq!(
+        files(&root),
+        ["1", "current", "lock"],
+        "and none is removed"
+    );
+    drop(
+        fjall::Database::builder(root.join("7"))
+            .open()
+            .unwrap()
+            .keyspace("theirs", Default::default)
+            .unwrap(),
+    );
+    assert!(matches!(
+        location.open(),
+        Err(Fault::ForeignDirectory { .. })
+    ));
+    fs::remove_dir_all(root.join("7")).unwrap();
+    fs::remove_file(root.join("current")).unwrap();
+    drop(location);
+    assert!(matches!(
+        FjallLocation::at(&root),
+        Err(Fault::ForeignDirectory { .. })
+    ));
+    fs::write(root.join("current"), "1\n").unwrap();
+    let location: Arc<dyn StoreLocation> = Arc::new(FjallLocation::at(&root).unwrap());
+    assert_eq!(keys(&*location.open().unwrap().view()), Vec::<Bytes>::new());
+}

@@ -1,0 +1,120 @@
+//! Metadata: its flushes, its visibility to readers, and its transfer.
+
+use bytes::Bytes;
+
+use super::harness::{Harness, bytes};
+use crate::metadata::MetadataTable;
+
+fn metadata(harness: &Harness) -> Vec<(Bytes, Bytes)> {
+    harness
+        .reader()
+        .metadata()
+        .under(b"")
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+fn set(harness: &mut Harness, name: &str, value: &str) {
+    harness
+        .machine()
+        .metadata_mut()
+        .set(bytes(name), bytes(value));
+}
+
+#[test]
+fn metadata_entries_are_seen_with_the_group_and_kept_by_the_flush() {
+    for mut harness in Harness::both() {
+        set(&mut harness, "a/1", "one");
+        set(&mut harness, "a/2", "two");
+        set(&mut harness, "b/1", "");
+        let before = harness.reader().metadata();
+        assert_eq!(before.get(b"a/1"), None, "the group is not there yet");
+        harness.put("k", "v");
+        assert_eq!(harness.reader().metadata().get(b"a/1"), Some(&bytes("one")));
+        assert_eq!(harness.reader().metadata().under(b"a/").count(), 2);
+        assert_eq!(before.get(b"a/1"), None, "what was taken does not change");
+        let hash = harness.reader().hash().unwrap();
+        let known = metadata(&harness);
+        harness.flush();
+        harness.crash();
+        assert_eq!(
+            (harness.reader().hash().unwrap(), metadata(&harness)),
+            (hash, known)
+        );
+    }
+}
+
+#[test]
+fn the_log_restores_unflushed_metadata_entries() {
+    for mut harness in Harness::both() {
+        set(&mut harness, "kept", "1");
+        harness.put("k", "v");
+        harness.flush();
+        harness.machine().metadata_mut().remove(b"kept");
+        set(&mut harness, "lost", "1");
+        harness.put("k", "w");
+        assert_eq!(metadata(&harness), [(bytes("lost"), bytes("1"))]);
+        harness.restart();
+        assert_eq!(metadata(&harness), [(bytes("kept"), bytes("1"))]);
+        harness.machine().metadata_mut().remove(b"kept");
+        harness.replay_at_most(usize::MAX);
+        harness.flush();
+        harness.restart();
+        assert_eq!(metadata(&harness), []);
+        assert_eq!(harness.stored(0x12), 0);
+    }
+}
+
+#[test]
+fn metadata_entries_travel_and_those_of_the_old_state_go() {
+    for [mut sender, mut harness] in [
+        [Harness::on_disk(), Harness::in_memory()],
+        [Harness::in_memory(), Harness::on_disk()],
+    ] {
+        set(&mut sender, "a", "sent");
+        sender.put("k", "v");
+        sender.put("k", "w");
+        sender.flush();
+        set(&mut harness, "a", "own");
+        set(&mut harness, "b", "own");
+        harness.put("k", "v");
+        harness.take_over(&sender);
+        assert_eq!(metadata(&harness), [(bytes("a"), bytes("sent"))]);
+        assert_eq!(
+            harness.reader().hash().unwrap(),
+            sender.reader().hash().unwrap()
+        );
+        harness.restart();
+        assert_eq!(metadata(&harness), [(bytes("a"), bytes("sent"))]);
+    }
+}
+
+#[test]
+fn metadata_entries_that_wait_for_a_flush_make_it_due() {
+    let mut harness = Harness::in_memory();
+    assert!(!harness.machine().is_full());
+    set(&mut harness, "large", &"x".repeat(8 * 1024));
+    assert!(harness.machine().is_full());
+    harness.put("k", "v");
+    harness.flush();
+    assert!(!harness.machine().is_full());
+}
+
+#[test]
+fn two_states_with_different_metadata_entries_do_not_look_alike() {
+    let [mut one, mut other] = Harness::both();
+    one.put("k", "v");
+    other.put("k", "v");
+    assert_eq!(one.reader().hash().unwrap(), other.reader().hash().unwrap());
+    set(&mut one, "a", "1");
+    one.put("k", "w");
+    other.put("k", "w");
+    assert_ne!(one.reader().hash().unwrap(), other.reader().hash().unwrap());
+}
+
+#[test]
+fn removing_a_missing_entry_writes_nothing() {
+    let mut table = MetadataTable::default();
+    table.remove(b"a");
+    assert!(table.take_unflushed().is_empty());
+}
