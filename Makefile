@@ -11,7 +11,7 @@ WITH_TOOLS := . tests/clients/tools.sh &&
 .PHONY: sim bugs kills fuzz upgrade macos kubernetes proto openapi cluster-version-log bench dist dist-check clean
 
 help: ## Lists the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
+	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
 
 build: ## Builds target/release/quorate
 	$(CARGO) build --release

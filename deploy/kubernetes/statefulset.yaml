@@ -1,4 +1,4 @@
-# The members. An update replaces one member after the other. It continues when the last one is ready again, so when it has a quorum. There is no
+# The members. A rolling upgrade replaces one member after the other. It continues when the last one is ready again, so when it has a quorum. There is no
 # preStop hook, because a leader transfers its leadership after SIGTERM.
 #
 # The membership follows `replicas`. New members join by themselves, and members that are gone for a minute lose their votes. Before fewer than three

@@ -113,7 +113,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The audit log of {{ $labels.instance }} has gaps.
-          description: "{{ $value }} lines were lost in 5 minutes. Make room on the disk of the audit log, or give it a faster one."
+          description: "{{ $value }} lines were lost in 5 minutes. Free space on the disk of the audit log, or give it a faster one."
       - alert: QuorateMemberCommunicationSlow
         expr: |
           histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*quorate.*"}[5m])) > 0.15

@@ -175,14 +175,12 @@ impl<'a> Scanner<'a> {
     }
 
     fn is_zero_from(&mut self, mut offset: Offset) -> Result<bool, Error> {
+        // A comparison of slices is a `memcmp`, which is much faster than a loop over bytes.
+        let zeros = vec![0; WINDOW as usize];
         while offset < self.segment.size {
             let length = WINDOW.min(self.segment.size - offset);
-            if self
-                .window
-                .get(self.segment, offset, length as usize)?
-                .iter()
-                .any(|&byte| byte != 0)
-            {
+            let bytes = self.window.get(self.segment, offset, length as usize)?;
+            if !zeros.starts_with(bytes) {
                 return Ok(false);
             }
             offset += length;

@@ -303,14 +303,14 @@ impl Search<'_> {
         // Prefers a cluster with a leader. If there is none, prefers one that lists this member,
         // then the successor of another cluster, then the member with the newest membership.
         let rank = |reply: &&ProbeResponse| {
-            let has_settled_role = reply
+            let lists_this_member = reply
                 .members
                 .iter()
                 .any(|member| member.id == self.id.get());
             let newest = reply.membership_log_id.map(|id| (id.term, id.index));
             (
                 reply.leader_id != 0,
-                has_settled_role,
+                lists_this_member,
                 reply.succeeded.len(),
                 newest,
             )

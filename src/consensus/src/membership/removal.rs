@@ -114,15 +114,17 @@ impl RemovalTask {
             .collect();
         let responses = probe_all(&peers, PROBE_TIMEOUT).await;
         for reply in responses.iter().flatten() {
-            if let Some(error) = self.send_request(reply).await {
+            if let Some(error) = self.check_membership(reply).await {
                 return self.fault.report(error);
             }
         }
-        // Members without data that respond at addresses of voters.
-        let empty = others
-            .iter()
-            .zip(&responses)
-            .filter(|(_, reply)| reply.as_ref().is_some_and(is_waiting));
+        // Members without data that respond at addresses of voters. One that has the voter's own id
+        // has lost nothing: it is an initial member that has not joined yet.
+        let empty = others.iter().zip(&responses).filter(|((id, _), reply)| {
+            reply
+                .as_ref()
+                .is_some_and(|reply| is_waiting(reply) && reply.member_id != **id)
+        });
         let empty = empty.filter(|((id, _), _)| known.voter_ids().any(|voter| voter == **id));
         let names: Vec<_> = empty.map(|((_, info), _)| info.name.as_str()).collect();
         let voters = known.voter_ids().count();
@@ -139,7 +141,7 @@ impl RemovalTask {
 
     /// Asks the leader named in a response. Returns the reason why this member has to stop, if
     /// there is one.
-    async fn send_request(&self, reply: &ProbeResponse) -> Option<Error> {
+    async fn check_membership(&self, reply: &ProbeResponse) -> Option<Error> {
         use pb::change_members_request::Change;
         use pb::change_members_response::Outcome;
         let peers = &self.handle.peers;

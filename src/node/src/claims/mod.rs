@@ -177,13 +177,13 @@ impl Locks<'_> {
         let Some((claim, mut watched)) = found else {
             return Ok(None);
         };
-        let has_settled_role = auth
+        let has_position = auth
             .present_rights(identity)
             .and_then(rights_to(&claim))
             .is_ok();
         drop(auth);
         let update = next_change(&mut watched, known, deadline);
-        let state = if is_own && has_settled_role && !claim.is_held() {
+        let state = if is_own && has_position && !claim.is_held() {
             self.wait_in_queue(&mut permission, claim.token <= since, &claim, update)
                 .await?
         } else {

@@ -144,7 +144,8 @@ fn unreadable(rejection: Rejection, resource: &Resource) -> Problem {
 
 fn malformed() -> Problem {
     Problem::invalid(
-        "If-Lock must have the form \"nightly\";token=18420, or be a list of that form",
+        "If-Lock must have the form \"nightly\";token=18420, or for a leader \
+         \"shards\";kind=\"election\";token=18430, or be a list of these",
     )
 }
 

@@ -271,7 +271,7 @@ async fn a_list_is_a_snapshot_with_the_cursor_for_a_watch() {
 }
 
 #[tokio::test]
-async fn a_cluster_version_of_the_tree_has_keys_and_folders() {
+async fn a_level_of_the_tree_has_keys_and_folders() {
     let member = RestMember::start().await;
     let client = member.client;
     for key in ["a/x/1", "a/x/2/3", "a/y", "a/z/1", "a", "b/1"] {

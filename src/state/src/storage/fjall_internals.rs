@@ -50,9 +50,7 @@ impl Tables {
         let find = move |key: &[u8]| {
             let hash = Filter::get_hash(key);
             // The runs come from the newest to the oldest.
-            let runs = levels
-                .iter_levels()
-                .flat_map(|cluster_version| cluster_version.iter());
+            let runs = levels.iter_levels().flat_map(|level| level.iter());
             runs.filter_map(|run| run.get_for_key(key)?.get(key, SeqNo::MAX, hash).transpose())
                 .next()
                 .transpose()
