@@ -81,6 +81,7 @@ class Shell:
             (work / name).chmod(0o755)
         environment = {
             **os.environ,
+            "CARGO_TARGET_DIR": f"{work}/target",
             "PATH": f"{work}/bin:{os.environ['PATH']}",
             "PYTHONPATH": f"{work}/sdk/python/src", "HOME": str(work), "WORK": str(work), "STATUS": STATUS, "ETCDCTL_API": "3", "member": "",
         }
