@@ -192,7 +192,7 @@ impl MaintenanceTask {
     }
 
     async fn flush(&self, Flush { job, durable }: Flush) -> Result<(), Error> {
-        self.log.settled().await;
+        self.log.settled().await.map_err(Error::Log)?;
         let begun = Instant::now();
         let written = self
             .execution

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 use crate::apply::watermark::Watermark;
 use crate::types::{RaftLogId, TypeConfig};
@@ -24,6 +25,7 @@ use crate::types::{RaftLogId, TypeConfig};
 pub(crate) struct Completions {
     appends: Arc<Mutex<Appends>>,
     durable: Arc<Watermark>,
+    failure: Arc<SetOnce<Arc<wal::Error>>>,
 }
 
 #[derive(Default)]
@@ -76,6 +78,8 @@ impl Completions {
 
     /// Fails all appends, because nothing after a failed write can be trusted.
     pub(crate) fn fail(&self, error: &Arc<wal::Error>) {
+        // Later errors follow from the first one.
+        let _ = self.failure.set(Arc::clone(error));
         let failed = std::mem::take(&mut self.appends.lock().queue);
         for append in failed {
             append
@@ -85,10 +89,19 @@ impl Completions {
     }
 
     /// Returns when all appends before the call are on disk.
-    pub(crate) async fn settled(&self) {
+    ///
+    /// # Errors
+    ///
+    /// A write of the log has failed, so they never will be. Do not flush the state.
+    pub(crate) async fn settled(&self) -> Result<(), Arc<wal::Error>> {
         let next = self.appends.lock().next;
-        if let Some(last) = next.checked_sub(1) {
-            self.durable.reached(last).await;
+        let Some(last) = next.checked_sub(1) else {
+            return Ok(());
+        };
+        tokio::select! {
+            biased;
+            () = self.durable.reached(last) => Ok(()),
+            error = self.failure.wait() => Err(Arc::clone(error)),
         }
     }
 }
@@ -132,7 +145,7 @@ mod tests {
 
         completions.succeed(3, |_| false);
         later.await.unwrap().unwrap();
-        settled.await;
+        settled.await.unwrap();
     }
 
     #[tokio::test]
@@ -152,7 +165,10 @@ mod tests {
         let (second, later) = TypeConfig::oneshot();
         completions.begin(log_id(1, 0), IOFlushed::signal(first));
         completions.begin(log_id(1, 1), IOFlushed::signal(second));
+        let mut settled = std::pin::pin!(completions.settled());
+        assert!(futures::poll!(&mut settled).is_pending());
         completions.fail(&Arc::new(wal::Error::Failed));
+        assert!(futures::poll!(settled).map(Result::unwrap_err).is_ready());
         outcome.await.unwrap().unwrap_err();
         later.await.unwrap().unwrap_err();
     }
