@@ -8,7 +8,7 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 WITH_TOOLS := . tests/clients/tools.sh &&
 
 .PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: sim bugs kills fuzz upgrade macos kubernetes proto openapi cluster-version-log bench dist dist-check clean
+.PHONY: sim bugs kills soak fuzz upgrade macos kubernetes proto openapi cluster-version-log bench dist dist-check clean
 
 help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
@@ -16,14 +16,15 @@ help: ## Lists the targets
 build: ## Builds target/release/quorate
 	$(CARGO) build --release
 
-# Downloads, clusters and clients mostly wait, so two jobs run at a time.
+# Downloads mostly wait, so they run beside the build. The two kinds of tests run one after the
+# other: on two cores, the clusters of the Rust tests starve the browser.
 test: ## All that must pass: installs its tools, then lints, Rust tests and real clients
 	$(MAKE) --jobs=2 tools test-build
 	$(MAKE) lint
-	$(MAKE) --jobs=2 --keep-going --output-sync=target test-rust clients
+	$(MAKE) --keep-going test-rust clients
 
 test-long: ## The long campaigns, and the check for macOS
-	$(MAKE) --keep-going macos upgrade kills fuzz sim bugs SEEDS=2000
+	$(MAKE) --keep-going macos upgrade kills soak fuzz sim bugs SEEDS=2000
 
 tools: ## Installs what the tests need beyond Rust, into the user's cache
 	tests/clients/install.sh
@@ -61,6 +62,11 @@ bugs: ## Checks that the simulation finds each seeded bug
 kills: CYCLES ?= 1000
 kills: ## Kills a member under load, CYCLES=n times
 	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test --workspace --test it kill_ -- --nocapture
+
+soak: QUOTA_MIB ?= 64
+soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB
+	tests/soak/run.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
+		--quota-mib $(QUOTA_MIB) --output "$(TARGET_DIR)/soak"
 
 fuzz: FUZZ_SECONDS ?= 20
 fuzz: ## Fuzzes each decoder for FUZZ_SECONDS=n

@@ -110,7 +110,7 @@ report() { # name title
     verdict=$(cat "$work/$1/verdict")
     printf '%-8s %s (%s s)\n' "$verdict" "$2" "$(cat "$work/$1/seconds")"
     case $verdict in
-    FAILED) sed 's/^/         /' "$output" | { head -n 300 && echo '         ...' && tail -n 100; } ;;
+    FAILED) sed -e '/^ok /d' -e 's/^/         /' "$output" | cut -c 1-500 | tail -n 200 ;;
     SKIPPED) tail -n 1 "$output" | sed 's/^/         /' ;;
     esac
 }

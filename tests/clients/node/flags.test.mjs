@@ -139,9 +139,8 @@ function condition(depth) {
     () => ({ [pick(["===", "!=="])]: [nullable(), nullable()] }),
     () => ({ [pick(ORDERS)]: [attribute("age", "absent"), inner(number)] }),
     () => ({ [pick(ORDERS)]: several(3, 3, () => inner(number)) }),
-    () => ({
-      [pick(["!", "!!"])]: [pick([nullable(), inner(array), { var: "user" }])],
-    }),
+    () => ({ [pick(["!", "!!"])]: [pick([nullable(), { var: "user" }])] }),
+    () => ({ "!!": [{ if: [inner(array), true, false] }] }),
     () => ({ in: several(2, 2, () => pick(["", "a", { var: "name" }])) }),
     () => ({ in: [inner(scalar), inner(pick([array, string]))] }),
     () => ({

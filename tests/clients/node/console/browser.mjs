@@ -69,7 +69,7 @@ export async function browse(browser, size, origins, visit, provokes = []) {
       if (!origins.has(origin) && protocol !== "data:")
         fail(`asks elsewhere: ${request.url()}`);
     });
-    page.setDefaultTimeout(20_000);
+    page.setDefaultTimeout(60_000);
     await visit(page);
     await fits(page);
     assert.deepEqual(failures, []);

@@ -25,8 +25,8 @@ const provoked = [
 const lost = ["net::ERR_", refused(503)];
 
 const { browser, close } = await start();
-let failed = 0,
-  count = 0;
+const stacks = [];
+let count = 0;
 
 const chosen = (checks) =>
   Object.entries(checks).filter(([what]) =>
@@ -51,9 +51,7 @@ async function run(checks, provokes = provoked) {
       console.log(
         `${verdict === "ok" ? "ok    " : "FAILED"} ${screen.padEnd(6)} ${what} (${((Date.now() - began) / 1000).toFixed(1)} s)`,
       );
-      if (verdict === "ok") continue;
-      failed++;
-      console.log(verdict.stack);
+      if (verdict !== "ok") stacks.push(`${screen}: ${what}\n${verdict.stack}`);
     }
   }
 }
@@ -69,5 +67,6 @@ try {
 } finally {
   await close();
 }
-console.log(`${count - failed} of ${count} passed`);
-process.exitCode = failed ? 1 : 0;
+for (const stack of stacks) console.log(stack);
+console.log(`${count - stacks.length} of ${count} passed`);
+process.exitCode = stacks.length ? 1 : 0;

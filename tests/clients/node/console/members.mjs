@@ -65,7 +65,7 @@ export function space(name) {
 }
 
 // Repeats a check until it succeeds.
-export async function until(what, isSo, ms = 15_000) {
+export async function until(what, isSo, ms = 60_000) {
   for (const end = Date.now() + ms; Date.now() < end;) {
     if (await isSo()) return;
     await new Promise((wake) => setTimeout(wake, 25));

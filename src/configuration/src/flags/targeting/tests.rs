@@ -95,6 +95,7 @@ fn flagds_documented_rules_work() {
             json!({"and": [{"!": {"var": "none"}}, {"!!": [{"var": "age"}]}]}),
             json!(true),
         ),
+        (json!({"!!": [{"filter": [[false], true]}]}), json!(true)),
         (json!({"or": [{"var": "none"}, "on"]}), json!("on")),
         (json!({"and": [1, "", "on"]}), json!("")),
         (json!({"===": [1, 1.0]}), json!(true)),
