@@ -108,6 +108,20 @@ groups:
         annotations:
           summary: Clients of {{ $labels.job }} exceed their limits ({{ $labels.problem }}).
           description: "{{ $value }} % of the requests to /v1 are refused. Find the client that sends so many requests, or raise its limit."
+      - alert: QuorateCertificateExpiring
+        expr: quorate_certificate_expiry_timestamp_seconds{job=~".*quorate.*"} - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate of {{ $labels.instance }} expires within two weeks, or has expired.
+          description: Replace {{ $labels.file }}. The member needs no restart.
+      - alert: QuorateMixedVersions
+        expr: count by (job) (count by (job, version) (quorate_build_info{job=~".*quorate.*"})) > 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: The members of {{ $labels.job }} run different releases.
+          description: Finish the upgrade, or roll it back.
       - alert: QuorateAuditLinesLost
         expr: increase(quorate_audit_lost_lines_total{job=~".*quorate.*"}[5m]) > 0
         labels: { severity: warning }
@@ -129,6 +143,13 @@ groups:
         annotations:
           summary: Writes through {{ $labels.instance }} stay without a response.
           description: "{{ $value }} proposals a second failed over 15 minutes. Check that the cluster has a leader and how fast its disks are."
+      # Without `for`, because a member with a stalled disk soon exits.
+      - alert: QuorateStorageStalled
+        expr: max_over_time(quorate_storage_wait_seconds{job=~".*quorate.*"}[5m]) > 5
+        labels: { severity: critical }
+        annotations:
+          summary: The storage of {{ $labels.instance }} has stalled.
+          description: The stage {{ $labels.stage }} made no progress for {{ $value }} s. Check the member's disk.
       - alert: QuorateHighFsyncDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*quorate.*"}[5m])) > 0.5
@@ -171,19 +192,45 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will have used up its quota in four hours."
           description: It will hold {{ $value }} bytes then. Find the client that writes so much, or raise the quota.
-      - alert: QuorateDatabaseHighFragmentationRatio
+      - alert: QuorateHistoryLowSpace
         expr: |
-          last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*quorate.*"}[5m])
-            / last_over_time(etcd_mvcc_db_total_size_in_bytes{job=~".*quorate.*"}[5m]) < 0.2
-          and last_over_time(etcd_mvcc_db_total_size_in_bytes{job=~".*quorate.*"}[5m]) > 1e9
-        for: 6h
+          100 * last_over_time(quorate_store_history_bytes{job=~".*quorate.*"}[5m])
+            / (last_over_time(quorate_store_history_limit_bytes{job=~".*quorate.*"}[5m]) > 0) > 80
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: The history of {{ $labels.instance }} has nearly reached its limit.
+          description: "{{ $value }} % are used. Compact, and shorten --auto-compaction-retention or raise the quota."
+      - alert: QuorateClockOffset
+        expr: quorate_clock_offset_seconds{job=~".*quorate.*"} > 1
+        for: 2m
         labels: { severity: warning }
         annotations:
-          summary: Most of what {{ $labels.instance }} stores is history.
-          description: Only {{ $value }} of its disk space is live data. Set --auto-compaction-retention, or compact.
+          summary: The clock of {{ $labels.instance }} differs from those of the other members.
+          description: It is off by {{ $value }} s. Repair its time synchronisation.
+      - alert: QuorateQueueIsLong
+        expr: max by (job) (quorate_queue_longest_messages{job=~".*quorate.*"}) > 10000
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A queue of {{ $labels.job }} has {{ $value }} messages.
+          description: Its workers do not keep up. Find it with "quorate queue list", and start more workers.
+      - alert: QuorateDeadLetters
+        expr: max by (job) (quorate_queue_dead_letters{job=~".*quorate.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The queues of {{ $labels.job }} have {{ $value }} dead letters.
+          description: These messages have failed too often. Mend the cause, and then return or delete them.
+      - alert: QuorateScheduleSkipsTicks
+        expr: sum by (job) (increase(quorate_schedule_skipped_ticks_total{job=~".*quorate.*"}[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A schedule of {{ $labels.job }} has skipped a tick.
+          description: Its job has no worker, fails, or takes longer than its interval.
       - alert: QuorateAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms{job=~".*quorate.*"}) > 0
         labels: { severity: critical }
         annotations:
           summary: Alarm {{ $labels.alarm_type }} is raised in {{ $labels.job }}.
-          description: Delete keys or compact for NOSPACE, free the disk for DISKPRESSURE, replace the member that differs for CORRUPT.
+          description: Delete keys or compact for NOSPACE, free the disk for DISKPRESSURE, replace the member that differs for DIVERGED and CORRUPT.

@@ -10,7 +10,7 @@ use model::{CodecError, KeyRange, Right, Wire, wire};
 
 use crate::config::{
     AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait,
-    LabelOutcome, MoveLabel, Publish, PublishOutcome, WaitOutcome,
+    LabelOutcome, MoveLabel, Publish, PublishOutcome, RemoveRelease, WaitOutcome,
 };
 use crate::sync::{
     Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter, EnterOutcome, HoldBarrier,
@@ -21,7 +21,7 @@ use crate::{
     Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent,
     IdempotentOutcome, Invalid, Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession,
     OpenSession, Proclaim, ProclaimOutcome, PutExpiring, PutExpiringOutcome, Release,
-    ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
+    ReleaseOutcome, Remove, RemoveOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
 };
 
 /// The command of one recipe.
@@ -172,7 +172,7 @@ recipes! {
     /// Settles an in-flight message.
     37 Settle -> SettleOutcome,
     /// Creates, changes or deletes a schedule.
-    42 SetSchedule needs Write -> ScheduleOutcome,
+    42 SetSchedule needs TakePart -> ScheduleOutcome,
     /// Records that a schedule was due.
     43 Tick needs Write -> ScheduleOutcome,
     /// Writes and deletes keys of a configuration's draft.
@@ -187,10 +187,14 @@ recipes! {
     54 ControlRollout -> ControlOutcome,
     /// Ends the wait of a rollout.
     55 EndWait needs Publish -> WaitOutcome,
+    /// Deletes a release.
+    56 RemoveRelease needs Publish -> RemoveOutcome,
     /// Executes another command, at most once.
     70 Idempotent -> Box<IdempotentOutcome>,
     /// Writes a key that expires.
     71 PutExpiring needs Write -> PutExpiringOutcome,
+    /// Deletes a resource.
+    72 Remove -> RemoveOutcome,
 }
 
 impl Command {
@@ -235,7 +239,9 @@ impl Command {
             | Self::MoveLabel(_)
             | Self::Acknowledge(_)
             | Self::ControlRollout(_)
+            | Self::RemoveRelease(_)
             | Self::EndWait(_) => true,
+            Self::Remove(remove) => remove.keys.iter().any(KeyRange::is_wide),
             Self::Idempotent(once) => once.command.as_deref().is_some_and(Self::may_take_long),
             _ => false,
         }
@@ -262,6 +268,7 @@ impl Command {
                 .iter()
                 .map(|target| range(target.wait_queue()))
                 .collect(),
+            Self::Remove(remove) => remove.ranges(),
             Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
             Self::SetLimit(SetLimit { prefix, .. })
             | Self::Campaign(Campaign { prefix, .. })

@@ -59,7 +59,7 @@ pub enum Invalid {
     #[error("the command may not write this key")]
     BadName,
     /// The command has more parts than allowed.
-    #[error("the command has too many parts")]
+    #[error("the request has too many changes or conditions; send them in several requests")]
     TooMany,
     /// A command may write each key only once.
     #[error("a key is written twice")]

@@ -36,6 +36,7 @@ pub mod config;
 mod election;
 mod expiring;
 mod idempotency;
+mod remove;
 mod stored_outcome;
 pub mod sync;
 
@@ -65,6 +66,7 @@ pub use notify::{Notify, NotifyOutcome};
 pub use permission::{Owner, RequiredPermission};
 pub use queue::{Contender, Queue};
 pub use release::{Release, ReleaseOutcome};
+pub use remove::{Remove, RemoveOutcome};
 pub use resource_counts::{InUse, ResourceCounts};
 pub use resource_kind::{ResourceKind, is_managed};
 pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};

@@ -17,7 +17,7 @@
 //!
 //! - A release is a key, not a revision of other keys, so compaction does not affect it. Its number
 //!   is assigned when the command is applied, one more than that of the previous release. A release
-//!   is never rewritten.
+//!   is never rewritten. Old releases are deleted (`retention.rs`).
 //! - Items, release, label and rollout change in one revision, so clients that follow the set see
 //!   all of a change or nothing.
 //! - The proposer composes the metadata of releases and clients, which is not interpreted here.
@@ -34,6 +34,7 @@ mod item;
 mod keys;
 mod label;
 mod publish;
+mod retention;
 mod rollout;
 mod rollout_control;
 mod rollout_timer;
@@ -50,6 +51,7 @@ pub use keys::{
 };
 pub use label::{LabelOutcome, MoveLabel};
 pub use publish::{Publish, PublishOutcome, Target};
+pub use retention::RemoveRelease;
 pub use rollout::{OnFailure, Plan, Rollout, RolloutState, Scope, Step};
 pub use rollout_control::{ControlOutcome, ControlRollout, RolloutAction};
 pub use rollout_timer::{Timer, Wait};

@@ -11,8 +11,8 @@ use model::{LeaseId, Revision, Right, wire};
 use super::draft::{DraftPart, is_unchanged};
 use super::keys::{about_key, base, below, check_name, check_set, label_key, latest, release_key};
 use super::rollout::{Plan, Rollout, RolloutState};
-use super::rollout_timer;
 use super::write::{Write, check_writes, write_all};
+use super::{retention, rollout_timer};
 use crate::Ledger;
 use crate::invalid::Invalid;
 use crate::permission::RequiredPermission;
@@ -218,6 +218,7 @@ impl Publish {
             None => Vec::new(),
         };
         let timer = rollout_timer::read(ledger, set)?;
+        let expired = retention::expired(ledger, set, version, self.content.len())?;
         write_all(ledger, set, &writes)?;
         let decimal = Bytes::from(version.to_string());
         ledger.put(
@@ -230,7 +231,10 @@ impl Publish {
         if let Target::Label(label) = &self.target {
             ledger.put(label_key(set, label), decimal, LeaseId::NONE)?;
         }
-        forgotten.iter().try_for_each(|key| ledger.delete(key))?;
+        forgotten
+            .iter()
+            .chain(&expired)
+            .try_for_each(|key| ledger.delete(key))?;
         if let Some(rollout) = rollout {
             rollout.write(ledger, set, timer.as_ref())?;
         }

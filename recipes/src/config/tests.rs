@@ -564,3 +564,34 @@ fn foreign_values_break_nothing() {
         ControlOutcome::Done(_)
     ));
 }
+
+fn releases(store: &MemoryLedger) -> Vec<u64> {
+    let all = KeyRange::prefix(below(SET, b"releases/"));
+    store
+        .range(&all)
+        .filter_map(|kv| version_of_release(&kv.key))
+        .collect()
+}
+
+#[test]
+fn a_set_keeps_its_newest_releases_and_those_in_use() {
+    let mut store = live();
+    publish(&mut store, to_rollout(OnFailure::Halt));
+    for _ in 3..=150 {
+        publish(&mut store, release(Target::Kept));
+    }
+    assert_eq!(releases(&store), Vec::from_iter((1..=2).chain(51..=150)));
+
+    control(&mut store, 2, RolloutAction::Abort);
+    let large = Publish {
+        content: vec![0; 1 << 20].into(),
+        ..release(Target::Kept)
+    };
+    for _ in 151..=190 {
+        publish(&mut store, large.clone());
+    }
+    assert_eq!(
+        releases(&store),
+        Vec::from_iter([1].into_iter().chain(181..=190))
+    );
+}

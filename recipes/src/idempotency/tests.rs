@@ -57,6 +57,8 @@ fn take(session: Session) -> Command {
     Command::Take(Take {
         messages: "q/".into(),
         holds: "h/".into(),
+        unhandled: "u/".into(),
+        consumer_attempts_max: None,
         dead: "d/".into(),
         attempts_max: "a".into(),
         session,

@@ -24,7 +24,10 @@ pub use keys::NoSession;
 pub(crate) use keys::write;
 pub use latch::{CountDown, DropLatch, LATCH_COUNT_MAX, LatchOutcome, SetLatch, remaining};
 pub use schedule::{Schedule, ScheduleOutcome, ScheduleSpec, ScheduleTimer, SetSchedule, Tick};
-pub use work_queue::{Send, Settle, SettleOutcome, Take, TakeOutcome, Verdict, is_delay};
+pub use work_queue::{
+    DEAD_SUFFIX, HOLDS, Send, Settle, SettleOutcome, Take, TakeOutcome, UNHANDLED, Verdict,
+    is_delay,
+};
 
 #[cfg(test)]
 mod tests;

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! /<namespace>/schedules/<name>              the schedule with its next time: JSON
-//! /_timers/<namespace>/schedules/<name>      {"until_ms":1797562800000,"queue":"jobs"}, where the leader finds it
+//! /_timers/<namespace>/schedules/<name>      {"until_ms":1797562800000,"queue":"jobs",…}, where the leader finds it
 //! ```
 //!
 //! - Recipes have no clock. The leader proposes that the schedule was due at a time, and names its
 //!   next time. The command has an effect only if the time is the recorded one, so each time comes
 //!   once, even if the leader changes.
-//! - At most one message is open. While the last one is in the queue or in flight, further ones are
-//!   skipped and counted.
+//! - At most one message is open. While the last one waits for its first attempt, or is in flight,
+//!   further ones are skipped and counted. A message that has failed gets no further attempt once
+//!   the next one is due, so it cannot block the schedule.
 //! - Only a client that may send to the queue can set the schedule. The queue is in the same
 //!   namespace. Other clients can rewrite the schedule but not its timer, so a schedule stops if it
 //!   names another queue than its timer.
@@ -19,7 +20,7 @@ use model::{KeyRange, KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
 use super::keys::below;
-use super::work_queue::{ID_BYTES, id};
+use super::work_queue::{HOLDS, ID_BYTES, UNHANDLED, id, is_delay, times_taken};
 use crate::config::timer_key;
 use crate::invalid::{Invalid, check_key};
 use crate::{Ledger, RecordBound};
@@ -27,7 +28,7 @@ use crate::{Ledger, RecordBound};
 /// A schedule with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Its times, as five cron fields; not interpreted here.
+    /// Its times, as a cron expression; not interpreted here.
     pub cron: String,
     /// The time zone of these times.
     pub time_zone: String,
@@ -39,7 +40,8 @@ pub struct Schedule {
     pub next_at_ms: Option<u64>,
     /// Time of the last message.
     pub last_at_ms: Option<u64>,
-    /// Number of messages that were skipped because the previous one was still open.
+    /// Number of messages that were skipped because the previous one was still open, or that
+    /// were given up after a failure.
     pub skipped: u64,
     /// The id of the last message.
     pub message: Option<String>,
@@ -52,6 +54,12 @@ pub struct ScheduleTimer {
     pub until_ms: u64,
     /// The queue to which the client that set the schedule could send.
     queue: String,
+    /// The time at which `until_ms` was computed. If it lies in the future, that clock was wrong.
+    #[serde(default)]
+    pub since_ms: u64,
+    /// The id of the last message. A tick can delete it, so a client must not be able to forge it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
 }
 
 /// Definition of a schedule.
@@ -68,6 +76,8 @@ pub struct ScheduleSpec {
     /// Its next time in milliseconds since 1970. An active schedule with the same definition keeps
     /// the recorded one.
     pub next_at_ms: u64,
+    /// The time at which `next_at_ms` was computed.
+    pub now_ms: u64,
 }
 
 wire!(ScheduleSpec {
@@ -75,10 +85,11 @@ wire!(ScheduleSpec {
     time_zone,
     queue,
     paused,
-    next_at_ms
+    next_at_ms,
+    now_ms
 });
 
-/// Creates, changes or deletes a schedule. An open message stays.
+/// Creates, changes or deletes a schedule. The deletion includes its open message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetSchedule {
     /// Its key.
@@ -94,8 +105,10 @@ wire!(SetSchedule { key, spec });
 pub struct Tick {
     /// The key of the schedule.
     pub key: Bytes,
-    /// The time that has passed, in milliseconds since 1970.
+    /// The recorded time, in milliseconds since 1970.
     pub due_ms: u64,
+    /// The present time. Before `due_ms`, the command only corrects the next time.
+    pub now_ms: u64,
     /// The next time; `None` if there is none.
     pub next_ms: Option<u64>,
     /// The message.
@@ -105,17 +118,71 @@ pub struct Tick {
 wire!(Tick {
     key,
     due_ms,
+    now_ms,
     next_ms,
     value
 });
 
 /// Outcome of [`SetSchedule`] and [`Tick`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScheduleOutcome {
     /// The present schedule; `None` if it does not exist.
     pub schedule: Option<Schedule>,
     /// Whether this command created it.
     pub is_new: bool,
+    /// Whether this command raised [`Schedule::skipped`].
+    pub has_skipped: bool,
+}
+
+/// The keys of a schedule's last message that still exist.
+#[derive(Default)]
+struct LastRun {
+    message: Option<KeyValue>,
+    hold: Option<KeyValue>,
+    unhandled: Option<KeyValue>,
+}
+
+impl LastRun {
+    fn read<L: Ledger>(ledger: &L, key: &[u8], schedule: &Schedule) -> Result<Self, L::Fault> {
+        let id = schedule.message.as_ref().filter(|id| id.len() == ID_BYTES);
+        let (Some(namespace), Some(id)) = (namespace(key), id) else {
+            return Ok(Self::default());
+        };
+        let queue = &schedule.queue;
+        let meta = format!("/{namespace}/_meta/queues/{queue}/");
+        let get = |folder: String| {
+            let key = Bytes::from(folder + id);
+            check_key(&key).map_or(Ok(None), |()| ledger.get(&key))
+        };
+        Ok(Self {
+            message: get(format!("/{namespace}/queues/{queue}/"))?,
+            hold: get(format!("{meta}{HOLDS}"))?,
+            unhandled: get(format!("{meta}{UNHANDLED}"))?,
+        })
+    }
+
+    fn is_in_flight(&self) -> bool {
+        self.hold
+            .as_ref()
+            .is_some_and(|hold| !is_delay(&hold.value))
+    }
+
+    fn has_failed(&self) -> bool {
+        let undecided = u64::from(self.is_in_flight() || self.unhandled.is_some());
+        self.message
+            .as_ref()
+            .is_some_and(|message| times_taken(message) > undecided)
+    }
+
+    /// Prevents further attempts. A worker that has the message can still settle it.
+    fn withdraw<L: Ledger>(&self, ledger: &mut L) -> Result<(), L::Fault> {
+        let delay = self.hold.iter().filter(|hold| is_delay(&hold.value));
+        self.message
+            .iter()
+            .chain(&self.unhandled)
+            .chain(delay)
+            .try_for_each(|kv| ledger.delete(&kv.key))
+    }
 }
 
 impl Schedule {
@@ -146,18 +213,18 @@ impl ScheduleTimer {
     }
 }
 
-/// Prefix of the keys of all queues in the schedule's namespace; `None` if its key is invalid.
-fn queues(schedule: &[u8]) -> Option<String> {
+/// The namespace of a schedule; `None` if its key is invalid.
+fn namespace(schedule: &[u8]) -> Option<&str> {
     let (folder, name) = std::str::from_utf8(schedule).ok()?.rsplit_once('/')?;
     let namespace = folder.strip_suffix("/schedules")?.strip_prefix('/')?;
-    (is_name(namespace) && is_name(name)).then(|| format!("/{namespace}/queues/"))
+    (is_name(namespace) && is_name(name)).then_some(namespace)
 }
 
 /// Prefix of the keys of messages in a queue of the schedule's namespace; `None` if the names are
 /// invalid.
 fn messages(schedule: &[u8], queue: &str) -> Option<Bytes> {
-    let queues = queues(schedule)?;
-    is_name(queue).then(|| format!("{queues}{queue}/").into())
+    let namespace = namespace(schedule)?;
+    is_name(queue).then(|| format!("/{namespace}/queues/{queue}/").into())
 }
 
 fn is_name(part: &str) -> bool {
@@ -169,21 +236,31 @@ fn timer<L: Ledger>(ledger: &mut L, key: &[u8]) -> Result<Option<KeyValue>, L::F
     ledger.as_member(|ledger| ledger.get(&timer_key(key)))
 }
 
-/// Makes the timer, which was `before`, run until the next time of `schedule`.
+/// The schedule in `record`, with the last message that its timer names.
+fn schedule_of(record: &KeyValue, timer: Option<&ScheduleTimer>) -> Option<Schedule> {
+    let mut schedule = Schedule::read(&record.value)?;
+    if let Some(timer) = timer {
+        schedule.message.clone_from(&timer.message);
+    }
+    Some(schedule)
+}
+
+/// Makes the timer, which was `before`, run until the next time of a schedule, which was computed
+/// at the time beside it.
 fn set_timer<L: Ledger>(
     ledger: &mut L,
     key: &[u8],
     before: Option<&KeyValue>,
-    schedule: Option<&Schedule>,
+    schedule: Option<(&Schedule, u64)>,
 ) -> Result<(), L::Fault> {
-    let wanted = schedule.and_then(|schedule| {
-        Some(
-            ScheduleTimer {
-                until_ms: schedule.next_at_ms?,
-                queue: schedule.queue.clone(),
-            }
-            .write(),
-        )
+    let wanted = schedule.and_then(|(schedule, since_ms)| {
+        let timer = ScheduleTimer {
+            until_ms: schedule.next_at_ms?,
+            queue: schedule.queue.clone(),
+            since_ms,
+            message: schedule.message.clone(),
+        };
+        Some(timer.write())
     });
     if wanted.as_ref() == before.map(|kv| &kv.value) {
         return Ok(());
@@ -205,23 +282,27 @@ impl SetSchedule {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {
         let timer = timer(ledger, &self.key)?;
         let before = ledger.get(&self.key)?;
+        let running = timer.as_ref().and_then(|kv| ScheduleTimer::read(&kv.value));
+        let known = before
+            .as_ref()
+            .and_then(|kv| schedule_of(kv, running.as_ref()));
         let Some(spec) = self.spec.clone() else {
+            if let Some(schedule) = &known {
+                self.withdraw_message(ledger, schedule)?;
+            }
             if before.is_some() {
                 ledger.delete(&self.key)?;
             }
             set_timer(ledger, &self.key, timer.as_ref(), None)?;
-            return Ok(ScheduleOutcome {
-                schedule: None,
-                is_new: false,
-            });
+            return Ok(ScheduleOutcome::default());
         };
-        let known = before.and_then(|kv| Schedule::read(&kv.value));
         let ScheduleSpec {
             cron,
             time_zone,
             queue,
             paused,
             next_at_ms,
+            now_ms,
         } = spec;
         if let Some(messages) = messages(&self.key, &queue) {
             ledger.permit_to_take_part(&below(&messages, &[b'0'; ID_BYTES]))?;
@@ -229,6 +310,9 @@ impl SetSchedule {
         let was = known.clone().unwrap_or_default();
         let is_on_time = was.cron == cron && was.time_zone == time_zone;
         let next_at_ms = was.next_at_ms.filter(|_| is_on_time).unwrap_or(next_at_ms);
+        let since_ms = running
+            .filter(|timer| timer.until_ms == next_at_ms)
+            .map_or(now_ms, |timer| timer.since_ms);
         let paused = paused.unwrap_or(was.paused);
         let next_at_ms = (!paused).then_some(next_at_ms);
         let schedule = Schedule {
@@ -242,11 +326,33 @@ impl SetSchedule {
         if known.as_ref() != Some(&schedule) {
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
-        set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
+        set_timer(
+            ledger,
+            &self.key,
+            timer.as_ref(),
+            Some((&schedule, since_ms)),
+        )?;
         Ok(ScheduleOutcome {
             schedule: Some(schedule),
             is_new: known.is_none(),
+            has_skipped: false,
         })
+    }
+
+    /// A client without a right to the queue can delete the schedule, but not its message.
+    fn withdraw_message<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        schedule: &Schedule,
+    ) -> Result<(), L::Fault> {
+        let message = messages(&self.key, &schedule.queue)
+            .zip(schedule.message.as_ref())
+            .map(|(messages, id)| below(&messages, id.as_bytes()));
+        if message.is_some_and(|key| ledger.permit_to_take_part(&key).is_ok()) {
+            ledger
+                .as_member(|ledger| LastRun::read(ledger, &self.key, schedule)?.withdraw(ledger))?;
+        }
+        Ok(())
     }
 }
 
@@ -257,25 +363,27 @@ impl Tick {
     ///
     /// The key is not one of a schedule.
     pub fn check(&self) -> Result<(), Invalid> {
-        queues(&self.key).ok_or(Invalid::BadName)?;
+        namespace(&self.key).ok_or(Invalid::BadName)?;
         check_key(&timer_key(&self.key))
     }
 
     /// The keys of the schedule, and of the queues that it can name.
     pub(crate) fn keys(&self) -> Vec<KeyRange> {
-        let queues = queues(&self.key).map(|queues| KeyRange::prefix(queues.into()));
-        queues
+        namespace(&self.key)
             .into_iter()
+            .flat_map(|name| [format!("/{name}/queues/"), format!("/{name}/_meta/queues/")])
+            .map(|queues| KeyRange::prefix(queues.into()))
             .chain([KeyRange::Single(self.key.clone())])
             .collect()
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {
         let timer = timer(ledger, &self.key)?;
+        let permitted = timer.as_ref().and_then(|kv| ScheduleTimer::read(&kv.value));
         let known = ledger
             .get(&self.key)?
-            .and_then(|kv| Schedule::read(&kv.value));
-        let permitted = timer.as_ref().and_then(|kv| ScheduleTimer::read(&kv.value));
+            .and_then(|kv| schedule_of(&kv, permitted.as_ref()));
+        let mut since_ms = permitted.as_ref().map_or(0, |timer| timer.since_ms);
         let known =
             known.filter(|schedule| permitted.is_some_and(|timer| timer.queue == schedule.queue));
         let found =
@@ -283,34 +391,56 @@ impl Tick {
         let Some((messages, mut schedule)) = found else {
             // Another client has deleted the schedule, or written a foreign value or another queue.
             set_timer(ledger, &self.key, timer.as_ref(), None)?;
-            return Ok(ScheduleOutcome {
-                schedule: None,
-                is_new: false,
-            });
+            return Ok(ScheduleOutcome::default());
         };
+        let skipped = schedule.skipped;
         if schedule.next_at_ms == Some(self.due_ms) {
-            let is_open = match &schedule.message {
-                Some(message) => ledger.get(&below(&messages, message.as_bytes()))?.is_some(),
-                None => false,
-            };
-            schedule.next_at_ms = self.next_ms;
-            if is_open {
-                schedule.skipped = schedule.skipped.saturating_add(1);
-            } else {
-                let message = id(ledger.revision());
-                ledger.put(
-                    below(&messages, message.as_bytes()),
-                    self.value.clone(),
-                    LeaseId::NONE,
-                )?;
-                (schedule.last_at_ms, schedule.message) = (Some(self.due_ms), Some(message));
+            if self.now_ms >= self.due_ms {
+                self.send(ledger, &messages, &mut schedule)?;
             }
+            schedule.next_at_ms = self.next_ms;
+            since_ms = self.now_ms;
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
-        set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
+        set_timer(
+            ledger,
+            &self.key,
+            timer.as_ref(),
+            Some((&schedule, since_ms)),
+        )?;
         Ok(ScheduleOutcome {
+            has_skipped: schedule.skipped > skipped,
             schedule: Some(schedule),
             is_new: false,
         })
+    }
+
+    /// Sends the message, unless the last one stays open.
+    fn send<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        messages: &[u8],
+        schedule: &mut Schedule,
+    ) -> Result<(), L::Fault> {
+        let last = LastRun::read(ledger, &self.key, schedule)?;
+        let has_failed = last.has_failed();
+        let stays_open = last.is_in_flight() || (last.message.is_some() && !has_failed);
+        if has_failed {
+            last.withdraw(ledger)?;
+        }
+        if has_failed || stays_open {
+            schedule.skipped = schedule.skipped.saturating_add(1);
+        }
+        if !stays_open {
+            let message = id(ledger.revision());
+            ledger.put(
+                below(messages, message.as_bytes()),
+                self.value.clone(),
+                LeaseId::NONE,
+            )?;
+            schedule.last_at_ms = Some(self.due_ms);
+            schedule.message = Some(message);
+        }
+        Ok(())
     }
 }

@@ -2,8 +2,9 @@
 //! consumer settles it.
 //!
 //! ```text
-//! <messages><id>   a message, raw; its version is one more than the number of its deliveries
+//! <messages><id>   a message, raw; its version is one more than the number of its attempts
 //! <holds><id>      prevents a delivery: on the lease of the consumer that has the message, or of a delay that has not passed
+//! <unhandled><id>  no handler saw the last delivery, so the next one repeats its attempt
 //! <dead><id>       a message of another queue, that of dead letters
 //! ```
 //!
@@ -37,6 +38,15 @@ const DEAD_BYTES_AT_ONCE: usize = 1024 * 1024;
 /// Value of a hold that is a delay.
 const DELAY: &[u8] = b"delay";
 
+/// Ending of the name of a queue of dead letters.
+pub const DEAD_SUFFIX: &str = ".dead";
+
+/// Folder of the holds in a queue's metadata.
+pub const HOLDS: &str = "holds/";
+
+/// Folder of the marks of unhandled messages in a queue's metadata.
+pub const UNHANDLED: &str = "unhandled/";
+
 /// Adds a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Send {
@@ -68,6 +78,10 @@ pub struct Take {
     pub dead: Bytes,
     /// Key with the maximum number of deliveries of a message; without it there is no limit.
     pub attempts_max: Bytes,
+    /// The consumer's own maximum. The lower of the two applies.
+    pub consumer_attempts_max: Option<u32>,
+    /// Prefix of the marks of [`Verdict::Unhandled`]; not empty.
+    pub unhandled: Bytes,
     /// The consumer: the delivery lasts as long as this session, which may be a lease for this one
     /// delivery.
     pub session: Session,
@@ -78,6 +92,8 @@ wire!(Take {
     holds,
     dead,
     attempts_max,
+    consumer_attempts_max,
+    unhandled,
     session
 });
 
@@ -111,9 +127,15 @@ pub enum Verdict {
         /// That lease.
         delay: Option<OpenSession>,
     },
+    /// No handler saw it. It becomes available at once, and the delivery costs no attempt, unless
+    /// the store is full.
+    Unhandled {
+        /// The message's key below [`Take::unhandled`].
+        mark: Bytes,
+    },
 }
 
-wire! { Verdict: 0 => Done, 1 delay => Return { delay } }
+wire! { Verdict: 0 => Done, 1 delay => Return { delay }, 2 mark => Unhandled { mark } }
 
 /// Outcome of [`Take`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,12 +242,9 @@ impl Send {
 
 impl Take {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
-        check_prefixes(&[&self.messages, &self.holds, &self.dead])?;
-        let is_inside = |key: &Bytes| {
-            [&self.messages, &self.holds, &self.dead]
-                .iter()
-                .any(|at| key.starts_with(at))
-        };
+        let prefixes = [&self.messages, &self.holds, &self.dead, &self.unhandled];
+        check_prefixes(&prefixes)?;
+        let is_inside = |key: &Bytes| prefixes.iter().any(|at| key.starts_with(at));
         if is_inside(&self.attempts_max) {
             return Err(Invalid::RecordContends);
         }
@@ -250,6 +269,7 @@ impl Take {
         let open_messages = self.open_messages(ledger)?;
         let mut may_be_more = open_messages.len() > DEAD_AT_ONCE;
         let mut dead_bytes = 0;
+        let id_of = |message: &KeyValue| message.key.slice(self.messages.len()..);
         for key in open_messages {
             if dead_bytes >= DEAD_BYTES_AT_ONCE {
                 may_be_more = true;
@@ -258,14 +278,17 @@ impl Take {
             let Some(message) = ledger.get(&key)? else {
                 continue;
             };
-            if times_taken(&message) < attempts_max {
-                taken = Some(message);
+            let mark = match times_taken(&message) {
+                0 => None,
+                _ => ledger.get(&below(&self.unhandled, &id_of(&message)))?,
+            };
+            if mark.is_some() || times_taken(&message) < attempts_max {
+                taken = Some((message, mark));
                 break;
             }
             dead_bytes += message.value.len();
             dead.push(message);
         }
-        let id_of = |message: &KeyValue| message.key.slice(self.messages.len()..);
         for letter in &dead {
             ledger.delete(&letter.key)?;
             ledger.put(
@@ -274,12 +297,12 @@ impl Take {
                 LeaseId::NONE,
             )?;
         }
-        let Some(before) = taken else {
+        let Some((before, mark)) = taken else {
             return Ok(TakeOutcome::Empty {
                 try_again: may_be_more && !dead.is_empty(),
             });
         };
-        let attempt = times_taken(&before) + 1;
+        let attempt = times_taken(&before) + u64::from(mark.is_none());
         let hold = below(&self.holds, &id_of(&before));
         self.session.open_for(&hold, ledger)?;
         let hold = write(
@@ -289,13 +312,18 @@ impl Take {
             attempt.to_string().into(),
             self.session.lease(),
         )?;
-        let message = write(
-            ledger,
-            Some(&before),
-            before.key.clone(),
-            before.value.clone(),
-            before.lease,
-        )?;
+        let message = if let Some(mark) = mark {
+            ledger.delete(&mark.key)?;
+            before
+        } else {
+            write(
+                ledger,
+                Some(&before),
+                before.key.clone(),
+                before.value.clone(),
+                before.lease,
+            )?
+        };
         Ok(TakeOutcome::Taken {
             message,
             hold,
@@ -307,7 +335,9 @@ impl Take {
         let setting = ledger
             .get(&self.attempts_max)?
             .and_then(|kv| numbers::read(&kv.value));
-        Ok(setting.map_or(u64::MAX, |[attempts]| attempts.max(1)))
+        let of_queue = setting.map_or(u64::MAX, |[attempts]| attempts);
+        let of_consumer = self.consumer_attempts_max.map_or(u64::MAX, u64::from);
+        Ok(of_queue.min(of_consumer).max(1))
     }
 
     /// The oldest messages without a hold, as many as one command examines.
@@ -315,7 +345,7 @@ impl Take {
         // Another client may have given its message any name. One that is too long for the other
         // keys is never taken.
         let fits = |name: &[u8]| {
-            [&self.holds, &self.dead]
+            [&self.holds, &self.dead, &self.unhandled]
                 .iter()
                 .all(|at| check_key(&below(at, name)).is_ok())
         };
@@ -330,8 +360,8 @@ impl Take {
     }
 }
 
-/// The number of a message's deliveries: each one rewrites it.
-fn times_taken(message: &KeyValue) -> u64 {
+/// The number of a message's attempts: each one rewrites it.
+pub(super) fn times_taken(message: &KeyValue) -> u64 {
     u64::try_from(message.version - 1).unwrap_or(0)
 }
 
@@ -344,6 +374,10 @@ impl Settle {
         }
         match &self.verdict {
             Verdict::Done => Ok(()),
+            Verdict::Unhandled { mark } if [&self.message, &self.hold].contains(&mark) => {
+                Err(Invalid::RecordContends)
+            }
+            Verdict::Unhandled { mark } => check_key(mark),
             Verdict::Return { delay } => delay_is_plain(delay.as_ref()),
         }
     }
@@ -372,6 +406,12 @@ impl Settle {
                 ledger.put(hold.key, Bytes::from_static(DELAY), delay.lease)?;
             }
             Verdict::Return { .. } => ledger.delete(&hold.key)?,
+            Verdict::Unhandled { mark } => {
+                if ledger.has_space() && ledger.get(&self.message)?.is_some() {
+                    ledger.put(mark.clone(), Bytes::new(), LeaseId::NONE)?;
+                }
+                ledger.delete(&hold.key)?;
+            }
         }
         Ok(SettleOutcome::Settled)
     }

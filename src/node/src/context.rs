@@ -6,6 +6,7 @@ use consensus::{Execution, Owner};
 use state::Reader;
 
 use crate::metrics::Metrics;
+use crate::peer_checks::clocks::Clocks;
 use crate::proposer::Proposer;
 
 /// Access to the replicated state on behalf of this member.
@@ -17,4 +18,28 @@ pub(crate) struct Context {
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) reader: Reader,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) clocks: Arc<Clocks>,
+}
+
+impl Context {
+    /// The latest time that the clocks of a majority of the voters have reached, in milliseconds
+    /// since 1970; `None` until this member has heard of a majority.
+    pub(crate) fn majority_clock_ms(&self) -> Option<u64> {
+        let members = self.consensus.members();
+        let clock_of = |id| {
+            if id == self.identity.member {
+                Some(self.proposer.wall_clock_ms())
+            } else {
+                self.clocks.of(id)
+            }
+        };
+        let mut clocks: Vec<Option<u64>> = members
+            .iter()
+            .filter(|member| member.votes)
+            .map(|voter| clock_of(voter.id))
+            .collect();
+        // Unknown clocks count as the earliest.
+        clocks.sort_unstable();
+        *clocks.iter().nth_back(clocks.len() / 2)?
+    }
 }

@@ -178,7 +178,7 @@ impl Handle {
     }
 }
 
-fn read(
+pub(crate) fn read(
     reader: &Reader,
     request: &FolderRequest,
     visits_max: usize,
@@ -268,7 +268,7 @@ fn folder_of(key: &Bytes, request: &FolderRequest) -> Option<Bytes> {
     Some(key.slice(..request.prefix.len() + at + delimiter.len()))
 }
 
-fn count(reader: &Reader, prefix: Bytes, at: Revision) -> Result<i64, ReadError> {
+pub(crate) fn count(reader: &Reader, prefix: Bytes, at: Revision) -> Result<i64, ReadError> {
     let range = RangeRequest::new(KeyRange::prefix(prefix)).at(at);
     Ok(reader
         .range(&RangeRequest {

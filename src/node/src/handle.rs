@@ -33,10 +33,10 @@ use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
 use crate::long_requests::{HeldPermit, LongRequests, UserReads, WokenWrites};
-use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
 use crate::request_size::{self, LARGE_KIB, RESPONSE_BYTES_MAX};
+use crate::slow_requests::{Cause, SlowRequests, describe_range};
 use crate::traffic::Traffic;
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values
@@ -118,7 +118,6 @@ pub(crate) struct Inner {
     pub(crate) large_values: LargeValues,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
-    pub(crate) comparison: Comparison,
     pub(crate) stopping: latest::Receiver<bool>,
 }
 
@@ -215,6 +214,15 @@ impl Handle {
         self.context().proposer.wall_clock_ms()
     }
 
+    /// The time that the clocks of a majority have reached, in milliseconds since 1970. It is this
+    /// member's own time until the member has heard of a majority.
+    #[must_use]
+    pub fn cluster_clock_ms(&self) -> u64 {
+        self.context()
+            .majority_clock_ms()
+            .unwrap_or_else(|| self.wall_clock_ms())
+    }
+
     /// Revision of the local store.
     #[must_use]
     pub fn revision(&self) -> Revision {
@@ -271,6 +279,18 @@ impl Handle {
     #[must_use]
     pub fn traffic(&self) -> &Arc<Traffic> {
         &self.context().metrics.traffic
+    }
+
+    /// The reason why this member makes no progress, if it is stalled.
+    #[must_use]
+    pub fn stall(&self) -> Option<consensus::Stall> {
+        self.context().consensus.stall()
+    }
+
+    /// Time for which a stage of the storage has had work without progress.
+    #[must_use]
+    pub fn storage_wait(&self, stage: consensus::Stage) -> std::time::Duration {
+        self.context().consensus.waited(stage)
     }
 
     /// Metrics of the consensus.
@@ -342,6 +362,9 @@ impl Handle {
                 ReadPermission::check(self.auth().current(), &identity, |rights: &Rights| {
                     rights.may_read_txn(&txn)
                 })?;
+            let _phase = self
+                .slow_requests()
+                .begin(Cause::StoreRead, || "read-only transaction".to_owned());
             let response = if is_short(&txn) {
                 self.context().reader.read_txn(&txn)?
             } else {
@@ -393,6 +416,9 @@ impl Handle {
         let may_read = |rights: &Rights| rights.may(Right::Read, &keys);
         let permission = ReadPermission::check(self.auth().current(), identity, may_read)?;
         let begun = Instant::now();
+        let _phase = self.slow_requests().begin(Cause::StoreRead, || {
+            format!("range {}", describe_range(&keys))
+        });
         let response = self.read_range(identity, range).await;
         let metrics = &self.context().metrics;
         let durations = if response.is_ok() {
@@ -408,6 +434,10 @@ impl Handle {
             .for_each(|kv| self.inner.large_values.share_kv(kv));
         permission.check_again(&self.auth().current())?;
         Ok(response)
+    }
+
+    fn slow_requests(&self) -> &SlowRequests {
+        &self.context().proposer.slow_requests
     }
 
     async fn read_range(
@@ -665,6 +695,9 @@ impl Handle {
     ///
     /// [`Unavailable`] when no quorum confirms it in time.
     pub async fn confirm_reads(&self) -> Result<(), Unavailable> {
+        let _phase = self
+            .slow_requests()
+            .begin(Cause::ReadIndex, || "linearizable read".to_owned());
         let deadline = Instant::now() + self.inner.config.request_timeout();
         self.context()
             .consensus

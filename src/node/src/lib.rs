@@ -31,10 +31,12 @@ mod long_requests;
 mod maintenance;
 mod memory_budget;
 mod metrics;
+mod peer_checks;
 mod permission_watch;
 mod proposer;
 mod range_stream;
 mod request_size;
+mod slow_requests;
 mod sub_handles;
 mod tasks;
 #[cfg(test)]
@@ -45,7 +47,7 @@ mod weak_map;
 pub use auth::auth_config::{AuthConfig, AuthConfigError, BcryptCost, JwtConfig, TokenKind};
 pub use auth::jwt_tokens::JwtKeyError;
 pub use auth::passwords::LoginPriority;
-pub use backup::backup_file::BackupError;
+pub use backup::backup_file::{BackupError, BackupOrigin};
 pub use backup::import_etcd::{EtcdImported, import_etcd};
 pub use backup::restore::{BackupStatus, RestoreConfig, RestoreError, inspect, restore};
 pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
@@ -59,13 +61,13 @@ pub use claims::contender_limit::WAIT_QUEUE_KEYS_MAX;
 pub use claims::session_feed::{SessionChange, SessionEvent, SessionFeed};
 pub use cluster_health::{ClusterHealth, MemberHealth};
 pub use config::{
-    AutoCompaction, ClusterState, Config, InitialCluster, MaintenanceConfig, PeerListen, PeerTls,
-    QUOTA_BYTES,
+    AutoCompaction, ClusterState, Config, HASH_CHECK_INTERVAL, InitialCluster, MaintenanceConfig,
+    PeerListen, PeerTls, QUOTA_BYTES,
 };
 pub use consensus::{
     CATCH_UP_ENTRIES, DiskSpace, LeaseLifetime, Member, MemberChange, MembersError, PeerMetrics,
-    RaftMetrics, Report, Serve, TransferError, TransferMetrics, VotingRole, WaitingMember,
-    block_in_place, in_own_task, output_of,
+    RaftMetrics, Report, Serve, Stage, Stall, TransferError, TransferMetrics, VotingRole,
+    WaitingMember, block_in_place, in_own_task, output_of,
 };
 pub use coordination::client_wait::{recording_waits, wait_for_clients, waited};
 pub use coordination::cron::{Cron, CronError};
@@ -86,8 +88,10 @@ pub use lifecycle::failure::Failure;
 pub use lifecycle::node::Node;
 pub use lifecycle::start::Environment;
 pub use maintenance::namespaces::NamePage;
+pub use maintenance::store_quota::StoreUsage;
 pub use memory_budget::{Exceeded, MemoryBudget, MemoryReservation};
-pub use metrics::Metrics;
+pub use metrics::{Metrics, QueueCensus, QueueCounts};
+pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
 pub use state::{DataSize, LeaseInfo, Outcome, RevisionBump, Tenant};

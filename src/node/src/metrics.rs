@@ -7,6 +7,7 @@ use std::time::Duration;
 use consensus::LogObserver;
 use model::{AppliedBatch, Durations, EventKind, LeaseChange};
 use recipes::config::RolloutState;
+use tokio::sync::{Notify, watch};
 
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
@@ -79,8 +80,38 @@ pub struct Metrics {
     /// Number of times that a rollout of the cluster has reached each state, in the order of
     /// [`RolloutState::ALL`].
     pub rollouts: [AtomicU64; RolloutState::ALL.len()],
+    /// Ticks of schedules that were skipped or given up while this member led.
+    pub ticks_skipped: AtomicU64,
+    /// Numbers of messages in all queues.
+    pub queues: QueueCensus,
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
+}
+
+/// Numbers of messages, including delayed ones and those in flight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueCounts {
+    /// In all queues, without dead letters.
+    pub messages: u64,
+    /// In the longest of these queues.
+    pub longest: u64,
+    /// In all queues of dead letters.
+    pub dead_letters: u64,
+}
+
+/// The last count of the messages in queues.
+#[derive(Debug, Default)]
+pub struct QueueCensus {
+    pub(crate) counts: watch::Sender<QueueCounts>,
+    pub(crate) requested: Notify,
+}
+
+impl QueueCensus {
+    /// Returns the last count, and requests the next one. All numbers are zero before the first.
+    pub fn counts(&self) -> QueueCounts {
+        self.requested.notify_one();
+        *self.counts.borrow()
+    }
 }
 
 impl Default for Metrics {
@@ -116,6 +147,8 @@ impl Default for Metrics {
             claims_waiting: AtomicU64::default(),
             claim_waits: Durations::doubling(Duration::from_millis(10)),
             rollouts: Default::default(),
+            ticks_skipped: AtomicU64::default(),
+            queues: QueueCensus::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }
     }

@@ -21,6 +21,7 @@ mod state;
 mod claims;
 mod config;
 mod coordination;
+mod deletion;
 mod elections;
 mod events;
 mod kv;
@@ -206,7 +207,7 @@ fn coordination_routes() -> Routes {
             barriers::release => Participants,
         ))
         .merge(parties::list_double())
-        .routes(routes!(parties::show_double => Readers))
+        .routes(routes!(parties::show_double => Readers, deletion::double_barrier => Participants))
         .routes(routes!(double_barriers::create => Participants))
         .routes_of(
             Work::Waiting,
@@ -216,7 +217,7 @@ fn coordination_routes() -> Routes {
             ),
         )
         .merge(parties::list_cyclic())
-        .routes(routes!(parties::show_cyclic => Readers))
+        .routes(routes!(parties::show_cyclic => Readers, deletion::cyclic_barrier => Participants))
         .routes(routes!(cyclic_barriers::create => Participants))
         .routes_of(
             Work::Waiting,
@@ -233,7 +234,11 @@ fn coordination_routes() -> Routes {
         ))
         .routes(routes!(latches::count_down => Participants))
         .merge(counters::list())
-        .routes(routes!(counters::show => Readers, counters::set => Participants))
+        .routes(routes!(
+            counters::show => Readers,
+            counters::set => Participants,
+            deletion::counter => Participants
+        ))
         .routes(routes!(counters::increment => Participants))
         .merge(groups::list())
         .routes(routes!(groups::show => Readers))
@@ -241,7 +246,11 @@ fn coordination_routes() -> Routes {
         .routes(routes!(groups::join => Owners, groups::leave => Owners))
         .routes(routes!(groups::follow => Readers))
         .merge(queues::list())
-        .routes(routes!(queues::show => Readers, queues::set => Writers))
+        .routes(routes!(
+            queues::show => Readers,
+            queues::set => Writers,
+            deletion::queue => Writers
+        ))
         .routes(routes!(queues::send => Participants))
         .routes(routes!(queues::take => Participants))
         .routes(routes!(queues::ack => Owners))
@@ -249,8 +258,8 @@ fn coordination_routes() -> Routes {
         .merge(schedules::list())
         .routes(routes!(
             schedules::show => Readers,
-            schedules::set => Writers,
-            schedules::delete => Writers
+            schedules::set => Participants,
+            schedules::delete => Participants
         ))
 }
 
@@ -281,7 +290,8 @@ fn lock_routes() -> Routes {
         .merge(shared_locks::list_semaphores())
         .routes(routes!(
             shared_locks::show_semaphore => Readers,
-            shared_locks::set_limit => Participants
+            shared_locks::set_limit => Participants,
+            deletion::semaphore => Participants
         ))
         .merge(claims_on!(semaphore_claims))
         .merge(lock_sets::list())

@@ -24,12 +24,15 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
             messages,
             holds,
             dead,
+            unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
             attempts_max,
+            consumer_attempts_max: None,
             session,
         },
     );
     let verdict = prop_oneof![
         Just(Verdict::Done),
+        bytes().prop_map(|mark| Verdict::Unhandled { mark }),
         option::of(open_strategy()).prop_map(|delay| Verdict::Return { delay })
     ];
     let settle =
@@ -63,6 +66,8 @@ fn take(ledger: &mut MemoryLedger, session: Session) -> TakeOutcome {
         messages: MESSAGES.into(),
         holds: HOLDS.into(),
         dead: DEAD.into(),
+        unhandled: "/ns/_meta/queues/jobs/unhandled/".into(),
+        consumer_attempts_max: None,
         attempts_max: ATTEMPTS.into(),
         session,
     };

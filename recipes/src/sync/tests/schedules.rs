@@ -23,6 +23,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
                 queue,
                 paused,
                 next_at_ms,
+                now_ms: next_at_ms / 2,
             },
         );
     let set = (key(), option::of(spec)).prop_map(|(key, spec)| SetSchedule { key, spec });
@@ -30,6 +31,7 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
         |(key, due_ms, next_ms, value)| Tick {
             key,
             due_ms,
+            now_ms: due_ms,
             next_ms,
             value,
         },
@@ -55,8 +57,11 @@ fn set(
         queue,
         paused,
         next_at_ms,
+        now_ms: next_at_ms / 2,
     });
-    let ScheduleOutcome { schedule, is_new } = run(
+    let ScheduleOutcome {
+        schedule, is_new, ..
+    } = run(
         ledger,
         SetSchedule {
             key: KEY.into(),
@@ -70,6 +75,7 @@ fn tick(ledger: &mut MemoryLedger, due_ms: u64, next_ms: u64) -> Option<Schedule
     let tick = Tick {
         key: KEY.into(),
         due_ms,
+        now_ms: due_ms,
         next_ms: Some(next_ms),
         value: due_ms.to_string().into(),
     };
@@ -82,7 +88,7 @@ fn a_time_comes_once_and_only_when_the_last_message_is_done() {
     assert!(set(&mut ledger, "* * * * *", None, 100).1);
     assert_eq!(
         value(&ledger, TIMER).unwrap(),
-        r#"{"until_ms":100,"queue":"jobs"}"#
+        r#"{"until_ms":100,"queue":"jobs","since_ms":50}"#
     );
     let first = tick(&mut ledger, 100, 200).unwrap();
     assert_eq!(
@@ -91,7 +97,10 @@ fn a_time_comes_once_and_only_when_the_last_message_is_done() {
     );
     assert_eq!(
         value(&ledger, TIMER).unwrap(),
-        r#"{"until_ms":200,"queue":"jobs"}"#
+        format!(
+            r#"{{"until_ms":200,"queue":"jobs","since_ms":100,"message":"{}"}}"#,
+            first.message.unwrap()
+        )
     );
     let before = ledger.clone();
     tick(&mut ledger, 100, 300);
@@ -156,7 +165,7 @@ fn a_deleted_schedule_is_never_due() {
         },
     );
     assert_eq!((value(&ledger, KEY), value(&ledger, TIMER)), (None, None));
-    assert_eq!(names(&ledger, MESSAGES).len(), 1, "an open message stays");
+    assert_eq!(names(&ledger, MESSAGES).len(), 0, "its message goes too");
 
     set(&mut ledger, "* * * * *", None, 300);
     ledger.delete_range(&KeyRange::Single(KEY.into()));
@@ -208,4 +217,24 @@ fn a_schedule_reaches_only_the_queue_with_which_it_was_set() {
             "the schedule, and neither a timer nor a message"
         );
     }
+}
+
+#[test]
+fn a_forged_schedule_deletes_no_other_message() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, "* * * * *", None, 100);
+    let own = tick(&mut ledger, 100, 200).unwrap().message.unwrap();
+    let other = "9".repeat(own.len());
+    // The second write looks like a failed attempt.
+    for _ in 0..2 {
+        ledger.put_all([(
+            format!("{MESSAGES}{other}").into(),
+            "".into(),
+            LeaseId::NONE,
+        )]);
+    }
+    let forged = value(&ledger, KEY).unwrap().replace(&own, &other);
+    ledger.put_all([(KEY.into(), forged.into(), LeaseId::NONE)]);
+    tick(&mut ledger, 200, 300);
+    assert_eq!(names(&ledger, MESSAGES), [own, other]);
 }

@@ -1,5 +1,5 @@
-//! Metrics of sessions, locks, elections and rollouts. Those about the cluster are the same on all
-//! members, so adding them up makes no sense.
+//! Metrics of the recipes. Those about the cluster are the same on all members, so adding them up
+//! makes no sense.
 
 use std::fmt;
 
@@ -9,9 +9,9 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use recipes::config::RolloutState;
 
-use super::encode::{counter_sample, family, gauge, histogram, read, signed};
+use super::encode::{counter, counter_sample, family, gauge, histogram, read, signed};
 
-/// Metrics of sessions, locks, elections and rollouts.
+/// Metrics of the recipes.
 #[derive(Debug)]
 pub(super) struct CoordinationCollector(pub(super) Handle);
 
@@ -19,6 +19,7 @@ impl Collector for CoordinationCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let measured = self.0.metrics();
         let in_use = self.0.in_use();
+        let queues = measured.queues.counts();
         for (name, help, value) in [
             (
                 "quorate_sessions",
@@ -40,9 +41,30 @@ impl Collector for CoordinationCollector {
                 "Claims on locks and candidacies for which clients of this member wait.",
                 read(&measured.claims_waiting),
             ),
+            (
+                "quorate_queue_messages",
+                "Messages in all queues of the cluster, without dead letters.",
+                queues.messages,
+            ),
+            (
+                "quorate_queue_longest_messages",
+                "Messages in the longest queue of the cluster.",
+                queues.longest,
+            ),
+            (
+                "quorate_queue_dead_letters",
+                "Dead letters in the cluster.",
+                queues.dead_letters,
+            ),
         ] {
             gauge(&mut encoder, name, help, signed(value))?;
         }
+        counter(
+            &mut encoder,
+            "quorate_schedule_skipped_ticks",
+            "Ticks of schedules that were skipped or given up while this member led.",
+            read(&measured.ticks_skipped),
+        )?;
         let help = "Waiting time of clients of this member until they got a lock or an election.";
         histogram(
             &mut encoder,

@@ -301,8 +301,15 @@ impl AccessControl<'_> {
         let auth = self.current();
         let leases = self.handle.leases();
         let rights = auth.present_rights(identity)?;
+        // No client can use the leases of stored responses, and they are many.
+        let of_clients = || {
+            leases
+                .list()
+                .into_iter()
+                .filter(|id| !id.is_of_the_cluster())
+        };
         if rights.is_all() {
-            return Ok(leases.list());
+            return Ok(of_clients().collect());
         }
         let reader = &self.handle.context().reader;
         let may_list = |id| {
@@ -320,7 +327,7 @@ impl AccessControl<'_> {
                 .or_else(|| is_own().then_some(Ok(())));
             checked.map(|checked| checked.map(|()| id))
         };
-        block_in_place(|| leases.list().into_iter().filter_map(may_list).collect())
+        block_in_place(|| of_clients().filter_map(may_list).collect())
     }
 
     /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller

@@ -1,5 +1,5 @@
 //! Cron expressions: the times at which a schedule is due, with five fields as in crontab(5), in a
-//! time zone. croner parses them and finds the matching times.
+//! time zone. A sixth field before them has the seconds. croner parses them and finds the times.
 //!
 //! - A local time that daylight saving leaves out is due at the moment of the change. One that
 //!   occurs twice is due the first time.
@@ -11,6 +11,7 @@
 use croner::parser::CronParser;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
+use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use thiserror::Error;
 
@@ -21,7 +22,12 @@ const TEXT_BYTES_MAX: usize = 256;
 const CALENDAR_CYCLE_YEARS: i32 = 41;
 
 /// The fields of an expression, in their order.
-const FIELDS: [Field; 5] = [
+const FIELDS: [Field; 6] = [
+    Field {
+        name: "the second",
+        least: 0,
+        most: 59,
+    },
     Field {
         name: "the minute",
         least: 0,
@@ -59,10 +65,11 @@ pub struct Cron {
 /// Error in a cron expression or its time zone.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CronError {
-    /// The expression has neither five fields nor a name such as `@daily`.
+    /// The expression has neither five or six fields nor a name such as `@daily`.
     #[error(
         "cron has five fields: minute, hour, day of month, month and day of week, such as \"0 3 * \
-         * *\"; or it is @hourly, @daily, @weekly, @monthly or @yearly"
+         * *\"; or six, with the second first; or it is @hourly, @daily, @weekly, @monthly or \
+         @yearly"
     )]
     Fields,
     /// A field is invalid.
@@ -98,7 +105,8 @@ struct Field {
 }
 
 impl Cron {
-    /// Parses an expression of at most 256 bytes for an IANA time zone.
+    /// Parses an expression of at most 256 bytes for an IANA time zone, or for a fixed offset such
+    /// as `Z` or `+02:00`.
     ///
     /// # Errors
     ///
@@ -108,7 +116,7 @@ impl Cron {
         let expression = parse_expression(expression)?;
         let zone = Some(time_zone)
             .filter(|name| name.len() <= TEXT_BYTES_MAX)
-            .and_then(|name| TimeZone::get(name).ok())
+            .and_then(parse_zone)
             .ok_or_else(|| CronError::Zone(time_zone.chars().take(TEXT_BYTES_MAX).collect()))?;
         let cron = Self { expression, zone };
         cron.first_of_last_cycle().ok_or(CronError::Never)?;
@@ -158,6 +166,16 @@ impl Cron {
     }
 }
 
+fn parse_zone(name: &str) -> Option<TimeZone> {
+    if name == "Z" {
+        Some(TimeZone::UTC)
+    } else if name.starts_with(['+', '-']) {
+        DateTimeParser::new().parse_time_zone(name).ok()
+    } else {
+        TimeZone::get(name).ok()
+    }
+}
+
 fn parse_expression(text: &str) -> Result<croner::Cron, CronError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(CronError::Fields);
@@ -165,9 +183,9 @@ fn parse_expression(text: &str) -> Result<croner::Cron, CronError> {
     let fields: Vec<&str> = text.split_whitespace().collect();
     let parser = match fields[..] {
         [name] if name.starts_with('@') => CronParser::new(),
-        [_, _, day, _, weekday] => {
+        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] => {
             for (index, field) in fields.iter().enumerate() {
-                check_field(index, field)?;
+                check_field(FIELDS.len() - fields.len() + index, field)?;
             }
             // As in crontab(5), one kind of days is enough only if neither begins with a wildcard.
             let needs_both = day.starts_with(['*', '?']) || weekday.starts_with(['*', '?']);
@@ -297,6 +315,16 @@ mod tests {
     }
 
     #[test]
+    fn seconds_and_fixed_offsets_work() {
+        let after = "2026-12-22T00:00:00Z";
+        assert_eq!(
+            times("*/20 * * * * ?", "Z", after),
+            ["2026-12-22T00:00:20.000Z", "2026-12-22T00:00:40.000Z"]
+        );
+        assert_eq!(times("0 3 * * *", "+02:00", after), ["2026-12-22T01:00Z"]);
+    }
+
+    #[test]
     fn common_extensions_work() {
         for (expression, expected) in [
             ("@daily", ["2026-12-27T00:00Z", "2026-12-28T00:00Z"]),
@@ -329,7 +357,7 @@ mod tests {
         let now_ms = ms("2026-10-25T01:30:00Z");
         for field in pairs.flat_map(|pair| tokens.map(|c| format!("{pair}{c}"))) {
             for index in 0..FIELDS.len() {
-                let mut fields = ["0", "2", "*", "2", "*"];
+                let mut fields = ["0", "0", "2", "*", "2", "*"];
                 fields[index] = &field;
                 if let Ok(cron) = Cron::parse(&fields.join(" "), "Europe/Berlin") {
                     assert!(cron.next(now_ms) > Some(now_ms), "{fields:?}");
@@ -382,7 +410,8 @@ mod tests {
         for (fields, named) in [
             ("", "five fields"),
             ("* * * *", "five fields"),
-            ("* * * * * *", "five fields"),
+            ("* * * * * * *", "five fields"),
+            ("60 * * * * *", "the second"),
             ("60 * * * *", "the minute"),
             ("* 24 * * *", "the hour"),
             ("* * 0 * *", "the day of the month"),

@@ -1,7 +1,7 @@
 //! Idempotent requests: a request that arrives several times has one effect.
 //!
 //! The client names the request. The replicated state stores the first response under that name,
-//! and every repetition gets that response, at any member. The responses of one hour share a few
+//! and every repetition gets that response, at any member. The responses of one minute share a few
 //! leases. The log decides their end, as for every lease.
 
 use bytes::Bytes;
@@ -9,13 +9,12 @@ use model::{Identity, LeaseId, Revision};
 use recipes::{Command, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Outcome};
 use sha2::{Digest, Sha256};
 
+use crate::coordination::response_leases::leases_of_minute;
 use crate::error::Error;
 use crate::handle::Handle;
 
-/// Minimum lifetime of a response in hours.
-const KEPT_HOURS: u64 = 24;
-
-const HOUR_MS: u64 = 3_600_000;
+/// TTL in seconds of a lease: a day from the end of its minute.
+const LEASE_TTL: i64 = 24 * 3600 + 60;
 
 /// [Weight](state::DataSize::weight) of the responses on a lease at which the member uses the next
 /// lease. One log entry deletes all responses of a lease, and other writes wait for it.
@@ -24,10 +23,6 @@ const LEASE_WEIGHT_MAX: i64 = if cfg!(test) {
 } else {
     state::DataSize::USER_LEASE_KEYS_MAX
 };
-
-/// Number of low bits that contain the hour in the number of a lease. The other bits count the
-/// leases of this hour.
-const HOUR_BITS: u32 = 20;
 
 /// Name of a request that may arrive several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +69,7 @@ impl RequestKey {
             record: self.record(identity),
             fingerprint: self.fingerprint,
             lease,
-            ttl: i64::try_from((KEPT_HOURS + 1) * HOUR_MS / 1000).expect("about a day"),
+            ttl: LEASE_TTL,
             command: command.map(Box::new),
         })
     }
@@ -104,25 +99,18 @@ fn hash(name: &str) -> String {
         .collect()
 }
 
-/// Returns the leases for the responses of the hour that contains `now_ms`.
-fn leases_of_hour(now_ms: u64) -> impl Iterator<Item = LeaseId> {
-    let hour = u32::try_from(now_ms / HOUR_MS % (1 << HOUR_BITS)).expect("few bits");
-    (0..=u32::MAX >> HOUR_BITS)
-        .map(move |number| LeaseId::of_the_cluster(number << HOUR_BITS | hour))
-}
-
 impl Handle {
-    /// Returns the first lease of this hour with space for a response, or the first one if all are
-    /// full.
+    /// Returns the first lease of this minute with space for a response, or the first one if all
+    /// are full.
     pub(crate) fn lease_for_response(&self) -> LeaseId {
         let now_ms = self.wall_clock_ms();
         let reader = &self.context().reader;
-        let with_space = leases_of_hour(now_ms)
+        let with_space = leases_of_minute(now_ms)
             .filter(|lease| reader.size_on_lease(*lease).weight() < LEASE_WEIGHT_MAX);
         with_space
-            .chain(leases_of_hour(now_ms))
+            .chain(leases_of_minute(now_ms))
             .next()
-            .expect("each hour has leases")
+            .expect("each minute has leases")
     }
 
     /// Returns the earlier outcome of this handle's request, if there is one, and its revision.
@@ -193,10 +181,11 @@ pub(crate) fn respond(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::coordination::response_leases::MINUTE_MS;
 
     fn once(user: &str, name: &str, now_ms: u64) -> Idempotent {
         let identity = Identity::of_user(user.to_owned(), 1);
-        let lease = leases_of_hour(now_ms).next().unwrap();
+        let lease = leases_of_minute(now_ms).next().unwrap();
         match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16])
             .once(&identity, lease, None)
         {
@@ -206,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_responses_of_an_hour_do_not_all_end_together() {
+    async fn the_responses_of_a_minute_do_not_all_end_together() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
         for name in 0..3 * LEASE_WEIGHT_MAX {
@@ -229,10 +218,10 @@ mod tests {
         }
         let leases = node
             .handle()
-            .leases()
-            .list()
-            .into_iter()
-            .filter(|lease| lease.is_of_the_cluster());
+            .context()
+            .reader
+            .leases_of_the_cluster()
+            .into_iter();
         let responses: Vec<_> = leases
             .map(|lease| node.handle().context().reader.size_on_lease(lease).keys)
             .collect();
@@ -316,13 +305,13 @@ mod tests {
         let one = once("ann", "a", 0);
         assert_eq!(
             one,
-            once("ann", "a", HOUR_MS - 1),
-            "those of an hour share a lease"
+            once("ann", "a", MINUTE_MS - 1),
+            "those of a minute share a lease"
         );
-        assert_ne!(one.lease, once("ann", "a", HOUR_MS).lease);
+        assert_ne!(one.lease, once("ann", "a", MINUTE_MS).lease);
         assert!(
-            one.ttl >= 25 * 3600,
-            "whoever comes at the end of the hour has a day as well"
+            one.ttl >= 24 * 3600 + 60,
+            "whoever comes at the end of the minute has a day as well"
         );
         let records: std::collections::BTreeSet<Bytes> = [
             ("ann", "a"),

@@ -9,8 +9,13 @@ pub(crate) mod cron;
 pub(crate) mod idempotency;
 pub(crate) mod key_follower;
 pub(crate) mod large_values;
+pub(crate) mod queue_census;
 pub(crate) mod queues;
+pub(crate) mod response_leases;
 pub(crate) mod round_robin;
 pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;
 pub(crate) mod timer_clock;
+
+#[cfg(test)]
+mod wrong_clock_tests;

@@ -113,13 +113,16 @@ impl Queues<'_> {
             let identity = identity.clone();
             let take = take.clone();
             tokio::spawn(async move {
-                let outcome = handle.run(identity.clone(), take).await;
+                let outcome = handle.run(identity.clone(), take.clone()).await;
                 let unheard = reply
                     .send(outcome)
                     .err()
                     .filter(|_| handle.request().is_none());
                 if let Some(Ok((_, TakeOutcome::Taken { message, hold, .. }))) = unheard {
-                    handle.queues().requeue(identity, message, hold).await;
+                    handle
+                        .queues()
+                        .requeue(identity, &take, message, hold)
+                        .await;
                 }
             });
             match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
@@ -139,13 +142,15 @@ impl Queues<'_> {
 
     /// Returns the message of a consumer that hung up to the queue. If this fails too, the message
     /// returns when its lease ends.
-    async fn requeue(self, identity: Identity, message: KeyValue, hold: KeyValue) {
+    async fn requeue(self, identity: Identity, take: &Take, message: KeyValue, hold: KeyValue) {
         let token = hold.create_revision;
+        let id = &message.key[take.messages.len()..];
+        let mark = [&take.unhandled[..], id].concat().into();
         let settle = Settle {
             message: message.key,
             hold: hold.key,
             token,
-            verdict: Verdict::Return { delay: None },
+            verdict: Verdict::Unhandled { mark },
         };
         if let Err(error) = self.handle.run(identity, settle).await {
             tracing::debug!(%error, "could not give back the message of a consumer that hung up");
@@ -201,6 +206,40 @@ mod tests {
     use crate::testing;
 
     #[tokio::test]
+    async fn a_consumer_that_hangs_up_costs_no_attempt() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let message = PutRequest {
+            key: "q/1".into(),
+            ..PutRequest::default()
+        };
+        handle.put(Identity::default(), message).await.unwrap();
+        let take = || {
+            let take = Take {
+                messages: "q/".into(),
+                holds: "h/".into(),
+                dead: "d/".into(),
+                unhandled: "u/".into(),
+                attempts_max: "max".into(),
+                consumer_attempts_max: None,
+                session: Session::New(handle.leases().plain(600).unwrap()),
+            };
+            handle
+                .queues()
+                .take(Identity::default(), take, testkit::TIMEOUT)
+        };
+        assert!(futures::poll!(Box::pin(take())).is_pending());
+        let (_, taken) = take().await.unwrap();
+        assert!(
+            matches!(taken, TakeOutcome::Taken { attempt: 1, .. }),
+            "{taken:?}"
+        );
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
     async fn a_woken_consumer_waits_for_the_permit_of_its_user() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
@@ -220,7 +259,9 @@ mod tests {
             messages: messages.clone(),
             holds: holds.clone(),
             dead,
+            unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
             attempts_max,
+            consumer_attempts_max: None,
             session,
         };
         let permit = handle.permit_of_woken(&eve).await;

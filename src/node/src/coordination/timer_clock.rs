@@ -3,15 +3,19 @@
 //!
 //! Timers are replicated ([`Timer`]), and so is the end of a wait: the leader proposes it to its
 //! own log, in the term in which it decided. For a schedule the proposal includes the next due
-//! time. Times of day are those of the leader's wall clock. The bake time of a rollout's step uses
-//! its monotonic clock, from when it saw the timer. A new leader counts from zero, so a step can
-//! take longer, but never less.
+//! time. A time of day has come when the clocks of a majority have reached it, so one wrong clock
+//! changes nothing. The bake time of a rollout's step uses the leader's monotonic clock, from when
+//! it saw the timer. A new leader counts from zero, so a step can take longer, but never less.
+//!
+//! The clock of a single member, or those of a majority, can still be wrong for a while. So the
+//! leader corrects each next time of a schedule that was computed in the future.
 //!
 //! A new leader reads all timers, and then follows their changes. Namespaces are served round-robin
 //! with their due timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,9 +25,9 @@ use futures::stream;
 use model::{
     AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term, namespace_of,
 };
-use recipes::Command;
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
 use recipes::sync::{Schedule, ScheduleTimer, Tick};
+use recipes::{Command, Outcome};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -35,6 +39,10 @@ use crate::inbox::{ApplyEvent, ApplyEventReceiver};
 
 /// Maximum time until the next check of a time of day, because a wall clock can be set.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
+
+/// Milliseconds by which the time can go back without a correction of schedules. A correction can
+/// repeat a run.
+const SETBACK_MS_MAX: u64 = 60_000;
 
 /// Time until the end of a wait is proposed again, if it was not applied.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -121,11 +129,13 @@ impl TimerClock {
     /// Proposes the end of waits that are over. Returns the time of the next check.
     async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
         let now = Instant::now();
-        let now_ms = self.context.proposer.wall_clock_ms();
+        let Some(now_ms) = self.context.majority_clock_ms() else {
+            return Some(now + RETRY_AFTER);
+        };
         let due = block_in_place(|| timers.take_due(now, now_ms));
         // Before the first proposal: a stream of proposals does not yield as long as they fail at
         // once.
-        let commands = map_yielding(due, |due| (due.timer_key(), self.command(due))).await;
+        let commands = map_yielding(due, |due| (due.timer_key(), self.command(due, now_ms))).await;
         let (long, short): (Vec<_>, Vec<_>) = commands
             .into_iter()
             .partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
@@ -177,28 +187,38 @@ impl TimerClock {
         read.is_ok()
     }
 
-    fn command(&self, due: Due) -> Result<EndCommand, Stuck> {
+    fn command(&self, due: Due, now_ms: u64) -> Result<EndCommand, Stuck> {
         match due {
             Due::Rollout(end) => Ok(EndCommand {
                 command: Command::EndWait(end),
                 is_long: true,
             }),
-            Due::Schedule { key, due_ms } => self.tick(key, due_ms),
+            Due::Schedule { key, due_ms, .. } => self.tick(key, due_ms, now_ms),
         }
     }
 
     async fn end(&self, term: Term, ending: Result<EndCommand, Stuck>) -> Result<(), Stuck> {
         let command = model::Command::Recipe(ending?.command.encode());
-        self.context
-            .proposer
-            .propose_as_leader(term, command)
-            .await
-            .map(drop)
-            .map_err(Stuck::Now)
+        let proposed = self.context.proposer.propose_as_leader(term, command).await;
+        if let (_, state::Outcome::Recipe(Outcome::Tick(tick))) = proposed.map_err(Stuck::Now)?
+            && tick.has_skipped
+        {
+            self.context
+                .metrics
+                .ticks_skipped
+                .fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
-    fn tick(&self, key: Bytes, due_ms: u64) -> Result<EndCommand, Stuck> {
+    fn tick(&self, key: Bytes, due_ms: u64, now_ms: u64) -> Result<EndCommand, Stuck> {
+        if now_ms < due_ms {
+            tracing::warn!(
+                ?key,
+                "the clock went back, so a schedule gets a new next time"
+            );
+        }
         let read = self
             .context
             .reader
@@ -206,7 +226,7 @@ impl TimerClock {
         let read = read.map_err(|error| Stuck::Now(error.into()))?;
         let next_ms = match read.kvs.first().and_then(|kv| Schedule::read(&kv.value)) {
             Some(schedule) => match Cron::parse(&schedule.cron, &schedule.time_zone) {
-                Ok(cron) => cron.next(due_ms.max(self.context.proposer.wall_clock_ms())),
+                Ok(cron) => cron.next(now_ms),
                 Err(error) => {
                     tracing::warn!(%error, ?key, "a schedule cannot continue: create it again");
                     return Err(Stuck::Forever);
@@ -223,6 +243,7 @@ impl TimerClock {
         let command = Command::Tick(Tick {
             key,
             due_ms,
+            now_ms,
             next_ms,
             value: cron::text_of(due_ms).into(),
         });
@@ -277,8 +298,12 @@ enum Stuck {
 enum Due {
     /// A rollout continues.
     Rollout(EndWait),
-    /// The schedule with this key is due.
-    Schedule { key: Bytes, due_ms: u64 },
+    /// The schedule with this key is due. Its time was computed at `since_ms`.
+    Schedule {
+        key: Bytes,
+        due_ms: u64,
+        since_ms: u64,
+    },
 }
 
 impl Due {
@@ -290,16 +315,26 @@ impl Due {
     /// Purpose and duration of a timer; `None` for a key that another client wrote there.
     fn of(timer: &KeyValue) -> Option<(Self, Wait)> {
         let key = timer.key.slice(TIMERS.len()..);
-        if let Some(due_ms) = ScheduleTimer::read(&timer.value).map(|timer| timer.until_ms) {
+        if let Some(timer) = ScheduleTimer::read(&timer.value) {
+            let due_ms = timer.until_ms;
+            let since_ms = timer.since_ms;
             let is_schedule = Tick {
                 key: key.clone(),
                 due_ms,
+                now_ms: due_ms,
                 next_ms: None,
                 value: Bytes::new(),
             }
             .check()
             .is_ok();
-            return is_schedule.then_some((Self::Schedule { key, due_ms }, Wait::UntilMs(due_ms)));
+            return is_schedule.then_some((
+                Self::Schedule {
+                    key,
+                    due_ms,
+                    since_ms,
+                },
+                Wait::UntilMs(due_ms),
+            ));
         }
         let end = EndWait {
             set: key,
@@ -328,7 +363,9 @@ struct Timers {
     by_key: BTreeMap<Bytes, (End, Due, Duration)>,
     by_wall_clock: BTreeSet<(u64, Bytes)>,
     by_instant: BTreeSet<(Instant, Bytes)>,
-    /// Due timers by namespace. They have left the two sets above.
+    /// The schedules in `by_wall_clock`, by the time at which they were computed.
+    by_origin: BTreeSet<(u64, Bytes)>,
+    /// Due timers by namespace. They have left `by_wall_clock` and `by_instant`.
     waiting: RoundRobin<(End, Bytes)>,
 }
 
@@ -379,6 +416,9 @@ impl Timers {
             End::AtMs(at_ms) => self.by_wall_clock.insert((at_ms, key.clone())),
             End::At(at) => self.by_instant.insert((at, key.clone())),
         };
+        if let (End::AtMs(_), Due::Schedule { since_ms, .. }) = (end, &due) {
+            self.by_origin.insert((*since_ms, key.clone()));
+        }
         self.by_key.insert(key, (end, due, backoff));
     }
 
@@ -388,6 +428,9 @@ impl Timers {
             End::AtMs(at_ms) => self.by_wall_clock.remove(&(at_ms, key.clone())),
             End::At(at) => self.by_instant.remove(&(at, key.clone())),
         };
+        if let Due::Schedule { since_ms, .. } = &due {
+            self.by_origin.remove(&(*since_ms, key.clone()));
+        }
         self.waiting.remove(namespace(key), &(end, key.clone()));
         Some((due, backoff))
     }
@@ -403,10 +446,21 @@ impl Timers {
         }
     }
 
+    /// Makes the schedules due whose next times were computed by a clock that was ahead.
+    fn recall_from_future(&mut self, now: Instant, now_ms: u64) {
+        let future = (now_ms.saturating_add(SETBACK_MS_MAX), Bytes::new());
+        for (_, key) in self.by_origin.split_off(&future) {
+            if let Some((due, backoff)) = self.remove(&key) {
+                self.insert(key, End::At(now), due, backoff);
+            }
+        }
+    }
+
     /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their
     /// namespaces are served round-robin. Without a change they are due again after
     /// [`RETRY_AFTER`], or later if they were refused.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
+        self.recall_from_future(now, now_ms);
         let by_wall_clock =
             take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
         let by_instant = take_until(&mut self.by_instant, now).map(|(at, key)| (End::At(at), key));

@@ -15,11 +15,12 @@ use crate::apply_fanout::{ApplyFanout, AuthChangeNotifier, Followers};
 use crate::auth::authentication::Authentication;
 use crate::claims::give_ups::GiveUps;
 use crate::claims::waiters;
-use crate::cluster_health::HealthCache;
+use crate::cluster_health::{HealthCache, Reporter};
 use crate::config::Config;
 use crate::context::Context;
 use crate::coordination::large_values::LargeValues;
 use crate::coordination::timer_clock::TimerClock;
+use crate::coordination::{queue_census, response_leases};
 use crate::followed_keys::FollowedKeys;
 use crate::handle::{Handle, Inner};
 use crate::history::StateHistory;
@@ -35,8 +36,10 @@ use crate::lifecycle::node::Node;
 use crate::lifecycle::peer_port::{PeerPort, is_open_to_non_members};
 use crate::lifecycle::{announcement, log_dir};
 use crate::long_requests::{LongRequests, UserReads, WokenWrites};
-use crate::maintenance::{self, corruption, store_health};
+use crate::maintenance::data_dir_watch::DataDirWatch;
+use crate::maintenance::{self, store_health};
 use crate::metrics::Metrics;
+use crate::peer_checks;
 use crate::proposer::Proposer;
 use crate::tasks::Tasks;
 
@@ -88,12 +91,12 @@ impl Node {
         data.settle()
             .and_then(|()| log_dir::check(&config.data_dir.join(LOG)))
             .map_err(failed)?;
-        force_new_cluster(&config, &network).await?;
         let serve: Serve = match &peer_port {
             Some(port) => port.serve(),
             None if has_others => return Err(Failure::NoPeerPort),
             None => Arc::new(|_peer| {}),
         };
+        force_new_cluster(&config, &network, &serve).await?;
         let started = match Self::start_on(config.clone(), network.clone(), serve.clone()).await {
             Err(failure) if failure.is_departure() && has_others => {
                 tracing::warn!(
@@ -119,7 +122,7 @@ impl Node {
             return Err(Failure::NoPeerPort);
         }
         if node.handle.config().maintenance.checks_at_start
-            && node.handle.inner().comparison.finds_difference().await
+            && peer_checks::differs_at_start(node.handle.context()).await
         {
             node.stop().await?;
             return Err(Failure::OtherData);
@@ -178,6 +181,8 @@ impl Node {
             wall_clock,
             disks,
         } = environment;
+        let listed = config.other_urls();
+        consensus::found_restored(&log, &location, &listed, &*dialer, &serve, &*wall_clock).await?;
         let execution = log.execution.clone();
         let metrics = Arc::new(Metrics::default());
         let log = log.observed_by(Arc::clone(&metrics) as _);
@@ -186,6 +191,9 @@ impl Node {
             find_identity(&mut config, log, Arc::clone(&location), &*dialer, &serve).await?;
         let identity = bootstrap.identity;
         let reader = machine.reader();
+        if peer_checks::has_diverged(&reader, identity.member) {
+            return Err(Failure::Diverged);
+        }
         let history = StateHistory(reader.clone());
         let (hub, watch_hub) = Hub::new(history, config.watch_progress_interval, reads(&execution));
         let applied = machine.applied().0.unwrap_or_default().index;
@@ -218,7 +226,7 @@ impl Node {
             consensus.clone(),
             reader.clone(),
             ids,
-            wall_clock,
+            Arc::clone(&wall_clock),
             Arc::clone(&metrics),
         ));
         let context = Context {
@@ -228,7 +236,16 @@ impl Node {
             proposer,
             reader,
             metrics,
+            clocks: Arc::default(),
         };
+        context.consensus.serve_reports(Arc::new(Reporter {
+            started_at_ms: wall_clock(),
+            wall_clock,
+            clocks: Arc::clone(&context.clocks),
+            reader: context.reader.clone(),
+            metrics: Arc::clone(&context.metrics),
+            disks: disks.clone(),
+        }));
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());
         tasks.spawn_to_end("watch hub", watch_hub.run(stopping.clone()));
@@ -242,10 +259,16 @@ impl Node {
             &mut tasks,
         );
         let announced = announcement::spawn(&handle, &mut tasks);
+        if !disks.is_empty() {
+            let data_dir = &handle.config().data_dir;
+            let watch = DataDirWatch::open(data_dir);
+            tasks.spawn("watch of the data directory", watch.run(report.clone()));
+        }
         tasks.spawn(
             "watch of the store",
             store_health::run(handle.context().clone(), report),
         );
+        let diverged = peer_checks::spawn(&handle, &mut tasks);
         maintenance::spawn(&handle, disks, &mut tasks);
         serve(started.peer);
         Ok(Self {
@@ -255,6 +278,7 @@ impl Node {
             stop,
             peer_port: None,
             tasks,
+            diverged,
             faults,
         })
     }
@@ -272,12 +296,18 @@ fn spawn_services(
 ) -> Handle {
     let waiters = waiters::spawn(&context, followers.waiters, tasks);
     let keeper = keeper::spawn(&context, followers.keeper, config.election_timeout, tasks);
-    let comparison = corruption::serve(&context);
     let timer_clock = TimerClock {
         context: context.clone(),
         apply_events: followers.timers,
     };
     tasks.spawn("clock of timers", timer_clock.run());
+    tasks.spawn("queue census", queue_census::run(context.clone()));
+    if let Some(quota_bytes) = config.maintenance.quota_bytes {
+        tasks.spawn(
+            "stored responses",
+            response_leases::run(context.clone(), quota_bytes),
+        );
+    }
     Handle::new(Inner {
         config,
         context,
@@ -298,7 +328,6 @@ fn spawn_services(
         large_values: LargeValues::default(),
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
-        comparison,
         stopping,
     })
 }
@@ -313,13 +342,14 @@ fn reads(execution: &Execution) -> watch::Reads {
 fn consensus_config(config: &Config, bootstrap: Bootstrap) -> consensus::Config {
     let Bootstrap { identity, members } = bootstrap;
     consensus::Config {
-        others: config.others().map(|(_, urls)| urls.clone()).collect(),
+        others: config.other_urls(),
         join_policy: JoinPolicy {
             token: config.initial_cluster.token.clone(),
             is_authenticated: !is_open_to_non_members(config),
         },
         heartbeat: config.heartbeat_interval,
         election_timeout: config.election_timeout,
+        disk_stall_timeout: config.disk_stall_timeout,
         snapshot_count: config.snapshot_count,
         catch_up_entries: config.catch_up_entries,
         reconfiguration: Reconfiguration {

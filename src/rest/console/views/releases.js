@@ -67,6 +67,10 @@ function details(app, env, set, version) {
       ? once(path(app, env, `/releases/${version}${rest}`)).value
       : { items: {} };
   const now = read(version);
+  // Old releases expire, so the base can be gone.
+  const lacksBase =
+    now?.base && once(path(app, env, `/releases/${now.base}?view=full`)).error;
+  const base = lacksBase ? undefined : now?.base;
   const liveVersion = set?.live?.version;
   const rollout = activeRollout(set);
   const isRolling = version === rollout.version;
@@ -75,12 +79,12 @@ function details(app, env, set, version) {
   const target =
     liveVersion &&
     !isRolling &&
-    (version !== liveVersion ? version : !now?.rollback_to && now?.base);
+    (version !== liveVersion ? version : !now?.rollback_to && base);
   const back = target ? read(target, `/diff?against=${liveVersion}`) : [];
   const title = h("h2", `Release ${version}`);
   const found = [
-    now && read(now.base),
-    read(version, "/diff"),
+    now && read(base),
+    lacksBase ? [] : read(version, "/diff"),
     read(liveVersion),
     read(target),
     back,
@@ -128,6 +132,8 @@ function details(app, env, set, version) {
       : target &&
           h("div.actions", button(`Roll back to release ${target}…`, rollBack)),
     h("h3", now.base ? `Changes since release ${now.base}` : "Values"),
-    rows(before, now, patch),
+    lacksBase
+      ? quiet(`Release ${now.base} is not available.`)
+      : rows(before, now, patch),
   );
 }

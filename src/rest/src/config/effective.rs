@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use configuration::layers::{Pointers, Selection};
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::wait_for_clients;
+use recipes::config::release_key;
 use serde::Serialize;
 use tokio::time::Instant;
 use utoipa::ToSchema;
@@ -22,7 +23,7 @@ use crate::config::item::{ItemDocument, Plain, View};
 use crate::config::layers::{read_pointers, selection_of};
 use crate::config::releases::read::Effective;
 use crate::config::set::{SetParams, SetPath, set_url};
-use crate::events::cursor::Epoch;
+use crate::events::cursor::Cursor;
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
@@ -155,16 +156,45 @@ pub(crate) fn layers(selection: &Selection, versions: &[Option<u64>]) -> Vec<Lay
         .collect()
 }
 
-/// The ETag of a configuration. Releases never change, so their numbers identify it within a
-/// history. After a restore, another release can get the same number.
-fn tag(epoch: Epoch, selection: &Selection, versions: &[Option<u64>]) -> String {
+/// The ETag of the releases with these `versions`.
+async fn read_tag(
+    rest: &Rest,
+    caller: &Identity,
+    selection: &Selection,
+    versions: &[Option<u64>],
+) -> Result<String, Problem> {
+    let mut made_at = Revision::ZERO;
+    for (set, version) in selection.layers.iter().zip(versions) {
+        let Some(version) = version else { continue };
+        let key = KeyRange::Single(release_key(&set.prefix(), *version));
+        let release = RangeRequest {
+            keys_only: true,
+            ..RangeRequest::new(key)
+        };
+        let read = rest
+            .latest(caller)
+            .range(release)
+            .await
+            .map_err(Problem::of_read)?;
+        made_at = read
+            .kvs
+            .iter()
+            .map(|kv| kv.mod_revision)
+            .fold(made_at, Revision::max);
+    }
+    Ok(tag(rest.cursor(made_at), selection, versions))
+}
+
+/// The ETag of a configuration whose newest release was made at `made_at`. After a restore, or the
+/// deletion of a set, another release can get the same number.
+fn tag(made_at: Cursor, selection: &Selection, versions: &[Option<u64>]) -> String {
     let mut tag = String::from("\"");
     for (set, version) in selection.layers.iter().zip(versions) {
         let separator = if tag.len() > 1 { "," } else { "" };
         // Writing to a string cannot fail.
         let _ = write!(tag, "{separator}{}:{}", set.env, version.unwrap_or(0));
     }
-    format!("{tag}.{epoch}\"")
+    format!("{tag}.{made_at}\"")
 }
 
 /// Whether `If-None-Match` names `tag`.
@@ -262,9 +292,13 @@ pub(crate) async fn show(
     let (mut revision, mut pointers) =
         read_pointers(&rest, &caller, &selection, Revision::ZERO).await?;
     let before = pointers.versions(&selection);
-    let is_awaited = is_known(&headers, &tag(rest.epoch(), &selection, &before))?
-        || before[selection.own].is_none();
-    if is_awaited && !wait.is_zero() {
+    if !wait.is_zero()
+        && (before[selection.own].is_none()
+            || is_known(
+                &headers,
+                &read_tag(&rest, &caller, &selection, &before).await?,
+            )?)
+    {
         let changed = until_changed(&rest, &caller, &selection, (revision, pointers), wait);
         let mut permission = rest.handle.auth().watch_permission(&caller);
         // The next read checks the rights.
@@ -275,7 +309,7 @@ pub(crate) async fn show(
             .map_err(Problem::of_read)??;
     }
     let versions = pointers.versions(&selection);
-    let tag = tag(rest.epoch(), &selection, &versions);
+    let tag = read_tag(&rest, &caller, &selection, &versions).await?;
     let version = versions[selection.own];
     let mut response = if is_known(&headers, &tag)? {
         StatusCode::NOT_MODIFIED.into_response()
@@ -323,7 +357,7 @@ async fn until_changed(
     wait: Duration,
 ) -> Result<(Revision, Pointers), Problem> {
     let deadline = Instant::now() + wait;
-    let before = pointers.versions(selection);
+    let mut before = pointers.versions(selection);
     let mut changes = Changes::after(rest, caller, selection, revision, pointers).await;
     while let Ok(changed) = wait_for_clients(deadline, changes.next()).await {
         let Some((revision, pointers)) = changed else {
@@ -334,6 +368,7 @@ async fn until_changed(
         if versions != before && versions[selection.own].is_some() {
             return Ok((revision, pointers));
         }
+        before = versions;
     }
     let (revision, pointers) = changes.seen();
     Ok((revision, pointers.clone()))
@@ -392,6 +427,7 @@ async fn missing(
 mod tests {
     use super::*;
     use crate::config::layers::selection_of;
+    use crate::events::cursor::Epoch;
     use configuration::set::ConfigSet;
     use model::ClusterId;
     use recipes::names::Namespace;
@@ -401,29 +437,32 @@ mod tests {
         let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
         let selection = selection_of(set, &mut Query::default()).unwrap();
         let tag = tag(
-            Epoch::of(ClusterId::new(7)),
+            Cursor {
+                epoch: Epoch::of(ClusterId::new(7)),
+                revision: Revision::new(9),
+            },
             &selection,
             &[Some(3), Some(42)],
         );
-        assert_eq!(tag, "\"base:3,prod:42.7\"");
+        assert_eq!(tag, "\"base:3,prod:42.7.9\"");
         let known = |text: &str| {
             let headers =
                 HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_str(text).unwrap())]);
             is_known(&headers, &tag).unwrap()
         };
         for text in [
-            "\"base:3,prod:42.7\"",
-            "W/\"base:3,prod:42.7\"",
-            "\"x\", \"base:3,prod:42.7\"",
+            "\"base:3,prod:42.7.9\"",
+            "W/\"base:3,prod:42.7.9\"",
+            "\"x\", \"base:3,prod:42.7.9\"",
             "*",
         ] {
             assert!(known(text), "{text}");
         }
         for text in [
             "\"base:3,prod:42\"",
-            "\"base:3,prod:42.8\"",
-            "\"prod:42.7\"",
-            "base:3,prod:42.7",
+            "\"base:3,prod:42.8.9\"",
+            "\"prod:42.7.9\"",
+            "base:3,prod:42.7.9",
         ] {
             assert!(!known(text), "{text}");
         }

@@ -6,7 +6,6 @@ use configuration::item::{ItemValue, Items, of_plain};
 use configuration::secret::is_sealed;
 use configuration::set::{ConfigSet, check_item};
 use model::{KeyRange, RangeRequest};
-use recipes::Invalid;
 use recipes::config::{ITEMS_MAX, Item};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -140,7 +139,9 @@ impl Rest {
         changes: &Map<String, Value>,
     ) -> Result<BTreeMap<String, Option<Item>>, Problem> {
         if changes.len() > ITEMS_MAX {
-            return Err(Problem::of_write(Invalid::TooMany));
+            return Err(Problem::invalid(format!(
+                "a request changes at most {ITEMS_MAX} items, and a configuration has no more"
+            )));
         }
         changes.keys().try_for_each(|key| check_item(key))?;
         let written = changes

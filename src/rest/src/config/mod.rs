@@ -27,6 +27,7 @@ pub(crate) mod shared;
 pub(crate) mod transfer;
 pub(crate) mod watch;
 
+use crate::deletion;
 use crate::routes::{Routes, routes};
 
 use flags::{events as flag_events, ofrep};
@@ -36,7 +37,7 @@ use releases::{labels, publish, rollout};
 pub(crate) fn routes() -> Routes {
     Routes::default()
         .routes(routes!(set_list::list => Readers))
-        .routes(routes!(effective::show => Readers))
+        .routes(routes!(effective::show => Readers, deletion::config => Writers))
         .routes(routes!(watch::watch => Readers))
         .routes(routes!(edits::show => Readers, edits::edit => Writers, edits::reset => Writers))
         .routes(routes!(
@@ -46,7 +47,7 @@ pub(crate) fn routes() -> Routes {
         ))
         .routes(routes!(schema::show => Readers, schema::put => Writers, schema::delete => Writers))
         .routes(routes!(releases::list => Readers, publish::publish => Publishers))
-        .routes(routes!(releases::show => Readers))
+        .routes(routes!(releases::show => Readers, deletion::release => Publishers))
         .routes(routes!(releases::compare => Readers))
         .routes(routes!(labels::list => Readers))
         .routes(routes!(

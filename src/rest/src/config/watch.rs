@@ -242,6 +242,8 @@ struct ConfigStream {
     changes: Changes,
     /// The configuration that the client has after the last event.
     sent: Effective,
+    /// The versions that the pointers named at the last change.
+    named: Vec<Option<u64>>,
     /// The frames of the last event, and the index of the next one to send. They stay until the
     /// next step, so that slower streams need not render the same event again.
     ready: Option<(Shared<Vec<Frame>>, usize)>,
@@ -284,14 +286,14 @@ impl ConfigStream {
             .map_err(Problem::of_read)?;
         let reset = match since.check(rest.epoch(), rest.handle.revision()) {
             Ok(cursor) => match Self::read_at(&rest, &options, cursor.revision).await {
-                Ok((revision, pointers, sent)) => {
+                Ok((revision, pointers, sent)) if sent.deleted_after(revision).is_empty() => {
                     return Ok(Self::start(rest, options, revision, pointers, sent).await);
                 }
-                Err(problem) if problem.kind() == Kind::RevisionCompacted => Some(CursorReset {
+                Err(problem) if problem.kind() != Kind::RevisionCompacted => return Err(problem),
+                Ok(_) | Err(_) => Some(CursorReset {
                     reason: ResetReason::Compacted,
                     from: cursor.to_string(),
                 }),
-                Err(problem) => return Err(problem),
             },
             Err(reset) => reset,
         };
@@ -340,6 +342,7 @@ impl ConfigStream {
             rest,
             options,
             changes,
+            named: sent.versions.clone(),
             sent,
             ready: None,
             heartbeat,
@@ -392,20 +395,28 @@ impl ConfigStream {
         if coalesced {
             revision = self.changes.catch_up().unwrap_or(revision);
         }
-        let mut versions = self.changes.seen().1.versions(&self.options.selection);
-        let own = self.options.selection.own;
-        // A deleted label leaves the clients with their release.
-        versions[own] = versions[own].or(self.sent.versions[own]);
-        if versions == self.sent.versions {
+        let versions = self.changes.seen().1.versions(&self.options.selection);
+        // Among coalesced changes, a set can have been deleted and published again.
+        if versions == self.named && !coalesced {
             return Ok(());
         }
-        let now = Effective::read(
+        self.named.clone_from(&versions);
+        let mut now = Effective::read(
             &self.rest,
             &self.options.caller,
             &self.options.selection,
             versions,
         )
         .await?;
+        // A deleted label or release leaves the clients with what they have.
+        let own = self.options.selection.own;
+        let unlabelled = now.versions[own].is_none().then_some(own);
+        for layer in now.deleted_after(revision).into_iter().chain(unlabelled) {
+            now.keep(layer, &self.sent);
+        }
+        if now.identity() == self.sent.identity() {
+            return Ok(());
+        }
         let rest = &self.rest;
         let options = &self.options;
         let before = &self.sent;

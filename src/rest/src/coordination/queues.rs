@@ -14,7 +14,9 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, PutRequest, RangeRequest, Rejection, Revision};
 use node::MESSAGES_MAX;
 use recipes::names::{Namespace, SessionId};
-use recipes::sync::{Send, Settle, SettleOutcome, Take, TakeOutcome, Verdict};
+use recipes::sync::{
+    DEAD_SUFFIX, HOLDS, Send, Settle, SettleOutcome, Take, TakeOutcome, UNHANDLED, Verdict,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -97,6 +99,9 @@ pub(crate) struct TakeRequest {
     /// Longest wait for a message: up to `10m`. Default `0s`. The wait does not keep the session
     /// alive.
     pub(crate) wait: Option<ApiDuration>,
+    /// Maximum number of attempts, at least 1. This request moves messages that have had so many to
+    /// the dead letters. A lower setting of the queue applies too.
+    pub(crate) max_attempts: Option<u32>,
 }
 
 /// A delivery of a message.
@@ -113,7 +118,7 @@ pub(crate) struct Delivery {
     pub(crate) value: Value,
     /// Encoding of the content.
     pub(crate) encoding: Encoding,
-    /// Number of deliveries of the message, this one included.
+    /// Number of deliveries of the message, with this one and without unhandled ones.
     #[schema(examples(1))]
     pub(crate) attempt: u64,
     /// Fencing token. It rises with every delivery of the message. Send it to the systems that the
@@ -138,6 +143,10 @@ pub(crate) struct NackRequest {
     /// Delay before the next delivery: `1s` to `168h`, raised to whole seconds and to the shortest
     /// TTL of a session. Default: no delay.
     pub(crate) delay: Option<ApiDuration>,
+    /// Whether no handler has seen the message. Then this delivery costs no attempt. Not together
+    /// with `delay`. Default false.
+    #[schema(examples(true))]
+    pub(crate) unhandled: Option<bool>,
 }
 
 /// Keys and prefixes of the parts of a queue.
@@ -145,6 +154,7 @@ struct Parts {
     messages: Bytes,
     holds: Bytes,
     dead: Bytes,
+    unhandled: Bytes,
     attempts_max: Bytes,
 }
 
@@ -153,8 +163,9 @@ impl Parts {
         let meta = queue.meta();
         Self {
             messages: queue.prefix(),
-            holds: [&meta[..], b"holds/"].concat().into(),
-            dead: (queue.etcd_name() + ".dead/").into(),
+            holds: [&meta[..], HOLDS.as_bytes()].concat().into(),
+            unhandled: [&meta[..], UNHANDLED.as_bytes()].concat().into(),
+            dead: (queue.etcd_name() + DEAD_SUFFIX + "/").into(),
             attempts_max: [&meta[..], b"max_attempts"].concat().into(),
         }
     }
@@ -173,6 +184,13 @@ fn seconds(field: &str, span: ApiDuration) -> Result<i64, Problem> {
     let span = span.within(field, Duration::from_secs(1), LEASE_MAX)?;
     let seconds = span.as_secs() + u64::from(span.subsec_nanos() > 0);
     Ok(i64::try_from(seconds).expect("the longest is a week"))
+}
+
+fn checked_attempts(max_attempts: Option<u32>) -> Result<Option<u32>, Problem> {
+    if max_attempts == Some(0) {
+        return Err(Problem::invalid("max_attempts must be at least 1"));
+    }
+    Ok(max_attempts)
 }
 
 list_of!(list, "/queues", "listQueues", "queues", Queues, QueueState);
@@ -201,8 +219,7 @@ pub(crate) async fn set(
     Json(request): Json<QueueRequest>,
 ) -> Result<Response, Problem> {
     let key = Parts::of(&queue).attempts_max;
-    match request.max_attempts {
-        Some(0) => return Err(Problem::invalid("max_attempts must be at least 1")),
+    match checked_attempts(request.max_attempts)? {
         Some(attempts) => {
             let put = PutRequest {
                 key,
@@ -273,7 +290,7 @@ impl QueueState {
             in_flight: in_flight.len(),
             delayed: delayed.len(),
             max_attempts: setting.and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok()),
-            dead_letters: queue.name.clone() + ".dead",
+            dead_letters: queue.name.clone() + DEAD_SUFFIX,
             revision: at.revision.get(),
         })
     }
@@ -415,11 +432,13 @@ pub(crate) async fn take(
     Idempotent(rest, Json(request)): Idempotent<Json<TakeRequest>>,
 ) -> Result<Response, Problem> {
     let wait = wait::in_body(request.wait)?;
+    let consumer_attempts_max = checked_attempts(request.max_attempts)?;
     let session = delivery_session(&rest, &queue.namespace, request.session, request.ttl).await?;
     let Parts {
         messages,
         holds,
         dead,
+        unhandled,
         attempts_max,
     } = Parts::of(&queue);
     let id_at = messages.len();
@@ -428,6 +447,8 @@ pub(crate) async fn take(
         holds,
         dead,
         attempts_max,
+        consumer_attempts_max,
+        unhandled,
         session: session.clone(),
     };
     let taken = rest
@@ -563,8 +584,20 @@ pub(crate) async fn nack(
     Call(caller, delivery): Call<DeliveryPath>,
     Json(request): Json<NackRequest>,
 ) -> Result<Response, Problem> {
-    let delay = delay_lease(&rest, request.delay)?;
-    settle(&rest, caller, delivery, Verdict::Return { delay }).await
+    let verdict = match (request.unhandled.unwrap_or(false), request.delay) {
+        (true, Some(_)) => {
+            return Err(Problem::invalid("send either unhandled or delay, not both"));
+        }
+        (true, None) => {
+            let marks = Parts::of(&delivery.resource).unhandled;
+            let mark = [&marks[..], delivery.message.as_bytes()].concat().into();
+            Verdict::Unhandled { mark }
+        }
+        (false, delay) => Verdict::Return {
+            delay: delay_lease(&rest, delay)?,
+        },
+    };
+    settle(&rest, caller, delivery, verdict).await
 }
 
 async fn settle(

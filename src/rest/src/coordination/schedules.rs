@@ -34,9 +34,11 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 #[schema(example = json!({"cron": "0 3 * * *"}))]
 pub(crate) struct ScheduleRequest {
     /// Required: due times in the five fields of crontab(5): minute, hour, day of month, month, day
-    /// of week. `L`, `W`, `#`, `?` and names such as `@daily` work too.
+    /// of week. `L`, `W`, `#`, `?` and names such as `@daily` work too. With six fields, the first
+    /// one is the second.
     pub(crate) cron: Option<String>,
-    /// IANA name of the time zone, such as `Europe/Berlin`. Default `UTC`.
+    /// IANA name of the time zone, such as `Europe/Berlin`, or an offset, such as `+02:00`. Default
+    /// `UTC`.
     pub(crate) time_zone: Option<String>,
     /// Queue for the messages. Default: the queue with the name of the schedule.
     pub(crate) queue: Option<String>,
@@ -77,7 +79,7 @@ pub(crate) struct Schedule {
     /// Due time of the last message; null before the first message.
     pub(crate) last_at: Option<Timestamp>,
     /// Number of skipped messages, because the previous one was still in the queue or with a
-    /// worker.
+    /// worker, and of failed messages that the next one replaced.
     pub(crate) skipped: u64,
     /// Store revision of this response.
     pub(crate) revision: i64,
@@ -123,8 +125,10 @@ list_of!(
 /// start: the same times do not change `next_at`.
 ///
 /// At each due time a message goes to the queue. Its value is the due time. While a message is in
-/// the queue or with a worker, the schedule skips further messages and counts them in `skipped`. If
-/// the change to daylight saving time skips a local time, the message comes at the change. If a
+/// the queue or with a worker, the schedule skips further messages and counts them in `skipped`. A
+/// message that has failed gets no further attempt once the next one is due.
+///
+/// If the change to daylight saving time skips a local time, the message comes at the change. If a
 /// local time occurs twice, the message comes the first time. If the hour field begins with `*`, it
 /// comes at every matching time of the clock.
 #[utoipa::path(
@@ -161,9 +165,10 @@ pub(crate) async fn set(
     let refusal = |error: CronError| Problem::invalid(error.to_string());
     let cron = cron.ok_or_else(|| refusal(CronError::Fields))?;
     let time_zone = time_zone.unwrap_or_else(|| TIME_ZONE_DEFAULT.to_owned());
+    let now_ms = rest.handle.cluster_clock_ms();
     let next_at_ms = Cron::parse(&cron, &time_zone)
         .map_err(refusal)?
-        .next(rest.handle.wall_clock_ms());
+        .next(now_ms);
     let next_at_ms = next_at_ms.ok_or_else(|| refusal(CronError::Never))?;
     let queue = queue.unwrap_or_else(|| schedule.name.clone());
     let queue =
@@ -174,6 +179,7 @@ pub(crate) async fn set(
         queue,
         paused,
         next_at_ms,
+        now_ms,
     });
     let set = SetSchedule {
         key: schedule.etcd_name().into(),
@@ -239,7 +245,7 @@ pub(crate) async fn show(
     ))
 }
 
-/// Deletes a schedule. Its message stays in the queue. A repetition is safe.
+/// Deletes a schedule with its open message. A repetition is safe.
 #[utoipa::path(
     delete,
     path = "/schedules/{name}",

@@ -12,6 +12,8 @@
 //! An operation takes the header if it has [`IfLock`] among its parameters and [`Guarded`] in its
 //! signature. All others refuse it.
 
+use std::sync::{Arc, OnceLock};
+
 use api::ScopeKind;
 use axum::extract::{FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
@@ -39,6 +41,10 @@ pub(crate) struct Guarded(pub(crate) Rest);
 /// A lock or an election, and the fencing token that its holder must have.
 type Condition = (Resource, Revision);
 
+/// The paths of the locks and elections in the header, once the route has parsed it.
+#[derive(Clone, Default)]
+struct GuardPaths(Arc<OnceLock<Vec<String>>>);
+
 /// The header in the description of the API.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
@@ -52,17 +58,19 @@ pub(crate) struct IfLock {
 }
 
 /// Refuses a request with the header if its operation does not take it. Otherwise the operation
-/// would ignore a condition on which the client relies.
+/// would ignore a condition on which the client relies. Names the lock in the refusal of a write.
 pub(crate) async fn refuse_unchecked<F>(
     rest: &Rest,
-    request: Request,
+    mut request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response
 where
     F: Future<Output = Response>,
 {
-    if request.headers().contains_key(IF_LOCK)
-        && let Some(route) = request.extensions().get::<MatchedPath>()
+    if !request.headers().contains_key(IF_LOCK) {
+        return next(request).await;
+    }
+    if let Some(route) = request.extensions().get::<MatchedPath>()
         && rest
             .operations
             .takes_if_lock(request.method(), route.as_str())
@@ -70,7 +78,15 @@ where
     {
         return Problem::invalid("this operation does not take If-Lock").into_response();
     }
-    next(request).await
+    let paths = GuardPaths::default();
+    request.extensions_mut().insert(paths.clone());
+    let mut response = next(request).await;
+    if let Some(problem) = response.extensions_mut().get_mut::<Problem>()
+        && let Some(paths) = paths.0.get()
+    {
+        problem.name_broken_guard(paths);
+    }
+    response
 }
 
 impl FromRequestParts<Rest> for Guarded {
@@ -81,6 +97,9 @@ impl FromRequestParts<Rest> for Guarded {
         if parts.headers.contains_key(IF_LOCK) {
             let namespace = Params::of(parts, &rest).await?.namespace()?;
             let conditions = if_lock(&parts.headers, &namespace)?;
+            if let Some(GuardPaths(paths)) = parts.extensions.get() {
+                paths.get_or_init(|| conditions.iter().map(|(lock, _)| lock.url()).collect());
+            }
             let identity = identify(parts, &rest).await.map_err(Problem::of_read)?.0;
             let mut guards = Vec::new();
             for (resource, token) in conditions {

@@ -69,7 +69,13 @@ impl RequiredScope {
         let breaks = uri
             .query()
             .is_some_and(|query| query.contains("force=true"));
-        let verb = scope_kind.verb(if breaks { Callers::Writers } else { callers })?;
+        // The only write to `{app}/{env}` itself deletes the configuration.
+        let is_whole_config = scope_kind == ScopeKind::Config && rest.split('/').count() == 2;
+        let verb = if is_whole_config && callers == Callers::Writers {
+            "admin"
+        } else {
+            scope_kind.verb(if breaks { Callers::Writers } else { callers })?
+        };
         let name = decode(rest.split('/').next().unwrap_or_default());
         let root = format!("/{}/", namespace.as_str());
         let resource = format!("{folder}/{}", escape(&name));

@@ -62,16 +62,20 @@ impl Problem {
     fn of_error(error: &Error) -> Self {
         match error {
             Error::Rejected(Rejection::ClaimNotHeld { guard, current }) => {
-                let detail = format!(
-                    "lock {} of If-Lock is not held under its token; this attempt wrote nothing",
-                    u16::from(*guard) + 1
-                );
                 let extensions = ProblemExtensions {
                     current_token: current.map(Revision::get),
                     ..ProblemExtensions::default()
                 };
-                Self::new(Kind::FencingTokenStale, detail).with(extensions)
+                let mut problem = Self::new(Kind::FencingTokenStale, error.to_string());
+                problem.0.broken_guard = Some(usize::from(*guard));
+                problem.with(extensions)
             }
+            Error::Rejected(Rejection::RequestTooLarge) => Self::new(
+                Kind::ValueTooLarge,
+                "the request reads or writes too much at once; split it. A write must fit into \
+                 --max-request-bytes (1.5 MiB by default), and a release is one write with all \
+                 its items and its changes to the draft",
+            ),
             Error::Rejected(Rejection::QuotaExceeded { resource, .. }) => {
                 let detail =
                     format!("{error}; delete some, or ask an administrator for a higher quota");
@@ -280,7 +284,11 @@ mod tests {
                 outcome_unknown,
                 "{error}"
             );
-            assert_eq!(of_write.detail, error.to_string());
+            if error == Rejection::RequestTooLarge.into() {
+                assert!(of_write.detail.contains("--max-request-bytes"));
+            } else {
+                assert_eq!(of_write.detail, error.to_string());
+            }
             assert_eq!(of_write.revision, 7);
             assert_eq!(
                 document(Problem::of_read(error)).extensions.outcome,

@@ -116,6 +116,10 @@ problems! {
     QueueFull("queue-full", CONFLICT, "The queue is full"):
         "The queue has more waiting claims than `max_waiting` allows, or more than members can \
          follow. Nothing was written.";
+    InUse("in-use", CONFLICT, "The resource is in use"):
+        "A semaphore with claims, a barrier with parties, and a configuration with clients cannot \
+         be deleted. Neither can the newest release, or one that a label or a rollout needs. GET \
+         shows the users of the resource. Try again when they are gone.";
     RevisionCompacted("revision-compacted", GONE, "The revision was compacted"):
         "The store has no history before the compact revision. Read at the latest revision, and \
          continue from there.";
@@ -199,9 +203,11 @@ problems! {
         "With outcome=unknown a write may have happened, or may still happen. Repeat the same PUT \
          or DELETE, or the POST with the same Idempotency-Key, to find out. That is safe.";
     StorageFull("storage-full", INSUFFICIENT_STORAGE, "The storage is full"):
-        "Nothing was written. `cause` is `quota` if the store has reached --quota-backend-bytes: \
-         delete keys, or raise the quota. `cause` is `disk` if most members have full disks: free \
-         space on them. Then writes work again, unless this recovery is turned off.";
+        "Nothing was written. `cause` is `quota` if live data or history has reached its limit; \
+         GET /v1/cluster shows which. For live data, delete keys. For history, run `quorate \
+         compaction REVISION`, and shorten --auto-compaction-retention. A higher \
+         --quota-backend-bytes raises both limits. `cause` is `disk` if most members have full \
+         disks: free space on them. Then writes work again, unless this recovery is turned off.";
     ClusterCorrupt("cluster-corrupt", INTERNAL_SERVER_ERROR, "Members have different data"):
         "Writes are refused, so that the damage does not spread. An operator has to find the \
          member with different data, replace it, and disarm the alarm.";

@@ -39,6 +39,8 @@ struct Content {
     revision: Option<Revision>,
     /// Whether `detail` names the cause of a refusal.
     names_cause: bool,
+    /// Index of the condition in `If-Lock` that does not hold.
+    broken_guard: Option<usize>,
     extensions: ProblemExtensions,
 }
 
@@ -125,6 +127,7 @@ impl Problem {
             retry_after: None,
             revision: None,
             names_cause: false,
+            broken_guard: None,
             extensions,
         }))
     }
@@ -175,6 +178,16 @@ impl Problem {
     /// Description of this occurrence.
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail
+    }
+
+    /// Names the lock or election that has refused a write, if one has. `paths` are those of all
+    /// conditions in `If-Lock`.
+    pub(crate) fn name_broken_guard(&mut self, paths: &[String]) {
+        if let Some(path) = self.0.broken_guard.and_then(|index| paths.get(index)) {
+            self.0.detail = format!(
+                "{path} is not held under the token in If-Lock; this attempt wrote nothing"
+            );
+        }
     }
 
     /// Fields of its kind.

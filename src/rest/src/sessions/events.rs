@@ -224,7 +224,14 @@ pub(crate) async fn follow(
         .values()
         .map(|known| known.claim.clone())
         .collect();
-    events.frames = VecDeque::from([Frame::event("session", &SessionState { session, claims })]);
+    events.frames = VecDeque::from([Frame::event(
+        "session",
+        &SessionState {
+            session,
+            claims,
+            deliveries: None,
+        },
+    )]);
     Ok(respond(framing, events))
 }
 

@@ -5,6 +5,7 @@
 //! and a session exists only under the path of its own namespace.
 
 pub(crate) mod claims;
+pub(crate) mod deliveries;
 pub(crate) mod events;
 pub(crate) mod keepalives;
 pub(crate) mod list;
@@ -37,6 +38,7 @@ use crate::request::path::{NamespacePath, SessionPath};
 use crate::request::reply::reply;
 use crate::request::url;
 use crate::sessions::claims::{SessionClaim, claims_of};
+use crate::sessions::deliveries::{SessionDelivery, deliveries_of};
 use crate::sessions::record::{Lifetime, SessionRecord, expires_in};
 use crate::sessions::settings::{SessionRequest, ttl_seconds};
 use crate::state::Rest;
@@ -82,6 +84,9 @@ pub(crate) struct SessionState {
     pub(crate) session: Session,
     /// Its claims on locks of every kind, and its candidacies, held and waiting; at most 6000.
     pub(crate) claims: Vec<SessionClaim>,
+    /// The messages that it has in flight; at most 6000. Absent in the event stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deliveries: Option<Vec<SessionDelivery>>,
 }
 
 /// A keepalive.
@@ -248,7 +253,7 @@ fn conflict(id: SessionId) -> Problem {
     )
 }
 
-/// Shows a session with its remaining lifetime and its claims.
+/// Shows a session with its remaining lifetime, its claims and its deliveries.
 #[utoipa::path(
     get,
     path = "/sessions/{id}",
@@ -278,9 +283,10 @@ pub(crate) async fn show(
     let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let revision = rest.handle.revision();
     let lifetime = Lifetime::of_key(&rest, &kv);
-    let (expires_in, claims) = tokio::join!(
+    let (expires_in, claims, deliveries) = tokio::join!(
         expires_in(&rest, &kv),
-        claims_of(rest.latest(&caller), &namespace, id)
+        claims_of(rest.latest(&caller), &namespace, id),
+        deliveries_of(rest.latest(&caller), &namespace, id)
     );
     let session = Session {
         expires_in,
@@ -289,6 +295,7 @@ pub(crate) async fn show(
     let state = SessionState {
         session,
         claims: claims.map_err(Problem::of_read)?,
+        deliveries: Some(deliveries.map_err(Problem::of_read)?),
     };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }

@@ -583,3 +583,23 @@ async fn a_rollout_proceeds_by_the_reports_of_clients() {
     );
     member.stop().await;
 }
+
+#[tokio::test]
+async fn the_refusal_of_a_large_release_names_the_limit() {
+    let member = RestMember::start().await;
+    for (items, bytes, status, limit) in [
+        (10_001, 1, 400, "10000 items"),
+        (10, 100_000, 413, "--max-request-bytes"),
+    ] {
+        let item = |number| (format!("k{number}"), json!("x".repeat(bytes)));
+        let changes: serde_json::Map<_, _> = (0..items).map(item).collect();
+        let request = json!({"changes": changes}).to_string();
+        let refused = member
+            .client
+            .post("/v1/configs/shop/prod/releases", &request)
+            .await
+            .expect(status);
+        assert!(refused["detail"].to_string().contains(limit), "{refused}");
+    }
+    member.stop().await;
+}

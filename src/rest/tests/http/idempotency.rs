@@ -30,9 +30,9 @@ async fn no_client_touches_the_lease_that_keeps_the_responses() {
     let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
-    let hour = u32::try_from(handle.wall_clock_ms() / 3_600_000).expect("a time of these days");
+    let minute = u32::try_from(handle.wall_clock_ms() / 60_000 % (1 << 20)).expect("few bits");
     let nobody = Identity::default;
-    for lease in [hour, hour + 1].map(LeaseId::of_the_cluster) {
+    for lease in [minute, minute + 1].map(LeaseId::of_the_cluster) {
         let granted = handle.leases().grant(nobody(), lease, 3).await;
         assert_eq!(granted, Err(Rejection::LeaseExists.into()));
         client
@@ -347,7 +347,7 @@ async fn a_repetition_is_served_though_its_lock_was_lost_since() {
     let refused = claim().await.problem(412, "fencing-token-stale");
     assert_eq!(
         refused["detail"],
-        "lock 1 of If-Lock is not held under its token; this attempt wrote nothing"
+        "/v1/locks/orders is not held under the token in If-Lock; this attempt wrote nothing"
     );
     assert_eq!(
         member.handle().revision(),
@@ -406,6 +406,8 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
         let take = Take {
             messages: "/default/queues/jobs/".into(),
             holds: "/default/_meta/queues/jobs/holds/".into(),
+            unhandled: "/default/_meta/queues/jobs/unhandled/".into(),
+            consumer_attempts_max: None,
             dead: "/default/queues/jobs.dead/".into(),
             attempts_max: "/default/_meta/queues/jobs/max_attempts".into(),
             session: Session::New(request.leases().plain(300).expect("a lease")),

@@ -14,6 +14,7 @@ mod config_releases;
 mod config_time;
 mod config_transfer;
 mod config_watch;
+mod deletion;
 mod docs;
 mod elections;
 mod flags;

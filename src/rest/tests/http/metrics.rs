@@ -124,3 +124,33 @@ async fn no_name_that_a_client_chose_is_a_label() {
     until(client, r#"quorate_rest_streams{route="/v1/watch"}"#, 0.0).await;
     member.stop().await;
 }
+
+#[tokio::test]
+async fn messages_dead_letters_and_skipped_ticks_are_counted() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for queue in [
+        "queues/a",
+        "queues/a",
+        "ns/pay/queues/a",
+        "ns/pay/queues/a.dead",
+    ] {
+        client
+            .post(&format!("/v1/{queue}/messages"), "1")
+            .await
+            .expect(201);
+    }
+    until(client, "quorate_queue_messages", 3.0).await;
+    until(client, "quorate_queue_longest_messages", 2.0).await;
+    until(client, "quorate_queue_dead_letters", 1.0).await;
+
+    client
+        .put("/v1/schedules/b", r#"{"cron":"* * * * * *"}"#)
+        .await
+        .expect(201);
+    let poller = Poller::start();
+    while number(&page(client).await, "quorate_schedule_skipped_ticks_total") < Some(1.0) {
+        poller.wait("a skipped tick").await;
+    }
+    member.stop().await;
+}

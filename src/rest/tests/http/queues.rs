@@ -1,7 +1,7 @@
 //! Work queues: messages are sent, taken, settled, returned and dead-lettered.
 
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::Poller;
 
 use crate::support::{Client, RestMember, TestResponse, joined};
@@ -281,5 +281,43 @@ async fn invalid_requests_are_refused() {
         .delete(&format!("{JOBS}/claims/1.1"))
         .await
         .problem(404, "claim-not-found");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_session_finds_its_deliveries_and_returns_them_without_an_attempt() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let queue = "/v1/queues/a%2Fb";
+    let session = client.session().await;
+    let claims = format!("{queue}/claims");
+    let request = json!({"session": session, "max_attempts": 2}).to_string();
+    client
+        .post(&format!("{queue}/messages"), "1")
+        .await
+        .expect(201);
+    for (attempt, unhandled) in [(1, true), (1, true), (1, false), (2, true), (2, false)] {
+        let delivery = client.post(&claims, &request).await.expect(201);
+        assert_eq!(delivery["attempt"], attempt);
+        let claim = delivery["claim"].as_str().expect("an id");
+        let state = client
+            .get(&format!("/v1/sessions/{session}"))
+            .await
+            .expect(200);
+        assert_eq!(
+            state["deliveries"],
+            json!([{"resource": queue, "claim": claim}])
+        );
+        let nack = json!({"unhandled": unhandled}).to_string();
+        client
+            .post(&format!("{claims}/{claim}/nack"), &nack)
+            .await
+            .expect(204);
+    }
+    client.post(&claims, &request).await.expect(204);
+    assert_eq!(
+        client.get(&format!("{queue}.dead")).await.expect(200)["messages"],
+        1
+    );
     member.stop().await;
 }

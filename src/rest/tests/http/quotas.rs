@@ -332,3 +332,41 @@ async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
     );
     member.stop().await;
 }
+
+#[tokio::test]
+async fn stored_responses_use_no_quota() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    set(client, "pay", &json!({"keys": 3})).await;
+    let post = async |path: &str, number: u8| {
+        let path = format!("/v1/ns/pay/queues/a/{path}");
+        let key = format!("{path}-{number}");
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", &key),
+        ];
+        let response = client
+            .call(Method::POST, &path, &headers, r#"{"ttl":"10m"}"#)
+            .await;
+        response.expect(201);
+        response
+    };
+    for number in 0..5 {
+        post("messages", number).await;
+        client
+            .delete(post("claims", number).await.header("location"))
+            .await
+            .expect(204);
+    }
+    let usage = client.get("/v1/namespaces/pay").await.expect(200)["usage"].take();
+    assert_eq!((&usage["keys"], &usage["bytes"]), (&json!(0), &json!(0)));
+    let listed = client
+        .send_request(Method::POST, "/v3/lease/leases", &[], "{}")
+        .await;
+    assert_eq!(
+        listed.expect(200)["leases"],
+        Value::Null,
+        "no client sees their leases"
+    );
+    member.stop().await;
+}

@@ -23,7 +23,8 @@ async fn let_time_come(client: Client) {
             Method::PUT,
             TIMER,
             &[],
-            json!({"until_ms": 60_000, "queue": record["queue"]}).to_string(),
+            json!({"until_ms": 60_000, "queue": record["queue"], "message": record["message"]})
+                .to_string(),
         )
         .await
         .expect(200);
@@ -171,5 +172,44 @@ async fn an_invalid_time_is_refused_by_name() {
             "{refused}"
         );
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_failing_tick_yields_to_the_next_and_ends_with_its_schedule() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client.put(TICK, r#"{"cron":"@yearly"}"#).await.expect(201);
+    let claims = "/v1/queues/tick/claims";
+    let take = async |attempt: u64| {
+        let taken = client.post(claims, r#"{"ttl":"10m","wait":"20s"}"#).await;
+        assert_eq!(taken.expect(201)["attempt"], attempt);
+        format!("{}/nack", taken.header("location"))
+    };
+    let_time_come(client).await;
+    client
+        .post(&take(1).await, r#"{"delay":"5m"}"#)
+        .await
+        .expect(204);
+    let_time_come(client).await;
+    client.post(&take(1).await, "{}").await.expect(204);
+
+    let retry = take(2).await;
+    for skipped in [2, 3] {
+        let_time_come(client).await;
+        until(client, |state| state["skipped"] == skipped).await;
+    }
+    client.post(&retry, "{}").await.expect(204);
+    client.post(claims, r#"{"ttl":"10m"}"#).await.expect(204);
+
+    let_time_come(client).await;
+    let running = take(1).await;
+    client.delete(TICK).await.expect(204);
+    client.post(&running, "{}").await.expect(204);
+    let queue = client.get("/v1/queues/tick").await.expect(200);
+    assert_eq!(
+        (&queue["messages"], &queue["delayed"]),
+        (&json!(0), &json!(0))
+    );
     member.stop().await;
 }

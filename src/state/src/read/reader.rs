@@ -195,6 +195,12 @@ impl Reader {
         self.shared.load().key_counts.read().size_around(range)
     }
 
+    /// The leases that the cluster granted to itself.
+    #[must_use]
+    pub fn leases_of_the_cluster(&self) -> Vec<LeaseId> {
+        self.shared.load().leases.read().of_the_cluster()
+    }
+
     /// Amount of data attached to a lease; nothing if the lease does not exist.
     #[must_use]
     pub fn size_on_lease(&self, id: LeaseId) -> DataSize {
@@ -314,6 +320,20 @@ impl Reader {
     /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn hash_kv(&self, revision: Revision) -> Result<HashKv, ReadError> {
         hash::hash_kv(&self.view(), revision)
+    }
+
+    /// Like [`Self::hash_kv`], with a second checksum of the keys that a range at `revision`
+    /// returns. That one does not depend on the compact revision.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::hash_kv`].
+    pub fn hash_kv_and_live(&self, revision: Revision) -> Result<(HashKv, u32), ReadError> {
+        let view = self.view();
+        Ok((
+            hash::hash_kv(&view, revision)?,
+            hash::hash_live(&view, revision)?,
+        ))
     }
 
     /// A checksum of the whole state, including leases, metadata and quotas. Members can compare it
@@ -522,6 +542,12 @@ impl Reader {
         cluster_record::successions(&self.metadata())
     }
 
+    /// Progress of the flush or cleanup that writes to the store. It never waits for the disk.
+    #[must_use]
+    pub fn write_step(&self) -> disk::Step {
+        self.shared.load().storage.ingestion_step()
+    }
+
     /// Whether the store has failed to read or write since it was opened. It may be damaged;
     /// [`Machine::examine`](crate::Machine::examine) checks that at the next start.
     #[must_use]
@@ -535,11 +561,29 @@ impl Reader {
         self.shared.load().live_bytes()
     }
 
-    /// Bytes of superseded keys and values that no compaction has dropped, as this member has
-    /// counted them. A quota limits them too.
+    /// Bytes of superseded keys and values that no compaction has dropped. All members count
+    /// the same number.
     #[must_use]
     pub fn history_bytes(&self) -> u64 {
         self.shared.load().history_bytes()
+    }
+
+    /// The revision whose compaction keeps the newest `bytes` of [history](Self::history_bytes),
+    /// or slightly less. `None` if the history is not larger.
+    #[must_use]
+    pub fn revision_keeping(&self, bytes: u64) -> Option<Revision> {
+        self.shared.load().history.lock().revision_keeping(bytes)
+    }
+
+    /// Frees the disk space of deleted keys and of [cleaned-up](Self::cleaned_revision) history.
+    /// It rewrites only those parts of the store that shrink much. Reads and writes continue.
+    ///
+    /// # Errors
+    ///
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
+    pub fn reclaim_space(&self) -> Result<(), Fault> {
+        self.shared.load_full().reclaim_space()
     }
 
     /// Rewrites the store to its minimum size. Takes as long as rewriting everything; reads and
@@ -613,9 +657,11 @@ impl Reader {
     pub fn size(&self) -> Sizes {
         let shared = self.shared.load();
         let total = shared.storage.disk_bytes() + self.unflushed_bytes() as u64;
+        let in_use = shared.live_bytes();
         Sizes {
-            total,
-            in_use: shared.live_bytes().min(total),
+            // Keys share their prefixes on disk. But tools for etcd expect no total below its part.
+            total: total.max(in_use),
+            in_use,
         }
     }
 

@@ -256,7 +256,9 @@ fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
         messages,
         holds,
         dead,
+        unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
         attempts_max,
+        consumer_attempts_max: None,
         session: Session::Existing(LeaseId::new(1)),
     };
     let take = Command::Recipe(recipes::Command::Take(take).encode());
@@ -300,7 +302,9 @@ fn each_byte_of_a_work_queue_counts_towards_its_limit() {
         messages,
         holds,
         dead,
+        unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
         attempts_max,
+        consumer_attempts_max: None,
         session: Session::Existing(LeaseId::new(1)),
     };
     let take = |harness: &mut Harness| {

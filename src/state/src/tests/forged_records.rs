@@ -122,6 +122,7 @@ fn a_timer_creates_no_very_long_key() {
         let tick = Tick {
             key: bytes(key),
             due_ms: 7,
+            now_ms: 7,
             next_ms: Some(8),
             value: bytes("now"),
         };
@@ -310,7 +311,9 @@ fn a_queue_with_too_many_holds_is_refused_whether_or_not_it_is_in_memory() {
             messages,
             holds,
             dead,
+            unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
             attempts_max,
+            consumer_attempts_max: None,
             session: Session::Existing(LeaseId::new(1)),
         })
     };

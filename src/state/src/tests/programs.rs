@@ -296,7 +296,9 @@ fn recipe() -> impl Strategy<Value = recipes::Command> {
             messages: messages.into(),
             holds: holds.into(),
             dead,
+            unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
             attempts_max,
+            consumer_attempts_max: None,
             session,
         })
     });
@@ -425,7 +427,7 @@ fn compare_states(harness: &Harness, reference: &Reference) {
     }
     let live = reference.range(&RangeRequest::new(all)).unwrap().kvs;
     let bytes: usize = live.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-    assert!(reader.size().in_use <= bytes as u64);
+    assert_eq!(reader.size().in_use, bytes as u64);
     assert_eq!(
         reader.size_within(&KeyRange::From(Bytes::from_static(b"\0"))),
         live.iter().map(DataSize::of).sum()

@@ -9,6 +9,7 @@ pub(crate) mod read;
 pub(crate) mod rollout;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -24,7 +25,7 @@ use utoipa::ToSchema;
 
 use crate::config::item::{ItemDocument, Plain, View, document};
 use crate::config::releases::metadata::ReleaseMetadata;
-use crate::config::releases::read::{about, base_at, release_at};
+use crate::config::releases::read::{about, release_at};
 use crate::config::set::{ReleasePath, SetParams, SetPath};
 use crate::lists::Listing;
 use crate::middleware::envelope::REVISION;
@@ -201,10 +202,29 @@ pub(crate) async fn list(
                 .map(|latest| latest + 1)
         }
     };
-    // Release numbers are consecutive, so a page is a range of keys.
     let end = end.unwrap_or(1);
-    let start = end.saturating_sub(page.limit.unsigned_abs()).max(1);
     let key = |version| about_key(&set.prefix(), version);
+    // Deleted releases leave gaps between the numbers.
+    let older = RangeRequest {
+        keys_only: true,
+        ..RangeRequest::new(KeyRange::Span {
+            start: key(1),
+            end: key(end),
+        })
+    };
+    let older = rest
+        .at(&caller, revision)
+        .range(older)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let versions = || {
+        older
+            .kvs
+            .iter()
+            .filter_map(|kv| version_of_release(&kv.key))
+    };
+    let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
+    let start = versions().rev().take(limit).min().unwrap_or(1);
     let found = read(
         &rest,
         &caller,
@@ -239,7 +259,9 @@ pub(crate) async fn list(
             prefix: folder,
             after: oldest.to_string().into(),
         };
-        let next_page_token = (oldest > 1).then(|| cursor.encode());
+        let next_page_token = versions()
+            .any(|version| version < oldest)
+            .then(|| cursor.encode());
         reply(
             StatusCode::OK,
             revision,
@@ -405,17 +427,13 @@ pub(crate) async fn compare(
         .transpose()?;
     query.finish()?;
     let release = release_at(&rest, &caller, &set, version).await?;
+    let against = match against {
+        None => about(&rest, &caller, &set, version).await?.base,
+        named => named,
+    };
     let other = match against {
         Some(against) => release_at(&rest, &caller, &set, against).await?,
-        None => {
-            base_at(
-                &rest,
-                &caller,
-                &set,
-                about(&rest, &caller, &set, version).await?.base,
-            )
-            .await?
-        }
+        None => Arc::default(),
     };
     let json = || {
         serde_json::to_vec(&diff(&other.items, &release.items)).expect("a patch is texts and JSON")

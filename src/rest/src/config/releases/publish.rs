@@ -362,7 +362,7 @@ pub(crate) async fn publish(
     }
     if request
         .publish_at
-        .is_some_and(|at| at.ms() <= rest.handle.wall_clock_ms())
+        .is_some_and(|at| at.ms() <= rest.handle.cluster_clock_ms())
     {
         return Err(Problem::invalid(
             "the time in publish_at has passed; without it the release is published at once",

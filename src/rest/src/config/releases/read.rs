@@ -169,7 +169,7 @@ pub(crate) struct Effective {
 }
 
 /// The release of a layer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct HeldRelease {
     made_at: Revision,
     content: Shared<Arc<Content>>,
@@ -207,8 +207,7 @@ impl HeldRelease {
 }
 
 impl Effective {
-    /// Reads the layers at these versions. A layer has no release if another program deleted it
-    /// from the store.
+    /// Reads the layers at these versions. A layer has no release if that was deleted.
     pub(crate) async fn read(
         rest: &Rest,
         caller: &Identity,
@@ -231,6 +230,23 @@ impl Effective {
         let made_at =
             |release: &Option<HeldRelease>| release.as_ref().map(|release| release.made_at);
         (&self.versions, self.releases.iter().map(made_at).collect())
+    }
+
+    /// The layers whose releases were deleted after `revision`, at which their versions were read.
+    /// A later release can have the same number, if the whole set was deleted.
+    pub(crate) fn deleted_after(&self, revision: Revision) -> Vec<usize> {
+        let is_deleted = |layer: &usize| {
+            let release = self.releases[*layer].as_ref();
+            self.versions[*layer].is_some()
+                && release.is_none_or(|release| release.made_at > revision)
+        };
+        (0..self.versions.len()).filter(is_deleted).collect()
+    }
+
+    /// Takes one layer from `other`.
+    pub(crate) fn keep(&mut self, layer: usize, other: &Self) {
+        self.versions[layer] = other.versions[layer];
+        self.releases[layer].clone_from(&other.releases[layer]);
     }
 
     /// Size of the releases in bytes.

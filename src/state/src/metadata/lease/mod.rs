@@ -266,6 +266,12 @@ const RECORDED_KEYS_MAX: usize = if cfg!(test) { 2 } else { 1000 };
 const RECORD_BYTES: usize = 128;
 
 impl LeaseTable {
+    /// The leases that the cluster granted to itself.
+    pub(crate) fn of_the_cluster(&self) -> Vec<LeaseId> {
+        let ids = LeaseId::of_the_cluster(0)..=LeaseId::of_the_cluster(u32::MAX);
+        self.leases.range(ids).map(|(id, _)| *id).collect()
+    }
+
     /// Loads a record of the store, if it concerns a lease. Records come in ascending order, so
     /// each lease comes before its keys.
     pub(crate) fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), Fault> {

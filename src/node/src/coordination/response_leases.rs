@@ -1,0 +1,124 @@
+//! The leases of stored responses. The responses of one minute share a few leases.
+//!
+//! No tenant's quota counts these responses, and their clients can be many. So the leader ends the
+//! oldest leases early when all responses together are too many for the store's quota. Each
+//! response stays for at least a minute, so that a flood does not break the retries of others.
+
+use std::time::Duration;
+
+use consensus::Leadership;
+use model::{Command, LeaseId};
+use tokio::time::sleep;
+
+use crate::context::Context;
+
+pub(super) const MINUTE_MS: u64 = 60_000;
+
+/// Number of low bits that contain the minute in the number of a lease. The other bits count the
+/// leases of this minute.
+const MINUTE_BITS: u32 = 20;
+
+/// Number of minutes after which the numbers of leases repeat: about two years.
+const MINUTES: u64 = 1 << MINUTE_BITS;
+
+/// Bytes of the store's quota for each unit of the responses' [weight](state::DataSize::weight). A
+/// unit is less than 1 KiB, and usually about 170 bytes.
+const QUOTA_BYTES_OF_A_RESPONSE: u64 = 2048;
+
+/// Time between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pause after the end of a lease, during which other writes go on.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Returns the leases for the responses of the minute that contains `now_ms`.
+pub(super) fn leases_of_minute(now_ms: u64) -> impl Iterator<Item = LeaseId> {
+    let minute = u32::try_from(now_ms / MINUTE_MS % MINUTES).expect("few bits");
+    (0..=u32::MAX >> MINUTE_BITS)
+        .map(move |number| LeaseId::of_the_cluster(number << MINUTE_BITS | minute))
+}
+
+/// The task that ends leases early.
+pub(crate) async fn run(context: Context, quota_bytes: u64) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        while end_oldest(&context, quota_bytes).await {
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Ends one lease if this member leads, and the responses are too many. Returns whether it did.
+async fn end_oldest(context: &Context, quota_bytes: u64) -> bool {
+    let leadership = *context.consensus.leadership().borrow();
+    let (Leadership::Leader { term }, Some(now_ms)) = (leadership, context.majority_clock_ms())
+    else {
+        return false;
+    };
+    let leases = context.reader.leases_of_the_cluster();
+    let weight_of = |id: &LeaseId| context.reader.size_on_lease(*id).weight().unsigned_abs();
+    if leases.iter().map(weight_of).sum::<u64>() <= quota_bytes / QUOTA_BYTES_OF_A_RESPONSE {
+        return false;
+    }
+    let age = |id: &LeaseId| minutes_from(*id, now_ms);
+    let Some(id) = leases.into_iter().filter(|id| age(id) > 1).max_by_key(age) else {
+        return false;
+    };
+    context
+        .proposer
+        .propose_as_leader(term, Command::LeaseRevoke { id })
+        .await
+        .inspect_err(|error| tracing::debug!(%error, "could not delete old stored responses"))
+        .is_ok()
+}
+
+/// Distance between the minute of a lease and `now_ms`. Another member's clock can be ahead.
+fn minutes_from(lease: LeaseId, now_ms: u64) -> u64 {
+    let age = (now_ms / MINUTE_MS).wrapping_sub(lease.get().unsigned_abs()) % MINUTES;
+    age.min(MINUTES - age)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use model::Identity;
+    use recipes::sync::Increment;
+
+    use super::*;
+    use crate::{RequestKey, testing};
+
+    #[tokio::test]
+    async fn the_oldest_responses_of_all_clients_end_above_their_share_of_the_quota() {
+        static MINUTE: AtomicU64 = AtomicU64::new(MINUTES - 3);
+        let directory = tempfile::tempdir().unwrap();
+        let clock = Arc::new(|| MINUTE.load(Ordering::Relaxed) * MINUTE_MS);
+        let node = testing::start_by(clock, directory.path()).await;
+        let handle = node.handle();
+        let requests = [1, 2, 3, 4].map(|client| {
+            let folder = format!("/{client}/_requests/").into();
+            handle.for_request(RequestKey::new(folder, "a".to_owned(), [7; 16]))
+        });
+        for request in &requests {
+            MINUTE.fetch_add(1, Ordering::Relaxed);
+            let increment = Increment {
+                key: "n".into(),
+                by: 1,
+                min: None,
+                max: None,
+            };
+            request.run(Identity::default(), increment).await.unwrap();
+        }
+        // The last two are too young to end.
+        for (allowed, ended) in [(4, 0), (3, 1), (0, 2)] {
+            while end_oldest(handle.context(), allowed * QUOTA_BYTES_OF_A_RESPONSE).await {}
+            for (index, request) in requests.iter().enumerate() {
+                let stored = request.stored_response(Identity::default()).await.unwrap();
+                assert_eq!(stored.is_none(), index < ended, "{index} of {allowed}");
+            }
+        }
+        drop((handle, requests));
+        node.stop().await.unwrap();
+    }
+}

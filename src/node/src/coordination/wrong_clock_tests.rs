@@ -1,0 +1,164 @@
+//! Schedules and timed releases at members whose clocks jump.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::LogLocation;
+use futures::future::join_all;
+use model::{Identity, KeyRange, RangeRequest};
+use recipes::Recipe;
+use recipes::config::{Content, OnFailure, Plan, Publish, Target};
+use recipes::sync::{Schedule, ScheduleSpec, SetSchedule};
+use state::MemoryLocation;
+use testkit::Poller;
+use transport::Network;
+
+use crate::ids::{WallClock, wall_clock_ms};
+use crate::lifecycle::peer_port::PeerPort;
+use crate::{Environment, Handle, Node, PeerListen, testing};
+
+const DAY_MS: u64 = 86_400_000;
+const SCHEDULE: &str = "/ns/schedules/s";
+
+fn clock(ahead_ms: &'static AtomicU64) -> WallClock {
+    Arc::new(move || wall_clock_ms() + ahead_ms.load(Ordering::Relaxed))
+}
+
+fn value(handle: &Handle, key: &'static str) -> Option<Bytes> {
+    let request = RangeRequest::new(KeyRange::Single(key.into()));
+    let mut read = handle.context().reader.range(&request).unwrap();
+    read.kvs.pop().map(|kv| kv.value)
+}
+
+/// Repeats a command during an election.
+async fn run(handle: &Handle, recipe: impl Recipe + Clone) {
+    let poller = Poller::start();
+    while let Err(error) = handle.run(Identity::default(), recipe.clone()).await {
+        poller.wait(&error.to_string()).await;
+    }
+}
+
+fn every_second() -> SetSchedule {
+    let spec = ScheduleSpec {
+        cron: "* * * * * *".to_owned(),
+        time_zone: "UTC".to_owned(),
+        queue: "s".to_owned(),
+        paused: None,
+        next_at_ms: 0,
+        now_ms: 0,
+    };
+    SetSchedule {
+        key: SCHEDULE.into(),
+        spec: Some(spec),
+    }
+}
+
+async fn until(handle: &Handle, is_so: impl Fn(&Schedule) -> bool) -> Schedule {
+    let poller = Poller::start();
+    loop {
+        match value(handle, SCHEDULE).and_then(|value| Schedule::read(&value)) {
+            Some(schedule) if is_so(&schedule) => return schedule,
+            other => poller.wait(&format!("{other:?}")).await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_continues_when_the_only_clock_is_right_again() {
+    static AHEAD_MS: AtomicU64 = AtomicU64::new(30 * DAY_MS);
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start_by(clock(&AHEAD_MS), directory.path()).await;
+    let tomorrow = Some(wall_clock_ms() + DAY_MS);
+    run(&node.handle(), every_second()).await;
+    until(&node.handle(), |schedule| schedule.next_at_ms > tomorrow).await;
+    AHEAD_MS.store(0, Ordering::Relaxed);
+    let corrected = until(&node.handle(), |schedule| schedule.next_at_ms < tomorrow).await;
+    until(&node.handle(), |later| later.skipped > corrected.skipped).await;
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_publishes_nothing_early() {
+    static AHEAD_MS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
+    let directory = tempfile::tempdir().unwrap();
+    let urls = [(); 3].map(|()| vec![format!("http://127.0.0.1:{}", testkit::free_port())]);
+    let names = ["a", "b", "c"].map(String::from);
+    let start = async |index: usize| {
+        let mut config = testing::config(directory.path().join(&names[index]));
+        std::fs::create_dir(&config.data_dir).unwrap();
+        config.name.clone_from(&names[index]);
+        config.initial_cluster.members = names.clone().into_iter().zip(urls.clone()).collect();
+        config.peer_urls.clone_from(&urls[index]);
+        config.peer_listen = PeerListen::At(urls[index].clone());
+        config.heartbeat_interval = Duration::from_millis(100);
+        config.election_timeout = Duration::from_secs(1);
+        let port = PeerPort::open(&config).await.unwrap().unwrap();
+        let environment = Environment {
+            log: LogLocation::on_disk(config.data_dir.join("wal")),
+            location: Arc::new(MemoryLocation::new()),
+            dialer: Arc::new(Network::default()),
+            serve: port.serve(),
+            wall_clock: clock(&AHEAD_MS[index]),
+            disks: Vec::new(),
+        };
+        (Node::start_in(config, environment).await.unwrap(), port)
+    };
+    let members = join_all([start(0), start(1), start(2)]).await;
+    let handle = members[0].0.handle();
+    let tomorrow = Some(wall_clock_ms() + DAY_MS);
+    let plan = Plan {
+        steps: Vec::new(),
+        on_failure: OnFailure::Halt,
+    };
+    let release = Publish {
+        set: "/ns/config/a/b/".into(),
+        content: Content::default().write(),
+        about: Bytes::new(),
+        base: None,
+        writes: Vec::new(),
+        rollback_to: None,
+        draft: None,
+        expect: None,
+        aborts: None,
+        target: Target::Rollout {
+            label: "live".into(),
+            plan,
+            begins_at_ms: tomorrow,
+        },
+    };
+    run(&handle, release).await;
+
+    let poller = Poller::start();
+    let leader = loop {
+        let leads = |handle: Handle| {
+            let voters = handle
+                .cluster()
+                .members()
+                .iter()
+                .filter(|member| member.votes)
+                .count();
+            voters == 3 && handle.status().leader == Some(handle.header().member_id)
+        };
+        match members.iter().position(|(node, _)| leads(node.handle())) {
+            Some(leader) => break leader,
+            None => poller.wait("a leader of three voters").await,
+        }
+    };
+    AHEAD_MS[leader].store(2 * DAY_MS, Ordering::Relaxed);
+    run(&handle, every_second()).await;
+    let schedule = until(&handle, |schedule| schedule.skipped > 0).await;
+    assert!(schedule.next_at_ms < tomorrow, "{schedule:?}");
+    let live = || value(&handle, "/ns/config/a/b/labels/live");
+    assert_eq!(live(), None);
+
+    AHEAD_MS[(leader + 1) % 3].store(2 * DAY_MS, Ordering::Relaxed);
+    until(&handle, |_| live().is_some()).await;
+    drop(handle);
+    join_all(members.into_iter().map(async |(node, port)| {
+        node.stop().await.unwrap();
+        port.close().await;
+    }))
+    .await;
+}

@@ -1,0 +1,210 @@
+//! Deletion of the resources that do not end with a session. Each request is safe to repeat.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use model::KeyRange;
+use recipes::config::RemoveRelease;
+use recipes::{Recipe, Remove, RemoveOutcome};
+
+use crate::config::set::{ReleasePath, SetParams, SetPath, set_url};
+use crate::coordination::parties::parties_of;
+use crate::locks::if_lock::{Guarded, IfLock};
+use crate::problem::{Kind, Problem};
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::state::Rest;
+
+/// Deletes a counter. The next increment begins at 0.
+#[utoipa::path(
+    delete,
+    path = "/counters/{name}",
+    operation_id = "deleteCounter",
+    tag = "counters",
+    params(("name" = String, Path, description = "Its name", example = "visits"), IfLock),
+    responses(
+        (status = 204, description = "The counter does not exist"),
+    )
+)]
+pub(crate) async fn counter(
+    Guarded(rest): Guarded,
+    Call(caller, counter): Call,
+) -> Result<StatusCode, Problem> {
+    let command = of_participants([counter.etcd_name().into()], None);
+    remove(&rest, &caller, command, &counter.url()).await
+}
+
+/// Deletes a semaphore that has no claims.
+#[utoipa::path(
+    delete,
+    path = "/semaphores/{name}",
+    operation_id = "deleteSemaphore",
+    tag = "semaphores",
+    params(("name" = String, Path, description = "Its name", example = "downloads"), IfLock),
+    responses(
+        (status = 204, description = "The semaphore does not exist"),
+        (status = 409, description = "`in-use`: it has claims"),
+    )
+)]
+pub(crate) async fn semaphore(
+    Guarded(rest): Guarded,
+    Call(caller, semaphore): Call,
+) -> Result<StatusCode, Problem> {
+    let command = of_participants([semaphore.record()], Some(semaphore.prefix()));
+    remove(&rest, &caller, command, &semaphore.url()).await
+}
+
+/// Deletes a double barrier that has no parties. Its generations begin again.
+#[utoipa::path(
+    delete,
+    path = "/double-barriers/{name}",
+    operation_id = "deleteDoubleBarrier",
+    tag = "barriers",
+    params(("name" = String, Path, description = "Its name", example = "batch"), IfLock),
+    responses(
+        (status = 204, description = "The barrier does not exist"),
+        (status = 409, description = "`in-use`: it has parties"),
+    )
+)]
+pub(crate) async fn double_barrier(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<StatusCode, Problem> {
+    let keys = [barrier.record(), (barrier.etcd_name() + "/ready").into()];
+    let command = of_participants(keys, Some(parties_of(&barrier)));
+    remove(&rest, &caller, command, &barrier.url()).await
+}
+
+/// Deletes a cyclic barrier that has no parties. Its generations begin again.
+#[utoipa::path(
+    delete,
+    path = "/cyclic-barriers/{name}",
+    operation_id = "deleteCyclicBarrier",
+    tag = "barriers",
+    params(("name" = String, Path, description = "Its name", example = "round"), IfLock),
+    responses(
+        (status = 204, description = "The barrier does not exist"),
+        (status = 409, description = "`in-use`: it has parties"),
+    )
+)]
+pub(crate) async fn cyclic_barrier(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<StatusCode, Problem> {
+    let keys = [(barrier.etcd_name() + "/generation").into()];
+    let command = of_participants(keys, Some(parties_of(&barrier)));
+    remove(&rest, &caller, command, &barrier.url()).await
+}
+
+/// Deletes a queue with its messages, deliveries and settings.
+///
+/// Its dead letters are another queue, which stays. A long queue is deleted in several revisions.
+#[utoipa::path(
+    delete,
+    path = "/queues/{name}",
+    operation_id = "deleteQueue",
+    tag = "queues",
+    params(("name" = String, Path, description = "Its name", example = "jobs"), IfLock),
+    responses(
+        (status = 204, description = "The queue does not exist"),
+    )
+)]
+pub(crate) async fn queue(
+    Guarded(rest): Guarded,
+    Call(caller, queue): Call,
+) -> Result<StatusCode, Problem> {
+    let command = Remove {
+        keys: [queue.prefix(), queue.meta()].map(KeyRange::prefix).into(),
+        ..Remove::default()
+    };
+    remove(&rest, &caller, command, &queue.url()).await
+}
+
+/// Deletes a configuration with its draft, releases, labels and rollout.
+///
+/// An access token needs the scope `config:admin`. A large configuration is deleted in several
+/// revisions.
+#[utoipa::path(
+    delete,
+    path = "/configs/{app}/{env}",
+    operation_id = "deleteConfig",
+    tag = "configuration",
+    params(SetParams, IfLock),
+    responses(
+        (status = 204, description = "The configuration does not exist"),
+        (status = 409, description = "`in-use`: clients with open sessions have reported on it"),
+    )
+)]
+pub(crate) async fn config(
+    Guarded(rest): Guarded,
+    Call(caller, SetPath(set)): Call<SetPath>,
+) -> Result<StatusCode, Problem> {
+    let command = Remove {
+        // Clients must never follow a pointer to a deleted release.
+        keys: vec![
+            KeyRange::Single(set.key("rollout")),
+            set.folder("labels/"),
+            KeyRange::prefix(set.prefix()),
+        ],
+        users: Some(set.key("clients/")),
+        timer_of: Some(set.prefix()),
+        is_for_participants: false,
+    };
+    remove(&rest, &caller, command, &set_url(&set)).await
+}
+
+/// Deletes a release that is not in use.
+#[utoipa::path(
+    delete,
+    path = "/configs/{app}/{env}/releases/{version}",
+    operation_id = "deleteConfigRelease",
+    tag = "configuration",
+    params(
+        SetParams,
+        ("version" = i64, Path, description = "The release's number", example = 1),
+        IfLock
+    ),
+    responses(
+        (status = 204, description = "The release does not exist"),
+        (status = 409, description = "`in-use`: it is the newest, or has a label or a rollout"),
+    )
+)]
+pub(crate) async fn release(
+    Guarded(rest): Guarded,
+    Call(caller, ReleasePath { set, version }): Call<ReleasePath>,
+) -> Result<StatusCode, Problem> {
+    let command = RemoveRelease {
+        set: set.prefix(),
+        version,
+    };
+    let url = format!("{}/releases/{version}", set_url(&set));
+    remove(&rest, &caller, command, &url).await
+}
+
+/// Deletes records that each participant can create and change anyway.
+fn of_participants(keys: impl IntoIterator<Item = Bytes>, users: Option<Bytes>) -> Remove {
+    Remove {
+        keys: keys.into_iter().map(KeyRange::Single).collect(),
+        users,
+        timer_of: None,
+        is_for_participants: true,
+    }
+}
+
+async fn remove(
+    rest: &Rest,
+    caller: &Caller,
+    command: impl Recipe<Outcome = RemoveOutcome> + Clone,
+    url: &str,
+) -> Result<StatusCode, Problem> {
+    loop {
+        let removal = rest.handle.run(caller.identity(), command.clone());
+        let (revision, outcome) = removal.await.map_err(Problem::of_write)?;
+        match outcome {
+            RemoveOutcome::Removed => return Ok(StatusCode::NO_CONTENT),
+            RemoveOutcome::Partly => {}
+            RemoveOutcome::InUse => {
+                return Err(Problem::new(Kind::InUse, format!("{url} is in use")).seen_at(revision));
+            }
+        }
+    }
+}

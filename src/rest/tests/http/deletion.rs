@@ -1,0 +1,193 @@
+//! Each resource that outlives its sessions can be deleted, and leaves no key.
+
+use http::Method;
+use model::{Identity, KeyRange, RangeRequest};
+use serde_json::{Map, Value, json};
+
+use crate::support::{Client, Issuer, RestMember, secured};
+use crate::tenants::User;
+
+const SET: &str = "/v1/configs/shop/prod";
+
+async fn assert_empty(member: &RestMember) {
+    let all = RangeRequest::new(KeyRange::prefix("/".into()));
+    let read = member.handle().range(&Identity::default(), all).await;
+    assert_eq!(read.expect("a read").kvs, []);
+}
+
+async fn publish(client: Client, set: &str, changes: Value) {
+    let request = json!({"changes": changes}).to_string();
+    client
+        .post(&format!("{set}/releases"), &request)
+        .await
+        .expect(201);
+}
+
+#[tokio::test]
+async fn deleted_resources_leave_no_key() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let items: Map<_, _> = (0..1100).map(|n| (format!("k{n}"), json!(n))).collect();
+    publish(client, SET, items.into()).await;
+    let later = r#"{"changes":{"a":1},"publish_at":"2999-01-01T00:00:00Z"}"#;
+    let report = json!({"session": session, "version": 1, "status": "applied"}).to_string();
+    for (method, path, body) in [
+        (Method::PUT, "counters/a", r#"{"value":1}"#),
+        (Method::PUT, "queues/a", r#"{"max_attempts":2}"#),
+        (Method::POST, "queues/a/messages", "1"),
+        (Method::POST, "queues/a/messages?delay=1h", "2"),
+        (Method::POST, "queues/a/claims", r#"{"ttl":"1h"}"#),
+        (Method::PUT, "semaphores/a", r#"{"limit":1}"#),
+        (Method::PUT, "semaphores/a/claims/ID", "{}"),
+        (
+            Method::PUT,
+            "double-barriers/a/parties/ID",
+            r#"{"parties":1}"#,
+        ),
+        (
+            Method::PUT,
+            "cyclic-barriers/a/parties/ID",
+            r#"{"parties":2}"#,
+        ),
+        (Method::POST, "configs/shop/prod/releases", later),
+        (Method::PUT, "configs/shop/prod/clients/a", &report),
+    ] {
+        let path = format!("/v1/{}", path.replace("ID", &session));
+        let json = [("content-type", "application/json")];
+        let response = client.call(method, &path, &json, body.to_owned()).await;
+        assert!(response.status < 300, "{path}: {response:?}");
+    }
+    let used = [
+        "/v1/semaphores/a",
+        "/v1/double-barriers/a",
+        "/v1/cyclic-barriers/a",
+        SET,
+    ];
+    for path in used {
+        client.delete(path).await.problem(409, "in-use");
+    }
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
+    for _ in 0..2 {
+        for path in used.into_iter().chain(["/v1/counters/a", "/v1/queues/a"]) {
+            client.delete(path).await.expect(204);
+        }
+        assert_empty(&member).await;
+    }
+    assert_eq!(member.handle().leases().list(), []);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn each_deletion_needs_its_scope() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.access_tokens()).await;
+    let user = |scope| User::with(&member, issuer.token("a", scope));
+    let releases = format!("{SET}/releases");
+    for _ in 0..2 {
+        user("config:admin")
+            .call(Method::POST, &releases, r#"{"changes":{"a":1}}"#)
+            .await
+            .expect(201);
+    }
+    let schedule = r#"{"cron":"@yearly"}"#;
+    user("sync:acquire")
+        .call(Method::PUT, "/v1/schedules/a", schedule)
+        .await
+        .expect(201);
+    for (path, too_little, needed) in [
+        ("/v1/counters/a", "sync:read", "sync:acquire"),
+        ("/v1/semaphores/a", "sync:read", "sync:acquire"),
+        ("/v1/schedules/a", "sync:read", "sync:acquire"),
+        ("/v1/queues/a", "sync:acquire", "sync:admin"),
+        (&format!("{releases}/1"), "config:write", "config:publish"),
+        (SET, "config:write config:publish", "config:admin"),
+    ] {
+        let refused = user(too_little).call(Method::DELETE, path, "").await;
+        assert_eq!(
+            refused.problem(403, "permission-denied")["missing"]["scope"],
+            needed
+        );
+        user(needed)
+            .call(Method::DELETE, path, "")
+            .await
+            .expect(204);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn lists_and_streams_go_on_without_a_deleted_release() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, SET, json!({"old": 1})).await;
+    let first = client.get(SET).await.expect(200);
+    let pinned = format!("{SET}/events?version=1");
+    let mut pinned = client.events(Method::GET, &pinned, &[]).await;
+    pinned.expect("snapshot").await;
+    for version in 2..=4 {
+        publish(client, SET, json!({"old": null, "new": version})).await;
+    }
+    client
+        .put(&format!("{SET}/labels/stable"), r#"{"version":2}"#)
+        .await
+        .expect(201);
+    for (version, status) in [(1, 204), (1, 204), (2, 409), (3, 204), (4, 409)] {
+        client
+            .delete(&format!("{SET}/releases/{version}"))
+            .await
+            .expect(status);
+    }
+    let page = client
+        .get(&format!("{SET}/releases?limit=2"))
+        .await
+        .expect(200);
+    assert_eq!(page["items"][1]["version"], 2);
+    assert_eq!(page["next_page_token"], Value::Null);
+
+    let resumed = format!(
+        "{SET}/events?cursor={}",
+        first["cursor"].as_str().expect("a cursor")
+    );
+    let mut resumed = client.events(Method::GET, &resumed, &[]).await;
+    assert_eq!(
+        resumed.expect("reset").await.data["values"],
+        json!({"new": 4})
+    );
+    publish(client, "/v1/configs/shop/base", json!({"base": 1})).await;
+    let changes = pinned.expect("release").await.data["changes"].take();
+    assert_eq!(
+        (&changes[0]["key"], &changes[1]),
+        (&json!("base"), &Value::Null)
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn clients_notice_a_new_configuration_with_the_numbers_of_a_deleted_one() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, SET, json!({"a": "old"})).await;
+    let old = client.get(SET).await;
+    let mut events = client
+        .events(Method::GET, &format!("{SET}/events"), &[])
+        .await;
+    events.expect("snapshot").await;
+    client.delete(SET).await.expect(204);
+    client.get(SET).await.problem(404, "config-not-found");
+    publish(client, SET, json!({"a": "new"})).await;
+    let known = [("if-none-match", old.header("etag"))];
+    let new = client.call(Method::GET, SET, &known, "").await.expect(200);
+    assert_eq!(
+        (&new["version"], &new["values"]["a"]),
+        (&json!(1), &json!("new"))
+    );
+    assert_eq!(
+        events.expect("release").await.data["changes"][0]["value"],
+        "new"
+    );
+    member.stop().await;
+}
