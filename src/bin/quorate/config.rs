@@ -35,12 +35,18 @@ use secrets::SecretFlags;
 use traces::TraceFlags;
 
 pub(crate) use address::{Listen, ListenAddress, Url, flag_of, is_peer_url_secured};
-pub(crate) use cluster::parse_members;
+pub(crate) use cluster::{DEFAULT_PEER_URL, parse_members};
 pub(crate) use environment::{Variables, is_known_variable, of_environment, variables};
 pub(crate) use file::with_file;
 pub(crate) use settings::Settings;
 
 use auth_flags::AuthFlags;
+
+/// Default of `--snapshot-count`. As in etcd, 0 means the default.
+const SNAPSHOT_COUNT: u64 = 100_000;
+
+/// Default of `--warning-unary-request-duration`. As in etcd, 0 means the default.
+const SLOW_REQUEST: &str = "300ms";
 
 /// Unit of the history that automatic compaction keeps.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -150,7 +156,7 @@ pub(crate) struct ServerFlags {
         env = "ETCD_INITIAL_ADVERTISE_PEER_URLS",
         value_delimiter = ',',
         action = ArgAction::Set,
-        default_value = cluster::DEFAULT_PEER_URL
+        default_value = DEFAULT_PEER_URL
     )]
     initial_advertise_peer_urls: Vec<String>,
     /// Members of the cluster as NAME=URL,..., the same list on every member. A new member joins
@@ -175,7 +181,7 @@ pub(crate) struct ServerFlags {
     )]
     initial_cluster_state: ClusterState,
     /// Makes a new cluster of this member alone, with its data, after the old cluster has lost its
-    /// majority permanently. Works once, and not while the old cluster is alive
+    /// majority permanently. Counts only at the first start with it, and not if the cluster lives
     #[arg(long, help_heading = "Cluster", env = "ETCD_FORCE_NEW_CLUSTER")]
     force_new_cluster: bool,
     /// Name that tells clusters with the same peer URLs apart; the same on every member
@@ -211,7 +217,7 @@ pub(crate) struct ServerFlags {
         long,
         help_heading = "Storage",
         env = "ETCD_SNAPSHOT_COUNT",
-        default_value_t = 100_000
+        default_value_t = SNAPSHOT_COUNT
     )]
     snapshot_count: u64,
     /// Log entries kept for members that were away for a short time; a member that misses more
@@ -275,14 +281,10 @@ pub(crate) struct ServerFlags {
     )]
     auto_compaction_mode: CompactionMode,
     /// History that automatic compaction keeps: a duration such as 30m, or a number of hours; in
-    /// mode "revision" a number of revisions. 0 turns it off
-    #[arg(
-        long,
-        help_heading = "Storage",
-        env = "ETCD_AUTO_COMPACTION_RETENTION",
-        default_value = "0"
-    )]
-    auto_compaction_retention: String,
+    /// mode "revision" a number of revisions. 0 turns it off. Without a value, the cluster
+    /// compacts by the size of the history
+    #[arg(long, help_heading = "Storage", env = "ETCD_AUTO_COMPACTION_RETENTION")]
+    auto_compaction_retention: Option<String>,
     /// Interval of progress notifications for idle watches, at least 100ms
     #[arg(
         long,
@@ -311,6 +313,15 @@ pub(crate) struct ServerFlags {
         default_value = "info"
     )]
     log_level: String,
+    /// Duration of a commit or a read from which a request is logged as slow
+    #[arg(
+        long,
+        help_heading = "Logs",
+        alias = "experimental-warning-unary-request-duration",
+        env = "ETCD_WARNING_UNARY_REQUEST_DURATION",
+        default_value = SLOW_REQUEST
+    )]
+    warning_unary_request_duration: String,
     /// Format of log lines
     #[arg(
         long,

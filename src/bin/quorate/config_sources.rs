@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use anyhow::{Context, Result, anyhow};
 use clap::builder::{OsStr, Resettable};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
+use clap::{ArgMatches, Command, FromArgMatches};
 
 use crate::command_line::Cli;
 use crate::config::ignored_flags;
@@ -47,7 +47,8 @@ pub(crate) fn read(
     let (arguments, without_effect) = config::with_file(sorted.arguments, given, file)?;
     let with_file =
         ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
-    let matches = without_variables(Cli::command()).try_get_matches_from(with_file.arguments);
+    let command = invocation::command(with_file.arguments.first());
+    let matches = without_variables(command).try_get_matches_from(with_file.arguments);
     let matches = matches.map_err(|error| anyhow!("{}: {}", file.display(), error.render()))?;
     sorted.warnings.extend(with_file.warnings);
     sorted.warnings.extend(without_effect);
@@ -70,7 +71,21 @@ fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
 
 fn without_variables(command: Command) -> Command {
     let without = |command: Command| command.mut_args(|flag| flag.env(Resettable::<OsStr>::Reset));
-    without(command).mut_subcommand("server", without)
+    without(command)
+        .mut_subcommand("server", without)
+        .mut_subcommand("snapshot", |tasks| {
+            tasks.mut_subcommand("restore", without_empty_variables)
+        })
+        .mut_subcommand("import", |tasks| {
+            tasks.mut_subcommand("etcd-snapshot", without_empty_variables)
+        })
+}
+
+fn without_empty_variables(command: Command) -> Command {
+    command.mut_args(|flag| match flag.get_env().and_then(std::env::var_os) {
+        Some(value) if value.is_empty() => flag.env(Resettable::<OsStr>::Reset),
+        Some(_) | None => flag,
+    })
 }
 
 /// Returns the flags of a member, if the arguments run one.

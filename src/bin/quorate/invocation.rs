@@ -119,6 +119,8 @@ pub(crate) fn command(name: Option<&OsString>) -> Command {
             .file_stem()
             .is_some_and(|name| name == "etcd")
     }) {
+        // etcd never compacts without a flag, and its users may rely on the whole history.
+        let all = all.mut_arg("auto_compaction_retention", |flag| flag.default_value("0"));
         // Other programs search for `etcd Version: ` in the first line.
         return all
             .display_name("etcd")

@@ -39,6 +39,8 @@ pub struct Config {
     pub heartbeat_interval: Duration,
     /// etcd's election timeout; also the grace that a new leader gives every lease.
     pub election_timeout: Duration,
+    /// Time after which the member ends if a disk call has not returned. `None`: it waits for ever.
+    pub disk_stall_timeout: Option<Duration>,
     /// Applied entries between snapshots.
     pub snapshot_count: u64,
     /// Log entries kept behind a snapshot, so that a member that was away briefly needs none.
@@ -51,6 +53,8 @@ pub struct Config {
     pub auto_compaction: AutoCompaction,
     /// Interval of progress notifications for idle watches.
     pub watch_progress_interval: Duration,
+    /// Duration of a commit or a read from which the member logs the request as slow.
+    pub slow_request_threshold: Duration,
     /// Whether changes of the membership that could cost the quorum are refused.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners.
@@ -73,7 +77,10 @@ pub struct MaintenanceConfig {
     pub quota_bytes: Option<u64>,
     /// Whether the alarm that a quota raised ends once there is space again.
     pub frees_quota_alarm: bool,
-    /// Interval at which the leader compares the data of all members, if it does.
+    /// Interval at which the leader compares a hash of the keys of all members, if it does.
+    pub hash_check_interval: Option<Duration>,
+    /// etcd's setting for that interval, which takes precedence. With it, each difference raises
+    /// the alarm CORRUPT.
     pub corrupt_check_interval: Option<Duration>,
     /// Whether the member compares its data with the others' before it serves.
     pub checks_at_start: bool,
@@ -82,11 +89,15 @@ pub struct MaintenanceConfig {
 /// etcd's quota where none is set, in bytes.
 pub const QUOTA_BYTES: u64 = 2 << 30;
 
+/// Default interval of the comparison of hashes.
+pub const HASH_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+
 impl Default for MaintenanceConfig {
     fn default() -> Self {
         Self {
             quota_bytes: Some(QUOTA_BYTES),
             frees_quota_alarm: true,
+            hash_check_interval: Some(HASH_CHECK_INTERVAL),
             corrupt_check_interval: None,
             checks_at_start: false,
         }
@@ -131,6 +142,9 @@ pub enum PeerListen {
 pub enum AutoCompaction {
     /// Never.
     Off,
+    /// When the history passes half of its limit, keeps the newest quarter of that limit. Without
+    /// a quota, the limit is that of the default quota.
+    BySize,
     /// Keeps the revisions of this last period.
     Periodic(Duration),
     /// Keeps this number of revisions.
@@ -144,6 +158,11 @@ impl Config {
             .members
             .iter()
             .filter(|(name, _)| **name != self.name)
+    }
+
+    /// The peer URLs of these members.
+    pub(crate) fn other_urls(&self) -> Vec<Vec<String>> {
+        self.others().map(|(_, urls)| urls.clone()).collect()
     }
 
     /// Whether the settings name other members, or a service that finds them.

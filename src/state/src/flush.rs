@@ -133,6 +133,7 @@ fn records<'a>(
     format::marks(&metadata.head)
         .into_iter()
         .chain(membership.map(|membership| (format::MEMBERSHIP_KEY, Some(membership.clone()))))
+        .chain([(format::HISTORY_BYTES_KEY, Some(metadata.history.clone()))])
         .chain(
             metadata
                 .beside_keys()

@@ -5,6 +5,7 @@
 //! 00                                       magic:8 (= "quorate" 00)                              always there
 //! 01                                       head                                                  always there
 //! 02                                       membership, opaque                                    if there ever was one
+//! 03                                       (revision:u64 bytes:u64)*                             size of the history, see history_bytes.rs
 //! 10 lease:u64                             ttl:i64 remaining:i64 chosen key_length:v key owner   a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
 //! 12 name                                  value, opaque                                         a metadata entry
@@ -65,6 +66,11 @@ const TAG_CURRENT: u8 = 0x20;
 const TAG_HISTORY: u8 = 0x30;
 const TAG_LOG: u8 = 0x40;
 
+/// The partition with the newest versions.
+pub(crate) const LIVE_PARTITION: usize = 0;
+/// The partition with the superseded versions.
+pub(crate) const HISTORY_PARTITION: usize = 1;
+
 /// Key of the record that marks a store as ours.
 pub(crate) const MAGIC_KEY: Bytes = Bytes::from_static(&[0x00]);
 /// That record.
@@ -73,6 +79,8 @@ pub(crate) const MAGIC: Bytes = Bytes::from_static(b"quorate\0");
 pub(crate) const HEAD_KEY: Bytes = Bytes::from_static(&[0x01]);
 /// Key of the membership record.
 pub(crate) const MEMBERSHIP_KEY: Bytes = Bytes::from_static(&[0x02]);
+/// Key of the size of the history.
+pub(crate) const HISTORY_BYTES_KEY: Bytes = Bytes::from_static(&[0x03]);
 /// Key of the cleanup cursor.
 pub(crate) const CURSOR_KEY: Bytes = Bytes::from_static(&[0x28]);
 

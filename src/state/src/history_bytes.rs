@@ -1,34 +1,42 @@
 //! Size of the history: bytes of superseded keys and values that no compaction has dropped.
 //!
-//! A quota limits it, so that rewriting one key cannot fill a disk. The number is local and affects
-//! nothing that is replicated: the history at the opening of the store is estimated from the size
-//! of its files.
+//! The size is a function of the log, and each flush stores it. So all members have the same
+//! number, also after a restart or the install of a snapshot.
+//!
+//! Neighbouring revisions share one sum. A compaction between them subtracts none of it until the
+//! next compaction. So the size can be too high by less than 1 % of an earlier size.
 
-use model::Revision;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use model::{KeyValue, Revision};
 
-/// Maximum number of marks. Beyond it, each covers twice as many revisions, and a compaction may
-/// seem to drop slightly less than it did.
-const MARKS_MAX: usize = 1024;
+use crate::Fault;
+
+/// A span of several revisions has at most the size of the history divided by this number.
+const RESOLUTION: u64 = 128;
+
+/// Number of spans at which small neighbours are joined. About half of them remain at most.
+const SPANS_MAX: usize = 512;
 
 /// The size of the history by revision.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HistoryBytes {
-    /// (revision, bytes superseded up to it) in ascending order; never empty.
-    marks: Vec<(Revision, u64)>,
-    /// Number of revisions that a mark covers.
-    span: i64,
-    /// Number of those bytes that compactions have dropped.
-    dropped: u64,
+    /// In ascending order of revisions.
+    spans: Vec<Span>,
+    /// The sum of all spans.
+    total: u64,
+}
+
+/// The revisions after the previous span, up to `last`.
+#[derive(Debug)]
+struct Span {
+    last: Revision,
+    /// Bytes that these revisions have superseded.
+    bytes: u64,
 }
 
 impl HistoryBytes {
-    /// The history of a store at `revision` that holds `bytes` of it.
-    pub(crate) fn new(revision: Revision, bytes: u64) -> Self {
-        Self {
-            marks: vec![(revision, bytes)],
-            span: 1,
-            dropped: 0,
-        }
+    pub(crate) const fn get(&self) -> u64 {
+        self.total
     }
 
     /// Adds the bytes that the change at `revision` has superseded.
@@ -36,44 +44,78 @@ impl HistoryBytes {
         if bytes == 0 {
             return;
         }
-        let superseded = self.superseded() + bytes;
-        if let [.., (before, _), last] = &mut *self.marks
-            && revision.get() - before.get() <= self.span
-        {
-            *last = (revision, superseded);
-            return;
-        }
-        if self.marks.len() == MARKS_MAX {
-            // The later of two marks stands for both.
-            let mut is_later = true;
-            self.marks.retain(|_| {
-                is_later = !is_later;
-                is_later
-            });
-            self.span *= 2;
-        }
-        self.marks.push((revision, superseded));
-    }
-
-    /// Subtracts the history that a read at `revision` or later cannot see.
-    pub(crate) fn compact(&mut self, revision: Revision) {
-        let passed = self.marks.partition_point(|(mark, _)| *mark <= revision);
-        if let Some(last) = passed.checked_sub(1) {
-            self.dropped = self.marks[last].1;
-            self.marks.drain(..last);
-            if self.marks.len() < MARKS_MAX / 4 {
-                self.span = (self.span / 2).max(1);
+        self.total += bytes;
+        self.append(Span {
+            last: revision,
+            bytes,
+        });
+        if self.spans.len() >= SPANS_MAX {
+            for span in std::mem::take(&mut self.spans) {
+                self.append(span);
             }
         }
     }
 
-    pub(crate) fn get(&self) -> u64 {
-        self.superseded() - self.dropped
+    /// Subtracts the history that a read at `revision` or later cannot see.
+    pub(crate) fn compact(&mut self, revision: Revision) {
+        let passed = self.spans.partition_point(|span| span.last <= revision);
+        for span in self.spans.drain(..passed) {
+            self.total -= span.bytes;
+        }
     }
 
-    fn superseded(&self) -> u64 {
-        self.marks.last().map_or(0, |(_, bytes)| *bytes)
+    /// The revision whose compaction keeps the newest `bytes`, or slightly less. `None` if the
+    /// history is not larger.
+    pub(crate) fn revision_keeping(&self, bytes: u64) -> Option<Revision> {
+        let mut kept = 0;
+        for span in self.spans.iter().rev() {
+            kept += span.bytes;
+            if kept > bytes {
+                return Some(span.last);
+            }
+        }
+        None
     }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        for span in &self.spans {
+            out.put_i64(span.last.get());
+            out.put_u64(span.bytes);
+        }
+        out.freeze()
+    }
+
+    pub(crate) fn decode(mut record: &[u8]) -> Result<Self, Fault> {
+        const DAMAGED: Fault = Fault::Damaged("size of the history");
+        let mut history = Self::default();
+        while !record.is_empty() {
+            let last = Revision::new(record.try_get_i64().map_err(|_| DAMAGED)?);
+            let bytes = record.try_get_u64().map_err(|_| DAMAGED)?;
+            history.total = history.total.saturating_add(bytes);
+            history.spans.push(Span { last, bytes });
+        }
+        // Later additions must not overflow.
+        if history.total > u64::MAX / 2 {
+            return Err(DAMAGED);
+        }
+        Ok(history)
+    }
+
+    fn append(&mut self, span: Span) {
+        match self.spans.last_mut() {
+            Some(newest) if newest.bytes + span.bytes <= self.total / RESOLUTION => {
+                newest.last = span.last;
+                newest.bytes += span.bytes;
+            }
+            _ => self.spans.push(span),
+        }
+    }
+}
+
+/// The bytes that a version adds to the live data, and later to the history.
+pub(crate) const fn version_bytes(kv: &KeyValue) -> u64 {
+    (kv.key.len() + kv.value.len()) as u64
 }
 
 #[cfg(test)]
@@ -82,13 +124,15 @@ mod tests {
 
     #[test]
     fn a_compaction_drops_what_was_superseded_up_to_its_revision() {
-        let mut history = HistoryBytes::new(Revision::new(5), 100);
+        let mut history = HistoryBytes::default();
+        history.add(Revision::new(5), 100);
         for revision in 6..=10 {
             history.add(Revision::new(revision), 10);
         }
-        assert_eq!(history.get(), 150);
         history.compact(Revision::new(4));
         assert_eq!(history.get(), 150);
+        assert_eq!(history.revision_keeping(150), None);
+        assert_eq!(history.revision_keeping(30), Some(Revision::new(7)));
         history.compact(Revision::new(7));
         assert_eq!(history.get(), 30);
         history.compact(Revision::new(7));
@@ -99,20 +143,23 @@ mod tests {
     }
 
     #[test]
-    fn however_much_is_written_little_is_kept_of_it() {
-        let mut history = HistoryBytes::new(Revision::new(1), 0);
-        for revision in 2..=100_001 {
-            history.add(Revision::new(revision), 1);
+    fn few_spans_resolve_large_versions_after_many_small_ones() {
+        let mut history = HistoryBytes::default();
+        for revision in 1..=100_100 {
+            let bytes = if revision <= 100_000 { 1 } else { 1_000 };
+            history.add(Revision::new(revision), bytes);
+            assert!(history.spans.len() < SPANS_MAX);
         }
-        assert!(history.marks.len() <= MARKS_MAX);
-        assert_eq!(history.get(), 100_000);
-        history.compact(Revision::new(50_001));
-        assert!(
-            (50_000..51_000).contains(&history.get()),
-            "{}",
-            history.get()
-        );
-        history.compact(Revision::new(100_001));
-        assert_eq!(history.get(), 0);
+        assert_eq!(history.get(), 200_000);
+        history.compact(Revision::new(50_000));
+        assert!((150_000..152_000).contains(&history.get()));
+        history.compact(history.revision_keeping(30_000).unwrap());
+        assert_eq!(history.get(), 30_000);
+    }
+
+    #[test]
+    fn a_damaged_record_is_refused() {
+        assert!(HistoryBytes::decode(&[0; 15]).is_err());
+        assert!(HistoryBytes::decode(&[0xff; 32]).is_err());
     }
 }

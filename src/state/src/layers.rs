@@ -40,8 +40,9 @@ use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use crate::apply::queue_heads::QueueHeads;
-use crate::format::{Cursor, Head};
+use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION};
 use crate::garbage::Garbage;
+use crate::history_bytes::HistoryBytes;
 use crate::memtable::{EventRef, Memtable};
 use crate::metadata::Metadata;
 use crate::metadata::auth::Auth;
@@ -86,6 +87,8 @@ pub(crate) struct Shared {
     compact_revision: AtomicI64,
     ceiling: AtomicI64,
     live_bytes: AtomicU64,
+    pub(crate) history: Mutex<HistoryBytes>,
+    /// The total of `history` as of the visible group, readable without the lock.
     history_bytes: AtomicU64,
     applied: RwLock<Option<LogId>>,
     pub(crate) leases: RwLock<LeaseTable>,
@@ -112,7 +115,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         storage: Arc<dyn Storage>,
-        head: &Head,
+        (head, history): (&Head, HistoryBytes),
         cursor: Cursor,
         leases: LeaseTable,
         (metadata, auth): (Arc<Metadata>, Arc<Auth>),
@@ -125,12 +128,6 @@ impl Shared {
             active: Arc::new(Memtable::new(head.revision)),
             frozen: None,
         };
-        let has_history = head.revision > head.compact_revision.max(Revision::FIRST);
-        let history_bytes = if has_history {
-            storage.disk_bytes().saturating_sub(head.live_bytes)
-        } else {
-            0
-        };
         let garbage = Garbage::anywhere(i64::try_from(storage.tombstones()).unwrap_or_default());
         Self {
             storage,
@@ -140,7 +137,8 @@ impl Shared {
             compact_revision: AtomicI64::new(head.compact_revision.max(floor).get()),
             ceiling: AtomicI64::new(head.revision.get()),
             live_bytes: AtomicU64::new(head.live_bytes),
-            history_bytes: AtomicU64::new(history_bytes),
+            history_bytes: AtomicU64::new(history.get()),
+            history: Mutex::new(history),
             applied: RwLock::new(head.applied),
             leases: RwLock::new(leases),
             metadata: ArcSwap::new(metadata),
@@ -176,8 +174,7 @@ impl Shared {
         self.live_bytes.load(Ordering::Relaxed)
     }
 
-    /// See [`crate::history_bytes`]. The history at the opening counts with its size on disk,
-    /// beyond that of live data.
+    /// See [`crate::history_bytes`].
     pub(crate) fn history_bytes(&self) -> u64 {
         self.history_bytes.load(Ordering::Relaxed)
     }
@@ -205,12 +202,24 @@ impl Shared {
         Ok(())
     }
 
+    /// Frees the disk space of deleted keys and of cleaned-up history.
+    pub(crate) fn reclaim_space(&self) -> Result<(), Fault> {
+        let removed = self.garbage.read().clone();
+        if self.storage.shrink(LIVE_PARTITION, self.live_bytes())? {
+            self.garbage.write().subtract(&removed);
+        }
+        self.storage
+            .shrink(HISTORY_PARTITION, self.history_bytes())?;
+        Ok(())
+    }
+
     /// Makes a group visible, its revision first: see the header of this file.
-    pub(crate) fn publish(&self, head: &Head, history_bytes: u64) {
+    pub(crate) fn publish(&self, head: &Head) {
         self.cluster_version
             .store(head.cluster_version.get(), Ordering::Relaxed);
         self.live_bytes.store(head.live_bytes, Ordering::Relaxed);
-        self.history_bytes.store(history_bytes, Ordering::Relaxed);
+        self.history_bytes
+            .store(self.history.lock().get(), Ordering::Relaxed);
         self.revision.store(head.revision.get(), Ordering::Release);
         self.compact_revision.store(
             head.compact_revision.max(self.floor).get(),

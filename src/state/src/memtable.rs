@@ -182,6 +182,8 @@ const SORT_BATCH: usize = 8192;
 pub(crate) struct FlushMetadata {
     pub(crate) head: Head,
     pub(crate) membership: Bytes,
+    /// The record with the size of the history.
+    pub(crate) history: Bytes,
     /// Changed lease and attachment records by stored key.
     pub(crate) leases: LeaseRecords,
     /// Changed metadata by stored key.

@@ -1,6 +1,7 @@
 //! Metrics of the member: its store, leases, watchers and log.
 
 use std::fmt;
+use std::time::Duration;
 
 use node::{Handle, Metrics};
 use prometheus_client::collector::Collector;
@@ -22,7 +23,7 @@ impl Collector for MemberCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let status = self.0.status();
         let member = self.0.header().member_id;
-        let quota = self.0.config().maintenance.quota_bytes;
+        let usage = self.0.maintenance().store_usage();
         let gauges = [
             (
                 "etcd_server_has_leader",
@@ -42,7 +43,17 @@ impl Collector for MemberCollector {
             (
                 "etcd_server_quota_backend_bytes",
                 "Quota of live data in bytes.",
-                quota.map_or(NO_QUOTA, signed),
+                usage.live_limit.map_or(NO_QUOTA, signed),
+            ),
+            (
+                "quorate_store_history_bytes",
+                "Bytes of overwritten and deleted keys and values that are not compacted.",
+                signed(usage.history_bytes),
+            ),
+            (
+                "quorate_store_history_limit_bytes",
+                "Limit of the history in bytes.",
+                usage.history_limit.map_or(NO_QUOTA, signed),
             ),
             (
                 "etcd_mvcc_db_total_size_in_bytes",
@@ -51,7 +62,7 @@ impl Collector for MemberCollector {
             ),
             (
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Bytes of the store that have data.",
+                "Bytes of live keys and values.",
                 signed(status.size_in_use),
             ),
             (
@@ -73,6 +84,12 @@ impl Collector for MemberCollector {
         for (name, help, value) in gauges {
             gauge(&mut encoder, name, help, value)?;
         }
+        gauge(
+            &mut encoder,
+            "quorate_clock_offset_seconds",
+            "Distance between this member's clock and the median clock of the voters.",
+            Duration::from_millis(self.0.cluster().clock_offset_ms().unsigned_abs()).as_secs_f64(),
+        )?;
         self.encode_alarms(&mut encoder)?;
         self.encode_features(&mut encoder)?;
         encode_counters(&mut encoder, &self.0)?;

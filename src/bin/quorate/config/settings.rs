@@ -6,9 +6,13 @@ use anyhow::{Context, Result, ensure};
 use api::{AuditScope, AuditTarget, ServedApis, TraceOptions};
 use model::{Limits, go_duration};
 use node::{AutoCompaction, unix_path};
+use tls::{Callers, Expiry, Trust};
 
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
-use super::{CompactionMode, Listen, LogFormat, ServerFlags, Url, flag_of, is_peer_url_secured};
+use super::{
+    CompactionMode, Listen, ListenAddress, LogFormat, SLOW_REQUEST, SNAPSHOT_COUNT, ServerFlags,
+    Url, flag_of, is_peer_url_secured,
+};
 
 /// Checked settings of a member.
 #[derive(Clone, Debug)]
@@ -31,6 +35,33 @@ pub(crate) struct Settings {
     pub(crate) warnings: Vec<String>,
 }
 
+impl Settings {
+    /// Reads the expiry of each certificate file that the member uses.
+    ///
+    /// # Errors
+    ///
+    /// A file has no readable certificate. The error names it.
+    pub(crate) fn certificate_expiries(&self) -> Result<Vec<Expiry>> {
+        let mut expiries = Vec::new();
+        if let Some(server) = &self.client_tls {
+            expiries.push(Expiry::of_chain(&server.cert)?);
+            if let Callers::Certified { trusted_ca, .. } = &server.callers {
+                expiries.push(Expiry::of_ca_bundle(trusted_ca)?);
+            }
+        }
+        if let Some(peer) = &self.node.peer_tls {
+            expiries.push(Expiry::of_chain(&peer.cert)?);
+            if let Some((cert, _)) = &peer.client_identity {
+                expiries.push(Expiry::of_chain(cert)?);
+            }
+            if let Trust::CaCertificates(trusted_ca) = &peer.trust {
+                expiries.push(Expiry::of_ca_bundle(trusted_ca)?);
+            }
+        }
+        Ok(expiries)
+    }
+}
+
 impl ServerFlags {
     /// Checks the flags against each other.
     ///
@@ -43,7 +74,6 @@ impl ServerFlags {
             "--name must be set and hold no '=' or ','"
         );
         self.check_timing()?;
-        ensure!(self.snapshot_count > 0, "--snapshot-count must be above 0");
         ensure!(
             self.snapshot_catchup_entries > 0,
             "--snapshot-catchup-entries must be above 0"
@@ -94,7 +124,10 @@ impl ServerFlags {
                 client_urls: self.client_urls().to_vec(),
                 heartbeat_interval: Duration::from_millis(self.heartbeat_interval),
                 election_timeout: Duration::from_millis(self.election_timeout),
-                snapshot_count: self.snapshot_count,
+                snapshot_count: match self.snapshot_count {
+                    0 => SNAPSHOT_COUNT,
+                    count => count,
+                },
                 catch_up_entries: self.snapshot_catchup_entries,
                 request_bytes_max: self.max_request_bytes,
                 limits: Limits {
@@ -104,10 +137,12 @@ impl ServerFlags {
                 watch_progress_interval: go_duration(&self.watch_progress_notify_interval)
                     .context("--watch-progress-notify-interval")?
                     .max(Duration::from_millis(100)),
+                slow_request_threshold: self.slow_request_threshold()?,
                 strict_reconfig_check: self.strict_reconfig_check,
                 learners_max: self.max_learners,
                 may_vote: self.membership.vote,
                 auto_membership: self.membership.auto_membership,
+                disk_stall_timeout: self.maintenance.disk_stall_timeout()?,
                 maintenance: self.maintenance.maintenance()?,
                 auth: self.auth.auth()?,
             },
@@ -128,6 +163,14 @@ impl ServerFlags {
             log_outputs: self.log_outputs.clone(),
             warnings,
         })
+    }
+
+    fn slow_request_threshold(&self) -> Result<Duration> {
+        let threshold = match go_duration(&self.warning_unary_request_duration) {
+            Ok(Duration::ZERO) => go_duration(SLOW_REQUEST),
+            given => given,
+        };
+        threshold.context("--warning-unary-request-duration")
     }
 
     fn check_timing(&self) -> Result<()> {
@@ -201,24 +244,31 @@ impl ServerFlags {
         } else {
             ServedApis::Grpc
         };
-        let mut listen = Vec::new();
+        let mut listen: Vec<Listen> = Vec::new();
         for (urls, apis) in [
             (&self.listen_client_urls, apis),
             (&self.listen_client_http_urls, ServedApis::Http),
             (&self.listen_metrics_urls, ServedApis::Monitoring),
         ] {
             for url in urls {
-                listen.push(
-                    Listen::parse(url, apis)
-                        .with_context(|| format!("{}: {url:?}", flag_of(apis)))?,
+                let flag = flag_of(apis);
+                let new = Listen::parse(url, apis).with_context(|| format!("{flag}: {url:?}"))?;
+                let is_any_port =
+                    matches!(new.address, ListenAddress::Address(at) if at.port() == 0);
+                ensure!(
+                    is_any_port || listen.iter().all(|other| other.address != new.address),
+                    "{flag}: {url:?} needs a port of its own: another URL has the same address"
                 );
+                listen.push(new);
             }
         }
         Ok(listen)
     }
 
     fn auto_compaction(&self) -> Result<AutoCompaction> {
-        let retention = self.auto_compaction_retention.as_str();
+        let Some(retention) = self.auto_compaction_retention.as_deref() else {
+            return Ok(AutoCompaction::BySize);
+        };
         let number = retention.parse::<u32>().ok();
         if number == Some(0) || go_duration(retention) == Ok(Duration::ZERO) {
             return Ok(AutoCompaction::Off);

@@ -232,7 +232,7 @@ fn no_flag_is_a_single_member_on_loopback() {
         settings.node.peer_listen,
         PeerListen::IfFree(vec!["http://localhost:2380".to_owned()])
     );
-    assert_eq!(settings.node.auto_compaction, AutoCompaction::Off);
+    assert_eq!(settings.node.auto_compaction, AutoCompaction::BySize);
     assert_eq!(settings.node.client_urls, ["http://localhost:2379"]);
 }
 
@@ -323,6 +323,24 @@ fn authentication_is_set_up_in_etcds_words() {
     assert!(refusal(&["--auth-token=jwt,sign-method=none"]).contains("is no sign-method"));
     assert!(refusal(&["--bcrypt-cost=3"]).contains("4 to 31"));
     assert!(refusal(&["--auth-token-ttl=0"]).contains("--auth-token-ttl"));
+}
+
+#[test]
+fn a_program_called_etcd_compacts_only_with_a_retention() {
+    let mode = |flag: &str| {
+        let words = ["/usr/bin/etcd", flag].map(std::ffi::OsString::from);
+        let (cli, _) = crate::config_sources::read(words, &Variables::new()).unwrap();
+        cli.server.settings().unwrap().node.auto_compaction
+    };
+    let hourly = AutoCompaction::Periodic(Duration::from_secs(3600));
+    assert_eq!(mode("--name=a"), AutoCompaction::Off);
+    assert_eq!(mode("--auto-compaction-retention=1"), hourly);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let flag = format!("--config-file={}", file.path().display());
+    std::fs::write(&file, "name: a").unwrap();
+    assert_eq!(mode(&flag), AutoCompaction::Off);
+    std::fs::write(&file, "auto-compaction-retention: 1h").unwrap();
+    assert_eq!(mode(&flag), hourly);
 }
 
 #[test]

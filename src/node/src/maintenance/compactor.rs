@@ -1,16 +1,24 @@
-//! Automatic compaction by age or by number of revisions, with etcd's modes and intervals.
+//! Automatic compaction by the size of the history, or in etcd's modes: by age or by number of
+//! revisions.
+//!
+//! Every member keeps the schedule, and the leader proposes. So a new leader continues it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use consensus::Leadership;
 use model::{Command, Identity, Rejection, Revision, Term};
+use state::Reader;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use crate::config::AutoCompaction;
+use crate::config::{AutoCompaction, QUOTA_BYTES};
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
+use crate::maintenance::store_quota::history_limit;
 use crate::sub_handles::Maintenance;
+
+/// Interval of the checks of the history's size.
+const SIZE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Interval of the checks in the mode that counts revisions (etcd's figure).
 const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
@@ -62,25 +70,46 @@ impl Maintenance<'_> {
 }
 
 /// Compacts in the background while this member leads.
-pub(crate) async fn run(context: Context, mode: AutoCompaction) {
+pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u64>) {
     let every = match mode {
         AutoCompaction::Off => return,
+        AutoCompaction::BySize => SIZE_INTERVAL,
         AutoCompaction::Periodic(period) => period.min(PERIOD_MAX) / SAMPLES_PER_PERIOD,
         AutoCompaction::Revisions(_) => REVISIONS_INTERVAL,
     };
     let mut schedule = Schedule::default();
     let mut ticks = interval(every.max(Duration::from_millis(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let limit = history_limit(quota.unwrap_or(QUOTA_BYTES));
+    let mut leadership = context.consensus.leadership();
+    let mut target = None;
     loop {
-        ticks.tick().await;
-        let Leadership::Leader { term } = *context.consensus.leadership().borrow() else {
-            schedule = Schedule::default();
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {
+                let revision = context.reader.revision();
+                target = match mode {
+                    AutoCompaction::BySize => target_by_size(&context.reader, limit),
+                    _ => schedule.tick(mode, revision, Instant::now()).or(target),
+                };
+            }
+            Ok(()) = leadership.changed() => {}
+        }
+        let Leadership::Leader { term } = *leadership.borrow_and_update() else {
             continue;
         };
-        if let Some(revision) = schedule.tick(mode, context.reader.revision(), Instant::now()) {
+        if let Some(revision) = target {
             compact(&context, term, revision).await;
         }
     }
+}
+
+/// The revision to compact to, if the history has passed half of its limit.
+fn target_by_size(reader: &Reader, limit: u64) -> Option<Revision> {
+    if reader.history_bytes() <= limit / 2 {
+        return None;
+    }
+    reader.revision_keeping(limit / 4)
 }
 
 async fn compact(context: &Context, term: Term, revision: Revision) {
@@ -93,7 +122,8 @@ async fn compact(context: &Context, term: Term, revision: Revision) {
         .await
     {
         Ok(_) => tracing::info!(revision = revision.get(), "compacted history"),
-        Err(Error::Rejected(Rejection::Compacted)) => {}
+        // After a leader change, the next leader compacts.
+        Err(Error::Rejected(Rejection::Compacted) | Error::Unavailable(_)) => {}
         Err(error) => {
             tracing::warn!(revision = revision.get(), %error, "could not compact, will try again")
         }
@@ -112,7 +142,7 @@ impl Schedule {
     /// Records the current revision. Returns the revision to compact to, if a compaction is due.
     fn tick(&mut self, mode: AutoCompaction, current: Revision, now: Instant) -> Option<Revision> {
         match mode {
-            AutoCompaction::Off => None,
+            AutoCompaction::Off | AutoCompaction::BySize => None,
             AutoCompaction::Revisions(keep) => Some(Revision::new(current.get() - keep))
                 .filter(|revision| *revision > Revision::ZERO),
             AutoCompaction::Periodic(period) => {

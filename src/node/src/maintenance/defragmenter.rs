@@ -1,11 +1,13 @@
 //! Defragmentation on request: rewrites the store in the background, one part after the other,
 //! while the member serves. It is rarely needed, because the store merges its tables by itself.
-//! Much garbage is removed without a request, because it slows down scans.
+//! Much garbage is removed without a request, because it slows down scans. After each
+//! compaction, the member also frees the disk space of the dropped history.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use model::Revision;
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -15,6 +17,9 @@ use crate::sub_handles::Maintenance;
 
 /// Interval of the checks for garbage.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Size of the memtable from which a compaction flushes it. Scans have to pass its deleted keys.
+const FLUSH_BYTES_MIN: usize = 1 << 20;
 
 impl Maintenance<'_> {
     /// Starts to rewrite the store, and does not wait for it. A request during a run starts the
@@ -39,11 +44,30 @@ async fn remove_garbage(context: &Context) {
     }
 }
 
+/// Frees disk space if a compaction after `reclaimed` is cleaned up, and advances `reclaimed`.
+async fn reclaim_space(context: &Context, reclaimed: &mut Revision) {
+    let reader = context.reader.clone();
+    let compacted = reader.compact_revision();
+    // During a flush, the last revision never counts as cleaned up.
+    if compacted <= *reclaimed || reader.cleaned_revision() < compacted.previous() {
+        return;
+    }
+    *reclaimed = compacted;
+    if reader.unflushed_bytes() >= FLUSH_BYTES_MIN && context.consensus.flush().await.is_err() {
+        return;
+    }
+    let freed = context.execution.blocking(move || reader.reclaim_space());
+    if let Ok(Err(fault)) = freed.await {
+        tracing::error!(%fault, "could not free the space of compacted history");
+    }
+}
+
 /// Rewrites the store after each request. The end of the process aborts a rewrite in progress,
 /// which loses no data.
 pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut reclaimed = Revision::ZERO;
     loop {
         tokio::select! {
             () = wanted.notified() => {}
@@ -58,6 +82,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
                 if context.reader.garbage() >= GARBAGE_MAX {
                     remove_garbage(&context).await;
                 }
+                reclaim_space(&context, &mut reclaimed).await;
                 checks.reset();
                 continue;
             }

@@ -8,7 +8,7 @@ pub(crate) mod alarms;
 pub(crate) mod checksums;
 pub(crate) mod cluster_version_raise;
 pub(crate) mod compactor;
-pub(crate) mod corruption;
+pub(crate) mod data_dir_watch;
 pub(crate) mod defragmenter;
 pub(crate) mod disk_space;
 pub(crate) mod downgrade;
@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 use tokio::sync::watch as latest;
 
-use crate::cluster_health::Reporter;
 use crate::config::AutoCompaction;
 use crate::handle::Handle;
 use crate::maintenance::disk_space::DiskSpaceWatch;
@@ -40,12 +39,6 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         "raise of the cluster version",
         cluster_version_raise::run(context.clone()),
     );
-    context.consensus.serve_reports(Arc::new(Reporter {
-        started_at_ms: context.proposer.wall_clock_ms(),
-        reader: context.reader.clone(),
-        metrics: Arc::clone(&context.metrics),
-        disks: disks.clone(),
-    }));
     tasks.spawn(
         "notes of the traffic",
         record_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
@@ -67,21 +60,19 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         QuotaWatch {
             context: context.clone(),
             maintenance,
+            auto_compaction: config.auto_compaction,
             has_capacity,
         }
         .run(),
     );
-    if let Some(every) = maintenance.corrupt_check_interval {
-        let comparison = handle.inner().comparison.clone();
-        tasks.spawn(
-            "watch against corruption",
-            corruption::run(context.clone(), comparison, every),
-        );
-    }
     if config.auto_compaction != AutoCompaction::Off {
         tasks.spawn(
             "compactor",
-            compactor::run(context.clone(), config.auto_compaction),
+            compactor::run(
+                context.clone(),
+                config.auto_compaction,
+                maintenance.quota_bytes,
+            ),
         );
     }
 }

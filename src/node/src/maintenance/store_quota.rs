@@ -1,6 +1,7 @@
 //! Quota of the store: a bound on the bytes of live keys and values. History may use twice as much,
 //! so that writing one key again and again cannot fill the disk. Deletes free live space and
-//! compactions free history, without defragmentation.
+//! compactions free history, without defragmentation. With compaction by size, a full history
+//! causes a compaction and never a refusal.
 //!
 //! Each member applies its own quota to its proposals, never to committed entries. Once an alarm is
 //! in the log, all members refuse commands that take space. The leader raises the alarm when
@@ -20,7 +21,7 @@ use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::config::MaintenanceConfig;
+use crate::config::{AutoCompaction, MaintenanceConfig};
 use crate::context::Context;
 use crate::error::Error;
 use crate::sub_handles::Maintenance;
@@ -39,7 +40,37 @@ const FREE_PERCENT: u64 = 95;
 /// Percentage of the quota above which the log shows a warning.
 const WARN_PERCENT: u64 = 80;
 
+/// The limit of the history as a multiple of the quota. It is above 1, because a delete turns live
+/// data into history, and has to free space.
+const HISTORY_FACTOR: u64 = 2;
+
+/// The sizes that the quota limits. Members that have applied the same entries have the same sizes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreUsage {
+    /// Bytes of live keys and values.
+    pub live_bytes: u64,
+    /// This member's limit of `live_bytes`; `None` without a quota.
+    pub live_limit: Option<u64>,
+    /// Bytes of overwritten and deleted keys and values that no compaction has dropped.
+    pub history_bytes: u64,
+    /// This member's limit of `history_bytes`; `None` without a quota.
+    pub history_limit: Option<u64>,
+}
+
 impl Maintenance<'_> {
+    /// The sizes of live data and of history in the local state, with their limits.
+    #[must_use]
+    pub fn store_usage(self) -> StoreUsage {
+        let reader = &self.handle.context().reader;
+        let quota = self.handle.config().maintenance.quota_bytes;
+        StoreUsage {
+            live_bytes: reader.live_bytes(),
+            live_limit: quota,
+            history_bytes: reader.history_bytes(),
+            history_limit: quota.map(history_limit),
+        }
+    }
+
     /// Number of keys in the local state, without deleted ones.
     #[must_use]
     pub fn key_count(self) -> i64 {
@@ -53,10 +84,12 @@ impl Maintenance<'_> {
     /// Refuses a command that exceeds the quota, and raises the alarm on all members.
     pub(crate) async fn admit_space(self, command: &Command) -> Result<(), Rejection> {
         let cost = command.cost();
-        let Some(quota) = self.handle.inner().config.maintenance.quota_bytes else {
+        let config = self.handle.config();
+        let Some(quota) = config.maintenance.quota_bytes else {
             return Ok(());
         };
-        if cost == 0 || used(&self.handle.context().reader).saturating_add(cost) < quota {
+        let reader = &self.handle.context().reader;
+        if cost == 0 || used(reader, config.auto_compaction).saturating_add(cost) < quota {
             return Ok(());
         }
         let alarm = no_space(self.handle.context().identity.member);
@@ -112,6 +145,7 @@ fn is_short(voters: &[MemberId], has_capacity: impl Fn(MemberId) -> bool) -> boo
 pub(crate) struct QuotaWatch {
     pub(crate) context: Context,
     pub(crate) maintenance: MaintenanceConfig,
+    pub(crate) auto_compaction: AutoCompaction,
     /// Whether this member's disks have enough free space.
     pub(crate) has_capacity: latest::Receiver<bool>,
 }
@@ -168,11 +202,16 @@ impl QuotaWatch {
         let Leadership::Leader { term } = *consensus.leadership().borrow() else {
             return;
         };
-        let used = used(reader);
+        let used = used(reader, self.auto_compaction);
         if let Some(quota) = self.maintenance.quota_bytes {
             let is_tight = is_above(used, quota, WARN_PERCENT);
             if is_tight && !*has_warned {
-                tracing::warn!(used, quota, "the quota is nearly used up");
+                tracing::warn!(
+                    live_bytes = reader.live_bytes(),
+                    history_bytes = reader.history_bytes(),
+                    quota,
+                    "the quota is nearly used up"
+                );
             }
             *has_warned = is_tight;
         }
@@ -254,14 +293,14 @@ fn due(
     .collect()
 }
 
-/// Ends the disk alarms of members that have left the cluster.
+/// Ends the alarms DISKPRESSURE and DIVERGED of members that have left the cluster.
 fn left(
     alarms: &[Alarm],
     is_member: impl Fn(MemberId) -> bool,
 ) -> impl Iterator<Item = AlarmChange> {
     let left = alarms
         .iter()
-        .filter(move |alarm| alarm.kind == AlarmKind::DiskPressure && !is_member(alarm.member));
+        .filter(move |alarm| !alarm.kind.is_refusal() && !is_member(alarm.member));
     left.map(|alarm| AlarmChange::End {
         kind: alarm.kind,
         member: alarm.member,
@@ -295,10 +334,20 @@ const fn raise(alarm: Alarm) -> Command {
     Command::Alarm(AlarmChange::Raise(alarm))
 }
 
-/// Bytes that count against the quota. History counts half: otherwise deleting live keys, which
-/// turns them into history, would free nothing.
-fn used(reader: &Reader) -> u64 {
-    reader.live_bytes().max(reader.history_bytes() / 2)
+/// The limit of the history in bytes.
+pub(super) const fn history_limit(quota: u64) -> u64 {
+    quota.saturating_mul(HISTORY_FACTOR)
+}
+
+/// Bytes that count against the quota.
+fn used(reader: &Reader, auto_compaction: AutoCompaction) -> u64 {
+    if auto_compaction == AutoCompaction::BySize {
+        // A burst can fill the history between two checks of the compactor. The next one frees it.
+        return reader.live_bytes();
+    }
+    reader
+        .live_bytes()
+        .max(reader.history_bytes() / HISTORY_FACTOR)
 }
 
 const fn is_above(used: u64, quota: u64, percent: u64) -> bool {
@@ -314,6 +363,7 @@ mod tests {
     const MAINTENANCE: MaintenanceConfig = MaintenanceConfig {
         quota_bytes: Some(1000),
         frees_quota_alarm: true,
+        hash_check_interval: None,
         corrupt_check_interval: None,
         checks_at_start: false,
     };

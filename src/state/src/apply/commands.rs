@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{
     AlarmChange, AuthCommand, Change, ClusterVersion, Command, Event, EventKind, Identity,
-    KeyRange, KeyValue, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal,
-    Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
+    KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal, Rejection,
+    Revision, Right, RightSet, Rights, SetQuota, Usage,
 };
 use recipes::{Guard, Ledger};
 
@@ -20,6 +20,7 @@ use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::budget::{Budget, COMMAND_COST_MAX};
 use crate::copies::detach_from_entry;
+use crate::history_bytes::version_bytes;
 use crate::layers::ReadView;
 use crate::memtable::memory_of_event;
 use crate::metadata::alarm::{self, Alarms};
@@ -457,13 +458,13 @@ impl Machine {
         self.queues.follow_change(&change.events, group.now_ms);
         for event in &*change.events {
             live += if event.kind == EventKind::Put {
-                size(&event.kv)
+                version_bytes(&event.kv)
             } else {
                 0
             };
-            superseded += event.previous.as_ref().map_or(0, size);
+            superseded += event.previous.as_ref().map_or(0, version_bytes);
         }
-        self.history_bytes.add(change.revision, superseded);
+        self.shared.history.lock().add(change.revision, superseded);
         self.head.live_bytes = self
             .head
             .live_bytes
@@ -491,7 +492,7 @@ impl Machine {
             return Err(Rejection::Compacted);
         }
         self.head.compact_revision = revision;
-        self.history_bytes.compact(revision);
+        self.shared.history.lock().compact(revision);
         group.view.compact_revision = revision;
         Ok(Outcome::Compacted)
     }
@@ -608,10 +609,6 @@ fn concerns_lease(event: &Event) -> bool {
             .previous
             .as_ref()
             .is_some_and(|previous| previous.lease.is_some())
-}
-
-fn size(kv: &KeyValue) -> u64 {
-    (kv.key.len() + kv.value.len()) as u64
 }
 
 /// Measures a namespace by reading all its keys.

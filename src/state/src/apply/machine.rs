@@ -23,7 +23,6 @@ use crate::budget::Budget;
 use crate::compaction::CleanupJob;
 use crate::flush::FlushJob;
 use crate::format::Head;
-use crate::history_bytes::HistoryBytes;
 use crate::layers::{Layers, ReadView, Shared};
 use crate::memtable::FlushMetadata;
 use crate::metadata::MetadataTable;
@@ -62,7 +61,6 @@ pub struct Machine {
     /// The state that readers see.
     published: Arc<ArcSwap<Shared>>,
     pub(super) head: Head,
-    pub(super) history_bytes: HistoryBytes,
     membership: Bytes,
     pub(super) queues: Queues,
     pub(super) metadata: MetadataTable,
@@ -131,6 +129,7 @@ impl Machine {
         let Resident {
             head,
             membership,
+            history,
             cursor,
             leases,
             metadata,
@@ -142,17 +141,21 @@ impl Machine {
         let metadata = MetadataTable::new(metadata);
         let readable = (Arc::clone(metadata.metadata()), Arc::clone(&auth));
         let shared = Arc::new(Shared::new(
-            storage, &head, cursor, leases, readable, tenants, key_counts,
+            storage,
+            (&head, history),
+            cursor,
+            leases,
+            readable,
+            tenants,
+            key_counts,
         ));
         let published = Arc::new(ArcSwap::new(Arc::clone(&shared)));
-        let history_bytes = HistoryBytes::new(head.revision, shared.history_bytes());
         let long_work: LongWork = |work| work();
         let queues = Queues::new(Arc::clone(&shared.queue_heads), long_work);
         Ok(Self {
             shared,
             published,
             head,
-            history_bytes,
             membership,
             queues,
             metadata,
@@ -191,6 +194,7 @@ impl Machine {
             Resident {
                 head,
                 membership,
+                history,
                 cursor,
                 leases,
                 metadata,
@@ -205,9 +209,14 @@ impl Machine {
         );
         let readable = (Arc::clone(self.metadata.metadata()), Arc::clone(&self.auth));
         self.shared = Arc::new(Shared::new(
-            storage, &head, cursor, leases, readable, tenants, key_counts,
+            storage,
+            (&head, history),
+            cursor,
+            leases,
+            readable,
+            tenants,
+            key_counts,
         ));
-        self.history_bytes = HistoryBytes::new(head.revision, self.shared.history_bytes());
         (self.head, self.membership) = (head, membership);
         self.queues = Queues::new(Arc::clone(&self.shared.queue_heads), self.long_work);
         self.published.store(Arc::clone(&self.shared));
@@ -342,7 +351,7 @@ impl Machine {
                 .store(Arc::clone(self.metadata.metadata()));
             self.shared.auth.store(Arc::clone(&self.auth));
         }
-        self.shared.publish(&self.head, self.history_bytes.get());
+        self.shared.publish(&self.head);
     }
 
     /// A skipped or repeated entry would silently make this member differ from the others.
@@ -400,6 +409,7 @@ impl Machine {
         frozen.freeze(FlushMetadata {
             head: self.head,
             membership: self.membership.clone(),
+            history: self.shared.history.lock().encode(),
             leases: self.shared.leases.write().take_unflushed(),
             metadata: self.metadata.take_unflushed(),
             tenants: self.shared.tenants.write().take_unflushed(),

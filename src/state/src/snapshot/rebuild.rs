@@ -13,6 +13,7 @@ use model::{
 };
 
 use crate::format::{self, Head, LeaseRecord, Position};
+use crate::history_bytes::{HistoryBytes, version_bytes};
 use crate::metadata::auth::{Role, User};
 use crate::metadata::auth_record::{self, ROLES, STORE, USERS};
 use crate::read::key_counts;
@@ -28,6 +29,7 @@ pub struct Rebuild {
     leases: BTreeSet<LeaseId>,
     revision: Revision,
     compact_revision: Revision,
+    history: HistoryBytes,
     last: Position,
 }
 
@@ -41,6 +43,7 @@ impl Rebuild {
             leases: BTreeSet::new(),
             revision: Revision::FIRST.max(compact_revision),
             compact_revision,
+            history: HistoryBytes::default(),
             last: Position::default(),
         }
     }
@@ -140,6 +143,7 @@ impl Rebuild {
         let key = &event.kv.key;
         let before = self.newest.remove(key);
         if let Some(before) = before.filter(|before| before.mod_revision < revision) {
+            self.history.add(revision, version_bytes(&before));
             self.records.insert(
                 format::history_key(key, revision),
                 format::version_record(&before),
@@ -181,11 +185,12 @@ impl Rebuild {
             leases,
             revision,
             compact_revision,
+            history,
             last: _,
         } = self;
         let mut live_bytes = 0;
         for (key, kv) in &newest {
-            live_bytes += (key.len() + kv.value.len()) as u64;
+            live_bytes += version_bytes(kv);
             if leases.contains(&kv.lease) {
                 records.insert(
                     format::attachment_key(kv.lease, key),
@@ -195,6 +200,7 @@ impl Rebuild {
             records.insert(format::current_key(key), format::version_record(kv));
         }
         records.extend(key_counts::records(newest.values()));
+        records.insert(format::HISTORY_BYTES_KEY, history.encode());
         let head = Head {
             cluster_version: ClusterVersion::default(),
             applied: Some(applied),

@@ -1,5 +1,5 @@
 //! The part of a store that is always in memory: head, membership, cleanup cursor, leases,
-//! metadata, and namespaces with quotas.
+//! metadata, namespaces with quotas, and the size of the history.
 //!
 //! It is loaded record by record, in the order of the store, when a store is opened or arrives in
 //! chunks.
@@ -11,6 +11,7 @@ use model::{ClusterVersion, Revision};
 
 use crate::Fault;
 use crate::format::{self, Cursor, Head};
+use crate::history_bytes::HistoryBytes;
 use crate::metadata::Metadata;
 use crate::metadata::lease::LeaseTable;
 use crate::metadata::tenants::Tenants;
@@ -22,6 +23,7 @@ use crate::storage::{Storage, View};
 pub(crate) struct Resident {
     pub(crate) head: Head,
     pub(crate) membership: Bytes,
+    pub(crate) history: HistoryBytes,
     pub(crate) cursor: Cursor,
     pub(crate) leases: LeaseTable,
     pub(crate) metadata: Metadata,
@@ -61,6 +63,7 @@ impl Resident {
         Ok(Self {
             head,
             membership: Bytes::new(),
+            history: HistoryBytes::default(),
             cursor: Cursor::default(),
             leases: LeaseTable::default(),
             metadata: Metadata::default(),
@@ -89,6 +92,7 @@ pub(crate) struct ResidentLoader {
     is_marked: bool,
     head: Option<Head>,
     membership: Bytes,
+    history: HistoryBytes,
     cursor: Cursor,
     leases: LeaseTable,
     metadata: Metadata,
@@ -107,6 +111,8 @@ impl ResidentLoader {
             self.head = Some(Head::decode(record)?);
         } else if *key == format::MEMBERSHIP_KEY {
             self.membership = Bytes::copy_from_slice(record);
+        } else if *key == format::HISTORY_BYTES_KEY {
+            self.history = HistoryBytes::decode(record)?;
         } else if *key == format::CURSOR_KEY {
             self.cursor = Cursor::decode(record)?;
         } else if format::is_metadata(key) {
@@ -127,6 +133,7 @@ impl ResidentLoader {
             is_marked: _,
             head,
             membership,
+            mut history,
             cursor,
             leases,
             metadata,
@@ -134,9 +141,12 @@ impl ResidentLoader {
             key_counts,
         } = self;
         let head = head.ok_or(Fault::Damaged("no head"))?;
+        // A restore can raise the compact revision in the head alone.
+        history.compact(head.compact_revision);
         Ok(Resident {
             head,
             membership,
+            history,
             cursor,
             leases,
             metadata,

@@ -63,6 +63,12 @@ const OPEN_FILES_MAX: usize = 256;
 /// for the size of a response would count that memory.
 const COPIED_BYTES_MAX: usize = 1024 * 1024;
 
+/// Approximate size of a record in a table, without the user's key and value.
+const RECORD_BYTES: u64 = 32;
+
+/// Unused space of a partition in bytes that is never worth a merge.
+const UNUSED_BYTES_MIN: u64 = 256 * 1024;
+
 /// fjall's minimum. The journal is never used.
 const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -76,6 +82,8 @@ pub(crate) struct FjallStorage {
     newest: ArcSwap<FjallView>,
     /// Held while an ingestion finishes, and while `newest` is replaced.
     renewal: Mutex<()>,
+    /// Progress of ingestions.
+    activity: disk::Activity,
     /// Dropped last, after all fields that use it.
     directory: Arc<Directory>,
 }
@@ -139,6 +147,7 @@ impl FjallStorage {
             put_off: Mutex::default(),
             newest,
             renewal: Mutex::default(),
+            activity: disk::Activity::default(),
             directory,
         })
     }
@@ -285,7 +294,7 @@ impl Storage for FjallStorage {
         fjall_internals::drop_tables(partition, start..end)
             .map_err(|error| self.directory.failed(error))?;
         deleted().into_iter().for_each(disk::file);
-        Ok(())
+        self.release_old_tables(partition)
     }
 
     /// Merges all tables of each partition, one partition after the other, except one without
@@ -298,6 +307,23 @@ impl Storage for FjallStorage {
         self.merge(0)
     }
 
+    /// Merges if a third of the space is unused. So a merge writes at most two bytes for each byte
+    /// that it frees.
+    fn shrink(&self, number: usize, data_bytes: u64) -> Result<bool, Fault> {
+        let partition = &self.partitions[number];
+        // Each tombstone hides another record.
+        let dead_records = 2 * fjall_internals::tombstones(partition);
+        let records = (partition.approximate_len() as u64).saturating_sub(dead_records);
+        let needed = data_bytes.saturating_add(records * RECORD_BYTES);
+        let unused = partition.disk_space().saturating_sub(needed);
+        let is_due = unused > UNUSED_BYTES_MIN.max(needed / 2);
+        self.release_old_tables(partition)?;
+        if is_due {
+            self.merge(number)?;
+        }
+        Ok(is_due)
+    }
+
     fn tombstones(&self) -> u64 {
         fjall_internals::tombstones(&self.partitions[0])
     }
@@ -308,6 +334,10 @@ impl Storage for FjallStorage {
 
     fn has_capacity(&self, bytes: u64) -> bool {
         disk::has_free_space(self.directory.path(), bytes)
+    }
+
+    fn ingestion_step(&self) -> disk::Step {
+        self.activity.step()
     }
 
     fn has_failed(&self) -> bool {
@@ -335,15 +365,25 @@ impl FjallStorage {
         drop((renewal, old));
     }
 
+    /// Deletes the merged and the dropped tables of a partition, as soon as no read uses them.
+    fn release_old_tables(&self, partition: &Keyspace) -> Result<(), Fault> {
+        fjall_internals::forget_old_tables(partition)
+            .map_err(|error| self.directory.failed(error))?;
+        self.renew_view(self.renewal.lock());
+        Ok(())
+    }
+
     /// Merges all tables of a partition, if there is free space.
     fn merge(&self, number: usize) -> Result<(), Fault> {
         let partition = &self.partitions[number];
         let compactions = &self.compactions[number];
         if self.has_capacity(partition.disk_space() + MERGE_CAPACITY_BYTES) {
+            let mut deleted = deleted_tables(partition);
             compactions
                 .run(|| fjall_internals::merge_all(&self.database, partition))
                 .map_err(|error| self.directory.failed(error))?;
-            self.renew_view(self.renewal.lock());
+            deleted().into_iter().for_each(disk::file);
+            self.release_old_tables(partition)?;
         }
         let put_off = self.put_off.lock()[number].take();
         match put_off {
@@ -353,10 +393,12 @@ impl FjallStorage {
     }
 
     fn write(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), fjall::Error> {
+        let work = self.activity.begin(0);
         let mut ingestions = PARTITION_STARTS.map(|_| None);
         let before = self.newest.load_full();
         let is_stored = |key: &[u8]| Ok::<_, fjall::Error>(before.tables[0].get(key)?.is_some());
         large_values::separate(group, is_stored, |(key, value)| {
+            work.advance();
             assert!(
                 key.len() <= STORED_KEY_BYTES_MAX,
                 "a key of {} bytes",
@@ -383,7 +425,10 @@ impl FjallStorage {
             .into_iter()
             .rev()
             .flatten()
-            .try_for_each(|(ingestion, _)| ingestion.finish());
+            .try_for_each(|(ingestion, _)| {
+                work.advance();
+                ingestion.finish()
+            });
         self.renew_view(renewal);
         finished
     }

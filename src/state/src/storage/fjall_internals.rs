@@ -105,6 +105,15 @@ pub(super) fn merge_all(database: &Database, keyspace: &Keyspace) -> lsm_tree::R
     keyspace.tree.major_compact(TABLE_BYTES, watermark)
 }
 
+/// Drops fjall's own handles of merged and dropped tables. It keeps them for snapshots, and the
+/// store opens none.
+///
+/// Without this call, their files stay until a later merge, which an idle store never has.
+pub(super) fn forget_old_tables(keyspace: &Keyspace) -> lsm_tree::Result<()> {
+    let mut versions = keyspace.tree.get_version_history_lock();
+    versions.maintenance(keyspace.path(), SeqNo::MAX)
+}
+
 /// Number of deleted keys in the tables of a keyspace. After a restart, it shows whether
 /// [`merge_all`] is due.
 pub(super) fn tombstones(keyspace: &Keyspace) -> u64 {
@@ -268,6 +277,8 @@ mod tests {
             assert!(tables.len() <= 3, "{tables:?}");
             assert!(tables.into_iter().max() > newest);
         }
+        forget_old_tables(&store.keyspace).unwrap();
+        assert_eq!(store.table_numbers().len(), 1);
     }
 
     #[test]

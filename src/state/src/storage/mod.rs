@@ -86,6 +86,17 @@ pub trait Storage: Send + Sync {
         Ok(())
     }
 
+    /// Frees unused disk space of a partition. Rewrites the partition if it takes much more space
+    /// than `data_bytes` of keys and values need. Returns whether a rewrite was due.
+    ///
+    /// # Errors
+    ///
+    /// The storage failed while it merged its tables, so the space may not be freed. Report the
+    /// fault.
+    fn shrink(&self, _partition: usize, _data_bytes: u64) -> Result<bool, Fault> {
+        Ok(false)
+    }
+
     /// Number of deleted keys that scans of the first partition still have to pass.
     fn tombstones(&self) -> u64 {
         0
@@ -98,6 +109,11 @@ pub trait Storage: Send + Sync {
     /// fail.
     fn has_capacity(&self, _bytes: u64) -> bool {
         true
+    }
+
+    /// Progress of [`Self::ingest`]. A step does not grow with the size of the group.
+    fn ingestion_step(&self) -> disk::Step {
+        disk::Step::default()
     }
 
     /// Whether a read has failed since the store was opened: a part is damaged, or was temporarily

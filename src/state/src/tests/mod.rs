@@ -25,4 +25,5 @@ mod rules_kv;
 mod rules_lease;
 mod rules_quota;
 mod rules_txn;
+mod space;
 mod storages;

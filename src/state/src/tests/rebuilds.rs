@@ -57,6 +57,10 @@ fn to_clients_it_is_the_same() {
         harness.reader().size().in_use,
         origin.reader().size().in_use
     );
+    assert_eq!(
+        harness.reader().history_bytes(),
+        origin.reader().history_bytes()
+    );
     assert_eq!(harness.keys_of(LeaseId::new(1)), ["leased"]);
     assert_eq!(harness.keys_of(LeaseId::new(2)), ["moved"]);
     assert!(origin.stored(0x30) > 10);

@@ -1,0 +1,102 @@
+//! Automatic compaction: by size without a flag, and by age across leader changes.
+
+use std::path::Path;
+
+use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::kv_client::KvClient;
+use tonic::Code;
+
+use super::http::exchange;
+use super::members::Cluster;
+use super::program::Program;
+
+const COMPACT_REVISION: &str = "etcd_debugging_mvcc_compact_revision";
+const TOTAL_SIZE: &str = "etcd_mvcc_db_total_size_in_bytes";
+const HISTORY: &str = "quorate_store_history_bytes";
+
+/// A quota for ten versions of [`VERSION_BYTES`].
+const QUOTA: &str = "--quota-backend-bytes=1000000";
+const VERSION_BYTES: usize = 100_000;
+
+/// Writes a version of a key through the first member. Fails if the member refuses it.
+async fn put(cluster: &Cluster, key: &str) {
+    let request = PutRequest {
+        key: key.to_owned().into(),
+        value: vec![b'v'; VERSION_BYTES - key.len()].into(),
+        ..PutRequest::default()
+    };
+    let mut kv = KvClient::new(cluster.channel(0));
+    let attempt = async || match kv.put(request.clone()).await {
+        Err(status) if status.code() == Code::ResourceExhausted => panic!("{status}"),
+        response => response.ok(),
+    };
+    cluster.until("a put", attempt).await;
+}
+
+/// Returns a metric of the first member.
+async fn metric(cluster: &Cluster, name: &str) -> usize {
+    let url = &cluster.members[0].client_url;
+    let read = async || {
+        let page = exchange(url, "GET", "/metrics", "", "").await.ok()?;
+        let value = page.lines().find_map(|line| line.strip_prefix(name))?;
+        value.trim().parse().ok()
+    };
+    cluster.until(name, read).await
+}
+
+/// Returns the size of all files below a path; none if the member has deleted one meanwhile.
+fn file_bytes(path: &Path) -> Option<u64> {
+    if !path.is_dir() {
+        return Some(path.metadata().ok()?.len());
+    }
+    let entries = path.read_dir().ok()?;
+    entries.map(|entry| file_bytes(&entry.ok()?.path())).sum()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_flag_history_is_compacted_and_refuses_no_write() {
+    if Program::chosen() == Program::Etcd {
+        return; // etcd compacts only with a flag.
+    }
+    let cluster = Cluster::start(1, 0, &[QUOTA]).await;
+    for _ in 0..100 {
+        put(&cluster, "key").await;
+    }
+    let compacted = async || {
+        let history = metric(&cluster, HISTORY).await;
+        (history <= 1_000_000).then_some(history)
+    };
+    assert!(cluster.until("a compaction", compacted).await >= 500_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_compaction_frees_disk_space_and_memory_without_further_writes() {
+    if Program::chosen() == Program::Etcd {
+        return; // etcd needs a defragmentation.
+    }
+    let cluster = Cluster::start(1, 0, &[]).await;
+    let store = cluster.members[0].data.join("state");
+    for _ in 0..145 {
+        put(&cluster, "key").await;
+    }
+    let flushed = async || file_bytes(&store).filter(|bytes| *bytes > 10_000_000);
+    cluster.until("flushes", flushed).await;
+    let url = &cluster.members[0].client_url;
+    exchange(url, "POST", "/v3/kv/compaction", "", r#"{"revision":146}"#)
+        .await
+        .unwrap();
+    let freed = async || file_bytes(&store).filter(|bytes| *bytes < 2_000_000);
+    cluster.until("smaller files", freed).await;
+    let emptied = async || (metric(&cluster, TOTAL_SIZE).await < 2_000_000).then_some(());
+    cluster.until("an empty memtable", emptied).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_compact_although_none_lasts_for_the_retention() {
+    let cluster = Cluster::start(3, 0, &["--auto-compaction-retention=5s"]).await;
+    let compacted = async || {
+        cluster.hand_over((cluster.leader().await + 1) % 3).await;
+        (metric(&cluster, COMPACT_REVISION).await > 0).then_some(())
+    };
+    cluster.until("a compaction", compacted).await;
+}

@@ -1,0 +1,140 @@
+#!/usr/bin/env python3
+"""Writes ten times the quota to three members, with rolling restarts. Needs Linux.
+
+Fails if a request is refused, or if disk space, memory or open files keep growing.
+"""
+
+import argparse
+import contextlib
+import re
+import statistics
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter, namedtuple
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from pathlib import Path
+
+import plot
+from members import MIB, three_members
+from traffic import Client
+
+CLIENTS = 8
+QUOTAS_WRITTEN = 10
+SECONDS_MAX = 30 * 60
+
+# Progress at which all members restart, one after the other. Later restarts would hide a leak.
+RESTARTS = (0.1, 0.2, 0.3)
+
+# The verdict compares the means of these two parts of the run. A resource that grows in proportion
+# to the writes rises by 55 % between them.
+MIDDLE = (0.4, 0.7)
+END = (0.7, 1.0)
+
+# A resource may rise by this share, or by its noise. That of the disk is one segment of the log.
+GROWTH_MAX = 0.15
+NOISE = {"disk, MiB": 64, "memory, MiB": 8, "open files": 5}
+
+# `progress` goes from 0 to 1. `members` has the resources of each member.
+Sample = namedtuple("Sample", "progress members")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="path of quorate")
+    parser.add_argument("--quota-mib", type=int, default=64, help="default: 64, at least 8")
+    parser.add_argument("--output", type=Path, default="target/soak", help="for plot and logs")
+    options = parser.parse_args()
+    options.output.mkdir(parents=True, exist_ok=True)
+    quota = options.quota_mib * MIB
+    samples = []
+    with contextlib.ExitStack() as cleanup:
+        data = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=options.output)))
+        members = three_members(options.program.resolve(), quota, data, options.output)
+        cleanup.callback(write_plot, samples, options)
+        for member in members:
+            member.start()
+            cleanup.callback(member.kill)
+        cleanup.callback(print_warnings, members)
+        for member in members:
+            member.wait_until_ready()
+        run_clients(members, QUOTAS_WRITTEN * quota, samples)
+    growing = [resource for resource in NOISE if grows(samples, resource)]
+    if growing:
+        raise RuntimeError(f"still growing: {'; '.join(growing)}")
+    print("PASSED: no request was refused, and disk space, memory and open files are stable")
+
+
+def run_clients(members, total_bytes, samples):
+    """Runs the traffic and the restarts, and appends a sample each second."""
+    ports = [member.port for member in members]
+    clients = [Client(number, ports) for number in range(CLIENTS)]
+    restarts = [(progress, member) for progress in RESTARTS for member in members]
+    stop = threading.Event()
+    started = time.monotonic()
+    progress = 0
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        runs = [pool.submit(client.run, stop) for client in clients]
+        try:
+            while progress < 1 and not wait(runs, 1, FIRST_EXCEPTION).done:
+                progress = min(1, sum(client.written_bytes for client in clients) / total_bytes)
+                samples.append(Sample(progress, [member.measure() for member in members]))
+                if time.monotonic() - started > SECONDS_MAX:
+                    raise RuntimeError(f"only {progress:.0%} written after {SECONDS_MAX} s")
+                if restarts and progress >= restarts[0][0]:
+                    _, member = restarts.pop(0)
+                    print(f"{progress:.0%} written, restarting {member.name}", flush=True)
+                    member.restart()
+        finally:
+            stop.set()
+    for run in runs:
+        run.result()
+    requests = sum(client.requests for client in clients)
+    retries = sum(client.retries for client in clients)
+    print(f"{requests} writes with {retries} retries in {time.monotonic() - started:.0f} s")
+
+
+def grows(samples, resource):
+    """Prints the means of each member, and returns whether any has risen too much."""
+    pairs = list(zip(means(samples, resource, MIDDLE), means(samples, resource, END)))
+    print(f"{resource}:", ", ".join(f"{middle:.0f} -> {end:.0f}" for middle, end in pairs))
+    return any(end - middle > max(middle * GROWTH_MAX, NOISE[resource]) for middle, end in pairs)
+
+
+def means(samples, resource, part):
+    start, end = part
+    within = [sample.members for sample in samples if start < sample.progress <= end]
+    if not within:
+        raise RuntimeError("too few samples; use a larger quota")
+    return [statistics.mean(values[resource] for values in member) for member in zip(*within)]
+
+
+def print_warnings(members):
+    """Counts the warnings and errors of all members by their text, without fields and numbers."""
+    counts = Counter()
+    for member in members:
+        for line in re.findall(r"\b(?:WARN|ERROR) .*", member.log.read_text()):
+            text = re.sub(r" \w+=.*", "", line)
+            counts[re.sub(r"\d+", "N", text)] += 1
+    for text, count in counts.most_common():
+        print(f"{count:6} {text}")
+
+
+def write_plot(samples, options):
+    if not samples:
+        return
+    caption = (
+        f"From 0 to {QUOTAS_WRITTEN * options.quota_mib} MiB written, with a quota of "
+        f"{options.quota_mib} MiB. One line for each member. Dashed: rolling restarts."
+    )
+    path = options.output / "soak.svg"
+    path.write_text(plot.svg(samples, RESTARTS, caption))
+    print(f"plot: {path}")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except RuntimeError as error:
+        sys.exit(f"FAILED: {error}")
