@@ -4,8 +4,10 @@
 mod prerequisites;
 mod server;
 mod small_disk;
+mod stalled_disk;
 
 mod cluster;
+mod diagnostics;
 mod differential;
 mod documents;
 mod egress_proxy;
@@ -22,4 +24,5 @@ mod moving_in;
 mod restore;
 mod schema_checks;
 mod settings;
+mod stalls;
 mod start;

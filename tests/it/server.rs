@@ -147,6 +147,16 @@ impl Server {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits until the member's log contains a text.
+    pub(crate) async fn logged(&self, text: &str) {
+        let poller = testkit::Poller::start();
+        while !self.output().contains(text) {
+            poller
+                .wait(&format!("no {text:?} in {}", self.output()))
+                .await;
+        }
+    }
+
     /// Returns a connection to the member.
     pub(crate) async fn channel(&self) -> Channel {
         let endpoint = Endpoint::from_shared(self.url.clone()).expect("a valid address");

@@ -47,8 +47,8 @@ fn the_log_level_follows_the_file_at_a_hang_up() {
     );
 }
 
-#[test]
-fn what_is_no_setting_is_refused_and_what_has_no_effect_is_reported() {
+#[tokio::test]
+async fn what_is_no_setting_is_refused_and_what_has_no_effect_is_reported() {
     let (folder, data) = fresh();
     let file = folder.path().join("quorate.yaml");
     for (text, reason) in [
@@ -101,11 +101,7 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_reported() {
         "--max-wals has no effect",
         "no-such-setting has no effect",
     ] {
-        assert!(
-            server.output().contains(warning),
-            "{warning}: {}",
-            server.output()
-        );
+        server.logged(warning).await;
     }
     let put = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["put", "k", "v", "--endpoints", &socket])

@@ -804,6 +804,9 @@ pub struct KeysHash {
     /// if this revision is equal.
     #[prost(int64, tag = "2")]
     pub compact_revision: i64,
+    /// CRC-32C of the keys that exist at the revision. It does not depend on compactions.
+    #[prost(fixed32, tag = "3")]
+    pub live_crc32c: u32,
 }
 /// The member has no checksum for the revision.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -814,9 +817,9 @@ pub struct ReportRequest {
     /// Sender and receiver.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// Whether the response includes the traffic.
-    #[prost(bool, tag = "2")]
-    pub with_traffic: bool,
+    /// Content of the response.
+    #[prost(enumeration = "ReportScope", tag = "2")]
+    pub scope: i32,
 }
 /// Condition of a member.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -846,6 +849,31 @@ pub struct ReportResponse {
     /// The traffic, oldest step first. Empty unless the request includes it.
     #[prost(message, repeated, tag = "8")]
     pub traffic: ::prost::alloc::vec::Vec<TrafficStep>,
+    /// The member's revisions after some recent log entries, oldest first.
+    #[prost(message, repeated, tag = "9")]
+    pub revisions: ::prost::alloc::vec::Vec<RevisionSample>,
+    /// The member's wall clock, in milliseconds since 1970.
+    #[prost(uint64, tag = "10")]
+    pub wall_clock_ms: u64,
+    /// Milliseconds by which that clock is ahead of the median clock of the voters.
+    #[prost(sint64, tag = "11")]
+    pub clock_offset_ms: i64,
+    /// Quorate's version, such as 0.1.0.
+    #[prost(string, tag = "12")]
+    pub version: ::prost::alloc::string::String,
+    /// The work that makes no progress on this member, for operators. Absent: nothing is stalled.
+    #[prost(string, optional, tag = "13")]
+    pub stall: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Revision of a member's store after a log entry. It must be equal on all members.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevisionSample {
+    /// Index of the entry.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The revision.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
 }
 /// Free space of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -912,30 +940,39 @@ pub struct ProbeResponse {
     /// The entry with that membership. A later entry has a newer membership. Absent: none.
     #[prost(message, optional, tag = "6")]
     pub membership_log_id: ::core::option::Option<LogId>,
-    /// Former clusters that the member's cluster has replaced.
-    #[prost(message, repeated, tag = "7")]
-    pub succeeded: ::prost::alloc::vec::Vec<Succession>,
+    /// Former clusters that the member's cluster has replaced, each encoded as in the log.
+    #[prost(bytes = "bytes", repeated, tag = "7")]
+    pub succeeded: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The member's --initial-cluster-token, while it waits for a cluster. Members with different
     /// tokens do not form a cluster together.
     #[prost(string, tag = "8")]
     pub token: ::prost::alloc::string::String,
+    /// Random id of the member's restored data directory, until it belongs to a new cluster. Meanwhile
+    /// `cluster_id` is the id of the restore. 0: the member is not in this phase.
+    #[prost(uint64, tag = "9")]
+    pub restored_directory: u64,
+    /// The restored directory whose member may found the new cluster. 0: none yet.
+    #[prost(uint64, tag = "10")]
+    pub founder: u64,
+    /// Last entry of the member's log, while it prepares to continue alone. Absent: it does not.
+    #[prost(message, optional, tag = "11")]
+    pub forces_from: ::core::option::Option<LogId>,
+    /// Recent waits of the member's storage. Absent: the member must not become the leader now.
+    #[prost(message, optional, tag = "12")]
+    pub storage_waits: ::core::option::Option<StorageWaits>,
 }
-/// A former cluster that lost its majority. One of its members left it and continued alone as a new
-/// cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Succession {
-    /// Id of the former cluster.
+/// The longest recent times without progress in a member's storage, in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StorageWaits {
+    /// Wait for a sync of the log.
     #[prost(uint64, tag = "1")]
-    pub cluster_id: u64,
-    /// Last entry of the former cluster that the new one took over.
-    #[prost(message, optional, tag = "2")]
-    pub last_log_id: ::core::option::Option<LogId>,
-    /// Name of the member that continued.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// Time of the change, in milliseconds since 1970.
-    #[prost(uint64, tag = "4")]
-    pub time_ms: u64,
+    pub log_ms: u64,
+    /// Wait for a write to the store.
+    #[prost(uint64, tag = "2")]
+    pub store_ms: u64,
+    /// Wait for the next applied entry.
+    #[prost(uint64, tag = "3")]
+    pub apply_ms: u64,
 }
 /// A piece of a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1123,6 +1160,39 @@ impl VotingRole {
             "VOTING_ROLE_SPARE" => Some(Self::Spare),
             "VOTING_ROLE_LEARNER" => Some(Self::Learner),
             "VOTING_ROLE_VOTER" => Some(Self::Voter),
+            _ => None,
+        }
+    }
+}
+/// Content of a report. Each scope includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReportScope {
+    /// Only data from memory, so that a stalled disk cannot delay the response.
+    Brief = 0,
+    /// Also the sizes of store and disk.
+    Sizes = 1,
+    /// Also the traffic.
+    Traffic = 2,
+}
+impl ReportScope {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Brief => "REPORT_SCOPE_BRIEF",
+            Self::Sizes => "REPORT_SCOPE_SIZES",
+            Self::Traffic => "REPORT_SCOPE_TRAFFIC",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REPORT_SCOPE_BRIEF" => Some(Self::Brief),
+            "REPORT_SCOPE_SIZES" => Some(Self::Sizes),
+            "REPORT_SCOPE_TRAFFIC" => Some(Self::Traffic),
             _ => None,
         }
     }
@@ -1408,8 +1478,8 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("quoratepb.Peer", "HashKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a member for its condition and its recent client traffic. The numbers are for operators.
-        /// No member makes decisions by them.
+        /// Asks a member for its clock and its recent revisions, which the caller compares with its own.
+        /// For operators, the response can also have the member's condition and its client traffic.
         pub async fn report(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportRequest>,
@@ -1612,8 +1682,8 @@ pub mod peer_server {
             tonic::Response<super::HashKeysResponse>,
             tonic::Status,
         >;
-        /// Asks a member for its condition and its recent client traffic. The numbers are for operators.
-        /// No member makes decisions by them.
+        /// Asks a member for its clock and its recent revisions, which the caller compares with its own.
+        /// For operators, the response can also have the member's condition and its client traffic.
         async fn report(
             &self,
             request: tonic::Request<super::ReportRequest>,

@@ -55,6 +55,7 @@ pub use conversions::convert;
 pub use draining::{Draining, end_of};
 pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests};
 pub use options::{Options, SecretKey};
+pub use prometheus_client::metrics::counter::Counter;
 pub use served_apis::ServedApis;
 pub use server::{Port, RestRoutes, Server};
 pub use signing_keys::{ALGORITHM as FENCING_ALGORITHM, FencingKeyError, FencingKeys, PublicKey};

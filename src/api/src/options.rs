@@ -4,6 +4,8 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
+
 use crate::access::Names;
 use crate::audit::Audit;
 use crate::auth::AccessTokens;
@@ -56,8 +58,12 @@ pub struct Options {
     pub config_secret_key: Option<SecretKey>,
     /// The keys that sign fencing tokens. `None`: this member signs none.
     pub fencing_keys: Option<FencingKeys>,
+    /// The certificate files whose expiry the metrics show.
+    pub certificates: Vec<tls::Expiry>,
     /// The audit log.
     pub audit: Option<Audit>,
+    /// Number of lines that the process's log has dropped, for the metrics page.
+    pub lost_log_lines: Counter,
     /// The traces of requests.
     pub traces: Option<Traces>,
     /// The program that checks JSON schemas in a child process. With `None`, each request that
@@ -108,7 +114,9 @@ impl Default for Options {
             access_tokens: None,
             config_secret_key: None,
             fencing_keys: None,
+            certificates: Vec::new(),
             audit: None,
+            lost_log_lines: Counter::default(),
             traces: None,
             schema_program: None,
         }

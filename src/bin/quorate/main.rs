@@ -6,6 +6,7 @@ mod command_line;
 mod config;
 mod config_sources;
 mod invocation;
+mod log_queue;
 mod process_setup;
 mod runtime;
 mod snapshot_command;
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
         Err(error) => match error.downcast::<clap::Error>() {
             Ok(error) => error.exit(),
             Err(error) => {
-                eprintln!("quorate: {}", error_chain(&error));
+                log_queue::print_last_line(&format!("quorate: {}", error_chain(&error)));
                 // As in etcd, a removed member exits with success, so that service managers do not
                 // start it again. They restart a member that failed.
                 let is_permanent = error
@@ -97,16 +98,23 @@ fn parse() -> Result<(Cli, Vec<String>)> {
 }
 
 fn serve(settings: &Settings, warnings: Vec<String>) -> Result<()> {
-    let level = telemetry::start(
+    let (level, log) = telemetry::start(
         &settings.log_level,
         settings.log_format,
         &settings.log_outputs,
     )?;
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        name = settings.node.name,
+        "starting Quorate"
+    );
     for warning in warnings.iter().chain(&settings.warnings) {
         tracing::warn!("{warning}");
     }
     process_setup::raise_open_files();
-    runtime::serve(settings, || reload(&level))
+    let served = runtime::serve(settings, log.lost(), || reload(&level));
+    log.drain();
+    served
 }
 
 /// Reads the settings again, and applies the log level, which is the only one that can change while

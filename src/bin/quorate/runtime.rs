@@ -3,14 +3,14 @@
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use api::{Audit, AuditScope, AuditTarget, Port, Traces};
+use api::{Audit, AuditScope, AuditTarget, Counter, Port, Traces};
 use net::socket::{Socket, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
-use tls::Acceptor;
+use tls::{Acceptor, Expiry};
 use tokio::net::{TcpSocket, UnixListener};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch as latest;
@@ -44,7 +44,7 @@ const STOP_MAX: Duration = Duration::from_millis(4500);
 /// # Errors
 ///
 /// The reason why the member cannot start, or has stopped.
-pub(crate) fn serve(settings: &Settings, reload: impl Fn()) -> Result<()> {
+pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os(WORKERS).is_none() {
         runtime.worker_threads(workers());
@@ -55,7 +55,7 @@ pub(crate) fn serve(settings: &Settings, reload: impl Fn()) -> Result<()> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(run(settings, reload));
+    let result = runtime.block_on(run(settings, lost_log_lines, reload));
     runtime.shutdown_timeout(Duration::from_millis(100));
     result
 }
@@ -67,7 +67,7 @@ fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }
 
-async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
+async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
     let mut signals = Signals::catch()?;
     let (bound, urls): (Vec<_>, Vec<_>) = bind(settings)?.into_iter().unzip();
     let audit = settings.audit.clone().map(open_audit).transpose()?;
@@ -82,14 +82,19 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
         audit.iter().for_each(Audit::reopen);
     };
     let tls = settings.client_tls.clone().map(Acceptor::new).transpose()?;
+    if let Some(certificate) = &settings.cluster_certificate {
+        certificate.issue().context("--cluster-secret-file")?;
+    }
+    let certificates = settings.certificate_expiries()?;
+    warn_if_expired(&certificates).await;
     let (stop, stopping) = latest::channel(false);
     let Some(mut node) = start(settings, &mut signals, &reload).await? else {
         return Ok(());
     };
-    let sockets = bound
-        .into_iter()
-        .map(Bound::listen)
-        .collect::<Result<Vec<_>>>()?;
+    let sockets: Vec<_> = match bound.into_iter().map(Bound::listen).collect() {
+        Ok(sockets) => sockets,
+        Err(error) => return stop_unserved(node, STOP_MAX).await.and(Err(error)),
+    };
     let is_ready = tokio::select! {
         // Clients that connect in this time wait. If there is no quorum after it, the member serves
         // the requests that need none.
@@ -106,7 +111,9 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
     }
     let options = api::Options {
         audit: audit.clone(),
+        lost_log_lines,
         traces: traces.clone(),
+        certificates,
         ..settings.api.clone()
     };
     let server = api::Server::new(node.handle(), options, rest::router);
@@ -153,20 +160,33 @@ async fn run(settings: &Settings, reload: impl Fn()) -> Result<()> {
     };
     notify_systemd(&[NotifyState::Stopping]);
     let _ = stop.send(true);
+    if ended.as_ref().is_err_and(node::Failure::is_disk_stall) {
+        // A stop would wait for the disk. So can a drop, which joins the log's thread.
+        std::mem::forget(node);
+        return Ok(ended?);
+    }
     let drained = tokio::time::timeout(STOP_MAX, async {
         while serving.join_next().await.is_some() {}
         audit.iter().for_each(Audit::close);
-        let stopped = node.stop().await;
+        let stopped = stop_in_task(node).await;
         traces.iter().for_each(Traces::close);
         stopped
     });
     match drained.await {
-        Ok(stopped) => ended
-            .map_err(anyhow::Error::from)
-            .and(stopped.map_err(anyhow::Error::from)),
+        Ok(stopped) => ended.map_err(anyhow::Error::from).and(stopped),
         Err(_) => ended
             .map_err(anyhow::Error::from)
             .context("the member did not stop in time"),
+    }
+}
+
+async fn warn_if_expired(certificates: &[Expiry]) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    for certificate in certificates {
+        if certificate.not_after().await < now.cast_signed() {
+            let file = certificate.path().display();
+            tracing::warn!(%file, "a certificate has expired: replace the file");
+        }
     }
 }
 
@@ -184,9 +204,6 @@ async fn start(
     signals: &mut Signals,
     reload: impl Fn(),
 ) -> Result<Option<Node>> {
-    if let Some(certificate) = &settings.cluster_certificate {
-        certificate.issue().context("--cluster-secret-file")?;
-    }
     let mut starting = std::pin::pin!(Node::start(settings.node.clone()));
     let name = tokio::select! {
         node = &mut starting => return Ok(Some(node?)),
@@ -204,8 +221,8 @@ async fn start(
 /// Stops a member that does not serve clients yet. The time may be too short to write its replayed
 /// state to disk.
 async fn stop_unserved(node: Node, within: Duration) -> Result<()> {
-    match tokio::time::timeout(within, node.stop()).await {
-        Ok(stopped) => Ok(stopped?),
+    match tokio::time::timeout(within, stop_in_task(node)).await {
+        Ok(stopped) => stopped,
         // Nothing is lost: as after a crash, the next start reads the data from disk.
         Err(_) => {
             tracing::warn!(
@@ -214,6 +231,12 @@ async fn stop_unserved(node: Node, within: Duration) -> Result<()> {
             Ok(())
         }
     }
+}
+
+/// Stops the member in a task. A caller that gives up then does not drop the member, which would
+/// wait for a stalled disk.
+async fn stop_in_task(node: Node) -> Result<()> {
+    Ok(tokio::spawn(node.stop()).await??)
 }
 
 /// A bound socket. Until the member has a cluster, a TCP socket does not listen, so clients are

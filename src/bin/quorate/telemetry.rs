@@ -10,17 +10,18 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{Format, Json, JsonFields, Writer};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, MakeWriter};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent};
 use tracing_subscriber::registry::LookupSpan;
 
 use crate::config::LogFormat;
+use crate::log_queue::LogQueue;
 
 /// Filter for libraries whose log lines help only their own developers. openraft logs a warning for
 /// each call that a member does not respond to. It logs an error if two members change the
 /// membership at once, although one of them only has to retry, and if a call arrives while the
 /// member stops.
 const QUIET: &str = "openraft=error,openraft::raft::api::management=off,\
-    openraft::raft::raft_inner=off,fjall=warn,lsm_tree=warn";
+    openraft::raft::raft_inner=off,openraft::raft::stream_append=off,fjall=warn,lsm_tree=warn";
 
 /// Handle to change the log level while the program runs.
 pub(crate) struct LogLevelHandle(Box<dyn Fn(EnvFilter) -> Result<()> + Send + Sync>);
@@ -42,13 +43,19 @@ impl LogLevelHandle {
 /// # Errors
 ///
 /// `level` is invalid, or an output cannot be opened.
-pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Result<LogLevelHandle> {
+pub(crate) fn start(
+    level: &str,
+    format: LogFormat,
+    outputs: &[String],
+) -> Result<(LogLevelHandle, LogQueue)> {
     let outputs = Outputs::open(outputs)?;
     let with_colours = outputs.is_terminal();
+    let queue = LogQueue::spawn(move |line| outputs.write(line))
+        .context("cannot start the thread of the log")?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter(level)?)
-        .with_writer(outputs);
-    match format {
+        .with_writer(queue.clone());
+    let level = match format {
         LogFormat::Json => {
             let lines = lines
                 .json()
@@ -57,9 +64,7 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
                 .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
-            Ok(LogLevelHandle(Box::new(move |filter| {
-                Ok(handle.reload(filter)?)
-            })))
+            LogLevelHandle(Box::new(move |filter| Ok(handle.reload(filter)?)))
         }
         LogFormat::Console => {
             let lines = lines
@@ -68,11 +73,10 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
                 .with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
-            Ok(LogLevelHandle(Box::new(move |filter| {
-                Ok(handle.reload(filter)?)
-            })))
+            LogLevelHandle(Box::new(move |filter| Ok(handle.reload(filter)?)))
         }
-    }
+    };
+    Ok((level, queue))
 }
 
 fn filter(level: &str) -> Result<EnvFilter> {
@@ -169,19 +173,9 @@ impl Outputs {
             Output::File(_) => false,
         })
     }
-}
 
-impl<'a> MakeWriter<'a> for Outputs {
-    type Writer = &'a Self;
-
-    fn make_writer(&'a self) -> &'a Self {
-        self
-    }
-}
-
-/// Writes each line with one call per output. The failure of one output does not stop the others.
-impl Write for &Outputs {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+    /// Writes a line with one call per output. The failure of one output does not stop the others.
+    fn write(&self, line: &[u8]) {
         for output in &self.0 {
             let _ = match output {
                 Output::Stderr => io::stderr().write_all(line),
@@ -192,10 +186,5 @@ impl Write for &Outputs {
                 }
             };
         }
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -54,6 +54,9 @@ pub struct Config {
     pub heartbeat: Duration,
     /// Time within which the failure of a leader is detected (`--election-timeout`); default 1 s.
     pub election_timeout: Duration,
+    /// Time after which a disk call that has not returned is a fault (`--disk-stall-timeout`);
+    /// default none.
+    pub disk_stall_timeout: Option<Duration>,
     /// Number of applied entries after which the state is flushed and the log before it may be
     /// purged (`--snapshot-count`); default 10,000.
     pub snapshot_count: u64,
@@ -101,6 +104,7 @@ impl Config {
             },
             heartbeat: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
+            disk_stall_timeout: None,
             snapshot_count: 10_000,
             catch_up_entries: CATCH_UP_ENTRIES,
             snapshot_bytes: 64 << 20,
@@ -209,7 +213,7 @@ fn heartbeat_suppression(heartbeat: u64, shortest: u64) -> u64 {
     shortest.saturating_sub(gap + 1).min(heartbeat)
 }
 
-fn milliseconds(duration: Duration) -> u64 {
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX / 64)
 }
 

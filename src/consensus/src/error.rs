@@ -84,8 +84,8 @@ pub enum Error {
     /// dropped the data after a failed fsync.
     #[error("write-ahead log: {0}")]
     Log(#[source] Arc<wal::Error>),
-    /// The operating system provided no thread for the log's writer.
-    #[error("starting the log's writer: {0}")]
+    /// The operating system provided no thread for the log's writer, or for its watchdog.
+    #[error("starting a thread: {0}")]
     Thread(#[source] io::Error),
     /// The state machine failed.
     #[error("state machine: {0}")]
@@ -116,14 +116,24 @@ pub enum Error {
     OtherInitialMembers(ClusterId),
     /// The cluster had lost its majority, and another member continued as a new cluster, with all
     /// data of this member.
-    #[error("{0} has continued this member's cluster alone, with all data of this member")]
+    #[error("{0} has continued this member's cluster as a new one, with all data of this member")]
     Succeeded(String),
-    /// This member has continued as a new cluster, but its former cluster was only unreachable.
+    /// A recovery has left two clusters, and that of the named member has precedence.
     #[error(
-        "the former cluster of this member is alive, led by {0}. This member stops; its data are \
-         kept"
+        "{0} serves another history of this cluster's data. This member stops, and keeps its data. \
+         To give them up and join {0}, move the data directory away and start again. To keep \
+         them, stop the cluster of {0} first"
     )]
-    FormerClusterAlive(String),
+    RivalCluster(String),
+    /// A disk call has not returned. End the process without a shutdown, which needs the disk.
+    #[error("the disk is stalled: {0}. Check the disk; --disk-stall-timeout sets this limit")]
+    DiskStalled(crate::Stall),
+    /// A directory of the running member was deleted, moved or replaced.
+    #[error(
+        "{} was deleted or replaced while this member ran, so new writes would be lost",
+        .0.display()
+    )]
+    DataGone(std::path::PathBuf),
     /// openraft stopped by itself.
     #[error("consensus stopped: {0}")]
     Stopped(String),
@@ -144,6 +154,8 @@ impl Error {
             | Self::StateConflictsWithLog { .. } => true,
             Self::Log(error) => matches!(**error, wal::Error::Corrupt { .. }),
             Self::Config(_)
+            | Self::DiskStalled(_)
+            | Self::DataGone(_)
             | Self::ForeignData { .. }
             | Self::LogBehindState { .. }
             | Self::StateNotFetched { .. }
@@ -151,7 +163,7 @@ impl Error {
             | Self::Thread(_)
             | Self::State(_)
             | Self::CommittedEntryReplaced(_)
-            | Self::FormerClusterAlive(_)
+            | Self::RivalCluster(_)
             | Self::Stopped(_) => false,
         }
     }

@@ -11,9 +11,10 @@ use model::{LogIndex, MemberId, Term};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::apply::machine::{self, Raft};
+use crate::apply::revision_samples::RevisionSamples;
 use crate::apply::watermark::Watermark;
 use crate::leader::keepalives::Keepalive;
 use crate::leader::leadership::LeaderLease;
@@ -30,6 +31,8 @@ use crate::propose::forward::Forward;
 use crate::propose::pending::Pending;
 use crate::propose::submissions::Submission;
 use crate::snapshot::Flushed;
+use crate::stall::meter::Waits;
+use crate::stall::stage::Stage;
 use crate::types::{RaftLogId, ServerMetrics};
 use crate::{Config, Error, Leadership, ReadIndexError};
 
@@ -53,6 +56,8 @@ pub struct Shared {
     pub(crate) refused_joins: RefusedJoins,
     /// The members of the cluster that have called this one since the last check.
     pub(crate) recent_callers: Mutex<BTreeSet<u64>>,
+    /// Notified when another member says that it has removed this one.
+    pub(crate) removal_notice: Notify,
     pub(crate) admission: Arc<Admission>,
     pub(crate) submissions: mpsc::Sender<Submission>,
     pub(crate) forwards: mpsc::Sender<Forward>,
@@ -67,6 +72,10 @@ pub struct Shared {
     /// Set when this member begins to stop. It must not get the leadership from another one that
     /// stops.
     pub(crate) is_stopping: AtomicBool,
+    /// The waits of each stage of the storage.
+    pub(crate) waits: Mutex<[Waits; Stage::ALL.len()]>,
+    /// The sender of the last heartbeat, even if Raft has not seen that heartbeat yet.
+    pub(crate) heartbeat_sender: Mutex<Option<MemberId>>,
 }
 
 /// The applied state, and the progress of the apply worker.
@@ -74,6 +83,7 @@ pub(crate) struct Applied {
     pub(crate) reader: state::Reader,
     pub(crate) roster: Roster,
     pub(crate) pending: Pending,
+    pub(crate) revisions: RevisionSamples,
     /// Greatest term whose blank entry was applied here.
     pub(crate) blank_term: watch::Receiver<u64>,
     pub(crate) maintained: watch::Receiver<u64>,

@@ -35,7 +35,9 @@ mod log;
 mod membership;
 mod peers;
 mod propose;
+mod recovery;
 mod snapshot;
+mod stall;
 
 #[cfg(test)]
 mod tests;
@@ -51,8 +53,8 @@ pub use leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
 pub use leader::transfer::TransferError;
 pub use log::opened_log::{LogLocation, OpenedLog};
 pub use log::owner::Owner;
+pub use log_throttle::LogThrottle;
 pub use membership::bootstrap::{Bootstrap, NewMember, Serve, find_cluster};
-pub use membership::probe::yield_to_successor;
 pub use membership::reconfiguration::{MemberChange, Reconfiguration};
 pub use membership::refused_joins::WaitingMember;
 pub use membership::roster::Member;
@@ -62,12 +64,17 @@ pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;
 pub use propose::PROPOSAL_BYTES_MAX;
 pub use proto::quoratepb::{
-    DiskSpace, LeaseLifetime, ReportResponse as Report, SilentMember, TrafficStep,
+    DiskSpace, LeaseLifetime, ReportResponse as Report, ReportScope, RevisionSample, SilentMember,
+    TrafficStep,
 };
+pub use recovery::forced::LostMajority;
+pub use recovery::restored::{RestorePlan, found_restored};
+pub use recovery::rivals::yield_to_rivals;
 pub use runtime::{SimProcess, by_clock, in_sim_process, secret};
 pub use snapshot::recover::{OtherVoters, RecoveredState};
 pub use snapshot::refetch::open_state;
 pub use snapshot::restore_backup::Restoration;
+pub use stall::stage::{Stage, Stall};
 pub use start::{Parts, Started, start};
 pub use tasks::Tasks;
 pub use types::{Committed, MemberInfo, VotingRole};

@@ -28,9 +28,11 @@ use crate::leader::last_heartbeat::LastHeartbeat;
 use crate::leader::leadership::{LeaderLease, LeadershipTask};
 use crate::leader::reachability::ReachabilityTask;
 use crate::leader::read_index::{READ_INBOX, ReadIndexTask};
+use crate::leader::succession;
 use crate::log::log_store::{LogStore, LogThread};
 use crate::log::owner::Owner;
 use crate::log::purge::purge;
+use crate::membership::bootstrap::call_voters;
 use crate::membership::refused_joins::RefusedJoins;
 use crate::membership::removal::RemovalTask;
 use crate::membership::silent_members::SilentMembers;
@@ -43,8 +45,10 @@ use crate::peers::service::Service;
 use crate::propose::admission::Admission;
 use crate::propose::forward::{FORWARD_INBOX, ForwardTask};
 use crate::propose::submissions::{SUBMISSION_INBOX, SubmissionTask};
+use crate::recovery::rivals;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::snapshot::{Durable, Flushed};
+use crate::stall::watchdog::Watchdog;
 use crate::tasks::Tasks;
 use crate::types::{MemberInfo, next, raft_log_id};
 use crate::{Config, Error, Leadership, OpenedLog};
@@ -110,7 +114,8 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     {
         return Err(not_a_member());
     }
-    let snapshots = SnapshotReceiver::new(location, log.execution());
+    let execution = log.execution();
+    let snapshots = SnapshotReceiver::new(location, execution.clone());
     let Storage {
         log,
         thread,
@@ -136,6 +141,7 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     let is_new = log.is_empty();
     let known_commit = KnownCommit::default();
     let mark = log.commit_mark();
+    let log_activity = log.writer.activity();
     let heartbeat_pause = Arc::<AtomicBool>::default();
     let network = Network {
         peers: peers.clone(),
@@ -162,14 +168,18 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     );
     tasks.spawn("the purge of the log", purge);
     let handle = serve(&config, &mut tasks, raft, peers, heartbeat_pause, applied);
-    let (former, calls) = mpsc::channel(1);
     let removal = RemovalTask {
         handle: handle.clone(),
         was_in,
-        former: calls,
         fault: fault.clone(),
     };
     watch_members(&config, &mut tasks, removal);
+    let watchdog = Watchdog::new(handle.clone(), log_activity, fault.clone());
+    tasks.spawn_until_stopping("the watchdog of the storage", watchdog.run(execution));
+    tasks.spawn_until_stopping(
+        "the search for a successor",
+        succession::run(handle.clone()),
+    );
     tasks.started(handle.clone());
     let metrics = handle.applied.metrics.clone();
     let roster = handle.applied.roster.clone();
@@ -177,7 +187,6 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
         handle: handle.clone(),
         known_commit,
         snapshots,
-        former,
         fault,
     };
     let peer = Arc::new(CountedPeer::serving(Arc::new(service), metrics, roster));
@@ -239,6 +248,7 @@ impl Storage {
             reader,
             roster: machine.roster.clone(),
             pending: machine.pending.clone(),
+            revisions: machine.revisions.clone(),
             blank_term: machine.blank_term.subscribe(),
             maintained: maintenance.ended.subscribe(),
             flushed,
@@ -315,6 +325,7 @@ fn serve(
         silent_members: SilentMembers::default(),
         refused_joins: RefusedJoins::default(),
         recent_callers: Mutex::default(),
+        removal_notice: tokio::sync::Notify::new(),
         admission: tasks.admission.clone(),
         submissions,
         forwards,
@@ -326,6 +337,8 @@ fn serve(
         hash_source: OnceLock::new(),
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
+        waits: Mutex::default(),
+        heartbeat_sender: Mutex::default(),
     };
     let handle = Handle {
         shared: Arc::new(shared),
@@ -346,6 +359,12 @@ fn serve(
 /// Spawns the tasks that watch the membership, the votes, and the reachability of the leader.
 fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
     let handle = removal.handle.clone();
+    let rivals = rivals::watch(handle.clone(), removal.fault.clone());
+    tasks.spawn_until_stopping("the search for rival clusters", rivals);
+    tasks.spawn_until_stopping(
+        "the calls of a member without a vote",
+        call_voters(handle.clone()),
+    );
     tasks.spawn_until_stopping("the watch of the membership", removal.run());
     let task = ReachabilityTask {
         handle: handle.clone(),

@@ -1,4 +1,5 @@
-//! Free space on disks (`disk_space.rs`), and deletion of large files in small steps.
+//! Free space on disks (`disk_space.rs`), the progress of writers (`activity.rs`), and deletion of
+//! large files in small steps.
 //!
 //! A deleted file occupies its space until its last handle is closed. Then the file system frees
 //! all of it at once. On a disk that is mounted with `-o discard`, as images of several clouds do,
@@ -19,8 +20,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use activity::{Activity, Step, Work};
 pub use disk_space::{Space, has_free_space, space, wait_for_free_space};
 
+mod activity;
 mod disk_space;
 
 /// Number of bytes that are freed at once.

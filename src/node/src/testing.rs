@@ -48,10 +48,12 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,
         watch_progress_interval: Duration::from_secs(600),
+        slow_request_threshold: Duration::MAX,
         strict_reconfig_check: true,
         learners_max: 1,
         may_vote: true,
         auto_membership: true,
+        disk_stall_timeout: None,
         auth: crate::AuthConfig::default(),
         maintenance: MaintenanceConfig::default(),
     }

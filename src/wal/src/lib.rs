@@ -40,6 +40,7 @@ mod writer;
 mod tests;
 
 pub use committer::{Committer, Done, OnFault, Request};
+pub use disk::{Activity, Step};
 pub use dump::dump;
 pub use error::Error;
 pub use format::{MAX_BODY, MAX_PAYLOAD};

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvError, SyncSender, TryRecvError, sync_channel};
 use std::thread::JoinHandle;
 
+use disk::Activity;
 use parking_lot::Mutex;
 
 use crate::committer::{Committer, OnFault, Request};
@@ -27,6 +28,7 @@ pub const GROUP_BYTES: usize = 4 << 20;
 pub struct Writer {
     sender: Option<SyncSender<Request>>,
     thread: Option<JoinHandle<()>>,
+    activity: Arc<Activity>,
 }
 
 impl Writer {
@@ -41,16 +43,25 @@ impl Writer {
             on_fault: Arc::clone(&on_fault),
         };
         let committer = Committer::new(log, Box::new(move |error| report(&on_fault, error)));
+        let activity = Arc::<Activity>::default();
+        let recorded = Arc::clone(&activity);
         let thread = std::thread::Builder::new()
             .name("wal".to_owned())
             .spawn(move || {
                 let _guard = guard;
-                run(committer, &receiver);
+                run(committer, &receiver, &recorded);
             })?;
         Ok(Self {
             sender: Some(sender),
             thread: Some(thread),
+            activity,
         })
+    }
+
+    /// Progress of the thread. Each group is one step.
+    #[must_use]
+    pub fn activity(&self) -> Arc<Activity> {
+        Arc::clone(&self.activity)
     }
 
     /// Queues a request; blocks while the queue is full. Only the request's callback gets the
@@ -80,16 +91,18 @@ impl Drop for Writer {
     }
 }
 
-fn run(mut committer: Committer, receiver: &Receiver<Request>) {
+fn run(mut committer: Committer, receiver: &Receiver<Request>, activity: &Activity) {
     let mut group = Vec::new();
-    while let Ok(()) = collect(receiver, &mut group) {
+    while let Ok(bytes) = collect(receiver, &mut group) {
+        let _work = activity.begin(bytes);
         committer.commit(&mut group);
     }
     committer.finish();
 }
 
 /// Waits for a request, then takes all others that are queued, up to the limits of a group.
-fn collect(receiver: &Receiver<Request>, group: &mut Vec<Request>) -> Result<(), RecvError> {
+/// Returns the size of their payloads in bytes.
+fn collect(receiver: &Receiver<Request>, group: &mut Vec<Request>) -> Result<usize, RecvError> {
     let first = receiver.recv()?;
     let mut bytes = first.payload_bytes();
     group.push(first);
@@ -102,7 +115,7 @@ fn collect(receiver: &Receiver<Request>, group: &mut Vec<Request>) -> Result<(),
             Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
         }
     }
-    Ok(())
+    Ok(bytes)
 }
 
 /// Reports a panic of the thread to the owner, which would otherwise wait forever.

@@ -8,10 +8,10 @@ use rustix::process::Signal;
 use super::members::Cluster;
 use super::program::Program;
 
-const FORCE: &str = "--force-new-cluster";
+pub(super) const FORCE: &str = "--force-new-cluster";
 
 /// Writes through a member. Repeats the write until the member accepts it.
-async fn put(cluster: &Cluster, at: usize, key: &str) {
+pub(super) async fn put(cluster: &Cluster, at: usize, key: &str) {
     let put = PutRequest {
         key: key.to_owned().into(),
         ..PutRequest::default()
@@ -27,7 +27,7 @@ async fn put(cluster: &Cluster, at: usize, key: &str) {
 }
 
 /// Reads through a member. Repeats the read until the member responds.
-async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
+pub(super) async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
     let read = RangeRequest {
         key: key.to_owned().into(),
         ..RangeRequest::default()
@@ -44,7 +44,7 @@ async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeResponse {
 /// The flag can stay in a unit file, because it works only once. The other members join without a
 /// command.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
+async fn one_member_goes_on_alone_once_although_all_keep_the_flag() {
     if Program::chosen() == Program::Etcd {
         return; // etcd creates a new cluster at each start.
     }
@@ -52,37 +52,36 @@ async fn one_member_goes_on_alone_once_and_only_while_there_is_no_majority() {
     put(&cluster, 0, "k").await;
     cluster.agree().await;
     cluster.members[0].kill();
-    cluster.flags.push(FORCE.to_owned());
-    cluster.start_member(0);
-    assert!(!cluster.members[0].ended().await.success());
-    assert_eq!(
-        cluster.members[0].has_logged("the cluster is not lost"),
-        1,
-        "{}",
-        cluster.members[0].output()
-    );
-
-    cluster.flags.pop();
     for number in [1, 2] {
         cluster.lose(number);
-        cluster.start_member(number);
     }
     cluster.flags.push(FORCE.to_owned());
-    cluster.start_member(0);
+    for number in 0..3 {
+        cluster.start_member(number);
+    }
     for number in [1, 2] {
         cluster.votes(number).await;
     }
     let found = read(&cluster, 2, "k").await;
     assert_eq!(found.count, 1);
     assert!(
-        found.header.expect("a header").revision > 1_000_000_000,
+        found.header.as_ref().expect("a header").revision > 1_000_000_000,
         "no revision that clients have seen comes back"
     );
 
-    cluster.members[0].kill();
-    cluster.start_member(0);
+    for member in &mut cluster.members {
+        member.kill();
+    }
+    for number in [1, 2, 0] {
+        cluster.start_member(number);
+        cluster
+            .wait_for_log(number, "counts only at the first start")
+            .await;
+    }
     put(&cluster, 0, "after").await;
-    assert_eq!(cluster.members[0].has_logged("was obeyed before"), 1);
+    for number in [1, 2] {
+        assert_eq!(read(&cluster, number, "after").await.count, 1);
+    }
     cluster.agree().await;
 }
 
@@ -108,7 +107,7 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
         cluster.members[0].ended().await.success(),
         "a service manager must not start it again"
     );
-    assert!(cluster.members[0].has_logged("the former cluster of this member is alive") > 0);
+    assert!(cluster.members[0].has_logged("serves another history") > 0);
 
     cluster.flags.pop();
     std::fs::remove_dir_all(&cluster.members[0].data).expect("a folder of its own");

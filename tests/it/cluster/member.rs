@@ -115,6 +115,11 @@ impl MemberProcess {
         self.process.is_some()
     }
 
+    /// Returns the process id.
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.as_ref().expect("a running member").id()
+    }
+
     /// Kills the process.
     pub(crate) fn kill(&mut self) {
         let mut process = self.process.take().expect("a running member");

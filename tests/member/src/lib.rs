@@ -71,7 +71,7 @@ impl Member {
         Self::serve(node, options, data).await
     }
 
-    /// One of two members that are restored from a backup. The other never starts.
+    /// One of two members that are restored from a backup. The other is down.
     pub async fn start_without_quorum() -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let mut config = config(&data, MaintenanceConfig::default());
@@ -90,20 +90,44 @@ impl Member {
         }
         before.stop().await.expect("it ends well");
         std::fs::write(&file, content).expect("a file");
-        config.data_dir = data.path().join("restored");
-        config
-            .initial_cluster
-            .members
-            .insert("other".to_owned(), vec!["http://127.0.0.1:1".to_owned()]);
-        let restored = RestoreConfig {
-            data_dir: config.data_dir.clone(),
-            wal_dir: None,
-            name: config.name.clone(),
-            peer_urls: config.peer_urls.clone(),
-            initial_cluster: config.initial_cluster.clone(),
-            bump: None,
+        let names = [config.name.clone(), "other".to_owned()];
+        for name in &names {
+            let url = format!("http://127.0.0.1:{}", testkit::free_port());
+            config
+                .initial_cluster
+                .members
+                .insert(name.clone(), vec![url]);
+        }
+        let [config, other] = names.map(|name| {
+            let peer_urls = config.initial_cluster.members[&name].clone();
+            Config {
+                data_dir: data.path().join(format!("restored-{name}")),
+                name,
+                peer_listen: node::PeerListen::At(peer_urls.clone()),
+                peer_urls,
+                ..config.clone()
+            }
+        });
+        let found = async |config: &Config| {
+            let restored = RestoreConfig {
+                data_dir: config.data_dir.clone(),
+                wal_dir: None,
+                name: config.name.clone(),
+                peer_urls: config.peer_urls.clone(),
+                initial_cluster: config.initial_cluster.clone(),
+                bump: Some(node::RevisionBump(0)),
+            };
+            node::restore(&file, &restored).expect("a data directory");
+            // The two found their cluster, and stop before they elect a leader.
+            let slow = Config {
+                election_timeout: Duration::from_secs(600),
+                ..config.clone()
+            };
+            Node::start(slow).await.expect("a member")
         };
-        node::restore(&file, &restored).expect("a data directory");
+        let (first, second) = tokio::join!(found(&config), found(&other));
+        first.stop().await.expect("it ends well");
+        second.stop().await.expect("it ends well");
         let node = Node::start(config).await.expect("a member");
         Self::serve(node, Options::default(), data).await
     }
@@ -255,10 +279,12 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,
         watch_progress_interval: Duration::from_secs(600),
+        slow_request_threshold: Duration::MAX,
         strict_reconfig_check: true,
         learners_max: 1,
         may_vote: true,
         auto_membership: true,
+        disk_stall_timeout: None,
         maintenance,
         auth: node::AuthConfig {
             bcrypt_cost: "4".parse().expect("a cost"),

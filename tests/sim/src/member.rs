@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{SimProcess, by_clock};
+use consensus::{LostMajority, SimProcess, by_clock};
 use model::Limits;
 use node::{
     AutoCompaction, ClusterState, Config, Environment, Failure, InitialCluster, Node, PeerListen,
@@ -19,7 +19,13 @@ use crate::store::Store;
 const TOKEN: &str = "simulated";
 
 /// Time of day at the start of a run, in milliseconds since 1970.
-const CLOCK_START_MS: u64 = 1_800_000_000_000;
+pub(crate) const CLOCK_START_MS: u64 = 1_800_000_000_000;
+
+/// Time after which a member with a stalled disk ends.
+pub(crate) const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Interval of the comparison of hashes. It is short, so that comparisons meet all kinds of faults.
+const HASH_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Speeds of the members' clocks, in thousandths of the real speed. The last one is the fastest.
 pub(crate) const CLOCKS: [u32; 5] = [900, 950, 1000, 1050, 1100];
@@ -53,6 +59,8 @@ pub(crate) struct MemberSetup {
     pub(crate) cluster: ClusterState,
     /// Whether it has set its data aside. Such a member can only join.
     pub(crate) has_left: bool,
+    /// Whether its next start is the first one with `--force-new-cluster`.
+    pub(crate) is_forced: bool,
 }
 
 /// Returns the name of a member.
@@ -80,6 +88,7 @@ impl MemberSetup {
             members,
             cluster,
             has_left: false,
+            is_forced: false,
         }
     }
 
@@ -120,11 +129,16 @@ impl MemberSetup {
             limits: Limits::default(),
             auto_compaction: AutoCompaction::Off,
             watch_progress_interval: Duration::from_secs(2),
+            slow_request_threshold: Duration::MAX,
             strict_reconfig_check: true,
             learners_max: 1,
             may_vote: true,
             auto_membership: true,
-            maintenance: node::MaintenanceConfig::default(),
+            disk_stall_timeout: Some(DISK_STALL_TIMEOUT),
+            maintenance: node::MaintenanceConfig {
+                hash_check_interval: Some(HASH_CHECK_INTERVAL),
+                ..node::MaintenanceConfig::default()
+            },
             auth: node::AuthConfig::default(),
         }
     }
@@ -142,12 +156,34 @@ pub(crate) async fn start(
     network: Network,
     incarnation: SimProcess,
 ) -> Result<Node, Failure> {
+    Node::start_in(setup.config(), environment(setup, network, incarnation)).await
+}
+
+/// Whether a member with `--force-new-cluster` finds that it is to continue alone.
+pub(crate) async fn confirm_loss(
+    setup: &MemberSetup,
+    network: Network,
+    incarnation: SimProcess,
+) -> bool {
+    let Environment {
+        log, dialer, serve, ..
+    } = environment(setup, network, incarnation);
+    let claim = log.open().and_then(|log| LostMajority::of(&log));
+    let Some(claim) = claim.expect("a healthy disk") else {
+        return false;
+    };
+    let others = setup.members.iter().filter(|node| **node != setup.node);
+    let listed: Vec<_> = others.map(|node| vec![url(*node)]).collect();
+    claim.confirm(&listed, &*dialer, &serve).await
+}
+
+fn environment(setup: &MemberSetup, network: Network, incarnation: SimProcess) -> Environment {
     let trace = network.trace.clone();
     let late = setup.late;
     let node = setup.node;
     let served = network.clone();
     let living = incarnation.clone();
-    let environment = Environment {
+    Environment {
         log: setup.disk.log_location(),
         location: Arc::new(setup.store.clone()),
         dialer: Arc::new(SimDialer {
@@ -166,6 +202,5 @@ pub(crate) async fn start(
         }),
         wall_clock: Arc::new(move || CLOCK_START_MS + trace.now() / 1000 - late),
         disks: Vec::new(),
-    };
-    Node::start_in(setup.config(), environment).await
+    }
 }

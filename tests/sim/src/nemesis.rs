@@ -47,6 +47,9 @@ impl Nemesis {
         if self.rng.once_in(4) && self.cluster.nodes().len() > 1 {
             self.exceed_timeout().await;
         }
+        if self.rng.once_in(4) {
+            self.stall_a_disk().await;
+        }
         while Instant::now() < until {
             if self.rng.once_in(4) {
                 self.inject_member_fault();

@@ -63,6 +63,7 @@ pub(crate) async fn check(
     } else {
         invariants::stable_leader::check(seed, cluster, recording).await;
         invariants::closed_port::check(seed, cluster, recording).await;
+        invariants::stalled_disks::check(seed, cluster, recording).await;
     }
     sleep(QUIET).await;
     let last = Request::one(Op::List(String::new()));

@@ -5,6 +5,7 @@
 //! process are read when the page is requested.
 
 mod about;
+mod certificates;
 mod client_versions;
 mod coordination;
 pub(crate) mod encode;
@@ -25,14 +26,15 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use self::about::{ProcessCollector, VersionCollector};
+use self::certificates::Certificates;
 pub(crate) use self::client_versions::ClientVersions;
 use self::coordination::CoordinationCollector;
 pub(crate) use self::format::Format;
 use self::member::MemberCollector;
 use self::raft::RaftCollector;
 pub use self::requests::{OTHER as OTHER_ROUTE, OpenStream, RequestRecord, Requests};
-use crate::audit::Audit;
 use crate::calls::Calls;
+use crate::options::Options;
 use crate::traffic::Traffic;
 
 /// All metrics of a member.
@@ -43,6 +45,7 @@ pub(crate) struct Metrics {
     pub(crate) client_versions: ClientVersions,
     pub(crate) requests: Requests,
     pub(crate) traffic: Traffic,
+    certificates: Certificates,
     health_success: Gauge,
     health_failures: Gauge,
     /// The last page in each format, and the time at which its rendering began.
@@ -50,9 +53,15 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new(handle: Handle, audit: Option<&Audit>) -> Self {
+    pub(crate) fn new(handle: Handle, options: &Options) -> Self {
         let mut metrics = Self::without_member(handle.traffic());
-        if let Some(audit) = audit {
+        metrics.registry.register(
+            "quorate_log_lost_lines",
+            "Log lines that were dropped because the output was blocked",
+            options.lost_log_lines.clone(),
+        );
+        metrics.certificates = Certificates::register(&options.certificates, &mut metrics.registry);
+        if let Some(audit) = &options.audit {
             metrics.registry.register(
                 "quorate_audit_lost_lines",
                 "Lost lines of the audit log",
@@ -104,6 +113,7 @@ impl Metrics {
             client_versions,
             requests,
             traffic,
+            certificates: Certificates::default(),
             health_success,
             health_failures,
             pages,
@@ -122,6 +132,7 @@ impl Metrics {
     /// and a flood of requests must not delay other clients.
     pub(crate) async fn page(&self, format: Format) -> Bytes {
         let arrived = Instant::now();
+        self.certificates.refresh().await;
         // The other requests that have arrived get here first.
         yield_now().await;
         let last = self.pages[format as usize].lock().clone();

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node::{Handle, PeerMetrics, TransferMetrics};
+use node::{Handle, PeerMetrics, Stage, TransferMetrics};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -68,6 +68,7 @@ impl Collector for RaftCollector {
             "Failed heartbeats.",
             failed,
         )?;
+        encode_storage_waits(encoder, &self.0)?;
         let local = format!("{:x}", self.0.header().member_id.get());
         encode_known(encoder, &self.0, &local)?;
         encode_traffic(encoder, &measured.peers)?;
@@ -78,6 +79,28 @@ impl Collector for RaftCollector {
             &peer.snapshots_received
         })
     }
+}
+
+fn encode_storage_waits(
+    encoder: &mut DescriptorEncoder<'_>,
+    handle: &Handle,
+) -> Result<(), fmt::Error> {
+    let help = "Whether the log, the store or the state machine is stalled.";
+    gauge(
+        encoder,
+        "quorate_storage_stalled",
+        help,
+        i64::from(handle.stall().is_some()),
+    )?;
+    let described = (
+        "quorate_storage_wait_seconds",
+        "Time without progress. For the log, the age of the running sync.",
+        MetricType::Gauge,
+    );
+    let rows = Stage::ALL.map(|stage| ([("stage", stage.name())], handle.storage_wait(stage)));
+    family(encoder, described, rows, |waited, mut sample| {
+        sample.encode_gauge(&waited.as_secs_f64())
+    })
 }
 
 /// Encodes the members, and which of them respond to the leader. Only the leader has that

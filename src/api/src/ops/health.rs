@@ -89,6 +89,11 @@ async fn failure(member: &impl Member, request: &CheckRequest) -> Option<String>
     if let Some(alarm) = alarms.iter().find(is_reported) {
         return Some(format!("ALARM {}", alarm.kind));
     }
+    if request.consistency == Consistency::Linearizable
+        && let Some(stall) = member.stall()
+    {
+        return Some(format!("STALLED: {stall}"));
+    }
     if request.consistency == Consistency::Linearizable && !member.has_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }

@@ -16,7 +16,7 @@ use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::response::IntoResponse;
 use axum::routing::any;
 use model::{Alarm, Identity, KeyRange, RangeRequest};
-use node::{Error, Handle};
+use node::{Error, Handle, Stall};
 
 use crate::metrics::{Format, Metrics};
 use crate::ops::method::GetOnly;
@@ -29,6 +29,9 @@ pub(crate) trait Member: Clone + Send + Sync + 'static {
 
     /// Whether the member has a vote, or is a spare that the cluster does not need as a voter.
     fn has_settled_role(&self) -> bool;
+
+    /// The reason why the member makes no progress, if it is stalled.
+    fn stall(&self) -> Option<Stall>;
 
     /// All alarms.
     fn alarms(&self) -> Result<Vec<Alarm>, Error>;
@@ -61,6 +64,10 @@ impl Member for Handle {
             .filter(|member| member.votes)
             .count();
         self.cluster().has_vote() || !self.cluster().is_learner() && !voters.is_multiple_of(2)
+    }
+
+    fn stall(&self) -> Option<Stall> {
+        Handle::stall(self)
     }
 
     fn alarms(&self) -> Result<Vec<Alarm>, Error> {

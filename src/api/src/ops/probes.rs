@@ -16,6 +16,8 @@ use crate::ops::{Consistency, Member, Ops};
 /// A check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
+    /// The log, the store and the state machine make progress.
+    Storage,
     /// No member is known to have different data.
     DataCorruption,
     /// The member can read its own state.
@@ -27,7 +29,8 @@ enum Check {
 }
 
 const LIVE: [Check; 1] = [Check::SerializableRead];
-const READY: [Check; 4] = [
+const READY: [Check; 5] = [
+    Check::Storage,
     Check::DataCorruption,
     Check::SerializableRead,
     Check::LinearizableRead,
@@ -37,6 +40,7 @@ const READY: [Check; 4] = [
 impl Check {
     const fn name(self) -> &'static str {
         match self {
+            Self::Storage => "storage",
             Self::DataCorruption => "data_corruption",
             Self::SerializableRead => "serializable_read",
             Self::LinearizableRead => "linearizable_read",
@@ -46,6 +50,11 @@ impl Check {
 
     async fn run(self, member: &impl Member) -> Result<(), String> {
         let consistency = match self {
+            Self::Storage => {
+                return member
+                    .stall()
+                    .map_or(Ok(()), |stall| Err(stall.to_string()));
+            }
             Self::DataCorruption => return no_corruption(member),
             Self::NonLearner if !member.has_settled_role() => {
                 return Err("the member has no vote".to_owned());
@@ -115,6 +124,10 @@ async fn respond(
             Err(error) => {
                 failed = true;
                 report.push_str(&format!("[-]{} failed: {error}\n", check.name()));
+                // The other checks would wait for the stalled storage.
+                if *check == Check::Storage {
+                    break;
+                }
             }
         }
     }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use model::{Alarm, AlarmCause, AlarmKind, MemberId};
-use node::{Error, Unavailable};
+use node::{Error, Stage, Stall, Unavailable};
 use tower::ServiceExt;
 
 use super::{Consistency, Member, router};
@@ -20,6 +20,7 @@ struct Fake {
     can_agree: bool,
     has_settled_role: bool,
     alarm: Option<AlarmKind>,
+    stall: Option<Stall>,
 }
 
 const WELL: Fake = Fake {
@@ -28,6 +29,7 @@ const WELL: Fake = Fake {
     can_agree: true,
     has_settled_role: true,
     alarm: None,
+    stall: None,
 };
 const CUT_OFF: Fake = Fake {
     has_leader: false,
@@ -59,6 +61,10 @@ const LEARNER: Fake = Fake {
 };
 
 impl Member for Fake {
+    fn stall(&self) -> Option<Stall> {
+        self.stall
+    }
+
     fn has_leader(&self) -> bool {
         self.has_leader
     }
@@ -171,8 +177,9 @@ async fn health_is_one_word_and_a_reason() {
 
 #[tokio::test]
 async fn probes_say_ok_or_what_failed() {
-    let failed = "[+]data_corruption ok\n[+]serializable_read ok\n[-]linearizable_read failed: \
-        RANGE ERROR: etcdserver: request timed out\n[+]non_learner ok\n";
+    let failed = "[+]storage ok\n[+]data_corruption ok\n[+]serializable_read ok\n\
+        [-]linearizable_read failed: RANGE ERROR: etcdserver: request timed out\n\
+        [+]non_learner ok\n";
     for (member, uri, status, body) in [
         (WELL, "/livez", 200, "ok\n"),
         (CUT_OFF, "/livez", 200, "ok\n"),
@@ -191,7 +198,8 @@ async fn probes_say_ok_or_what_failed() {
             WELL,
             "/readyz?verbose&exclude=linearizable_read",
             200,
-            "[+]data_corruption ok\n[+]serializable_read ok\n[+]non_learner ok\nok\n",
+            "[+]storage ok\n[+]data_corruption ok\n[+]serializable_read ok\n\
+             [+]non_learner ok\nok\n",
         ),
         (CUT_OFF, "/readyz/serializable_read", 200, "ok\n"),
         (FULL, "/readyz", 200, "ok\n"),
@@ -223,6 +231,25 @@ async fn probes_say_ok_or_what_failed() {
         ),
     ] {
         assert_eq!(get(member, uri).await, (status, body.to_owned()), "{uri}");
+    }
+}
+
+#[tokio::test]
+async fn a_stalled_member_is_live_but_not_ready_and_tries_no_read() {
+    let stall = Some(Stall {
+        stage: Stage::Log,
+        waited: std::time::Duration::from_secs(3),
+    });
+    let member = Fake { stall, ..SLOW };
+    let reason = "a sync of the log has not returned for 3 s";
+    assert_eq!(
+        get(member, "/readyz").await,
+        (503, format!("[-]storage failed: {reason}\n"))
+    );
+    let (status, body) = get(member, "/health").await;
+    assert!(status == 503 && body.contains(reason), "{body}");
+    for uri in ["/livez", "/health?serializable=true"] {
+        assert_eq!(get(member, uri).await.0, 200, "{uri}");
     }
 }
 

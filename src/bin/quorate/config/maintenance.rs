@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::Args;
 use model::go_duration;
-use node::{MaintenanceConfig, QUOTA_BYTES};
+use node::{HASH_CHECK_INTERVAL, MaintenanceConfig, QUOTA_BYTES};
 
 use crate::config::go_flags;
 
@@ -24,7 +24,14 @@ pub(super) struct MaintenanceFlags {
     /// Ends the quota's alarm when there is space again
     #[arg(long, env = "QUORATE_QUOTA_AUTO_DISARM", default_value_t = true)]
     quota_auto_disarm: bool,
-    /// Interval at which the leader compares the data of all members. 0: never
+    /// Time after which the member exits if a write to its disk has not returned. 0: never
+    #[arg(long, env = "QUORATE_DISK_STALL_TIMEOUT", default_value = "30s")]
+    disk_stall_timeout: String,
+    /// Interval at which the leader compares a hash of the keys of all members. A member that
+    /// differs from the majority stops. Default: 1h, 0: never
+    #[arg(long, env = "QUORATE_HASH_CHECK_INTERVAL")]
+    hash_check_interval: Option<String>,
+    /// Like --hash-check-interval, but a difference also stops all writes, as in etcd. 0: not set
     #[arg(
         long,
         alias = "experimental-corrupt-check-time",
@@ -39,7 +46,7 @@ pub(super) struct MaintenanceFlags {
         env = "ETCD_INITIAL_CORRUPT_CHECK"
     )]
     initial_corrupt_check: bool,
-    /// Compares the data of all members every hour, unless --corrupt-check-time gives an interval
+    /// Sets --corrupt-check-time to 1h, unless that flag gives an interval
     #[arg(
         long,
         alias = "experimental-compact-hash-check-enabled",
@@ -51,9 +58,6 @@ pub(super) struct MaintenanceFlags {
     #[arg(long, env = "ETCD_FEATURE_GATES", value_delimiter = ',')]
     feature_gates: Vec<String>,
 }
-
-/// Interval of the comparison if it is turned on without one.
-const CORRUPT_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 impl MaintenanceFlags {
     /// Returns the settings.
@@ -71,14 +75,36 @@ impl MaintenanceFlags {
             Some(every)
         } else {
             (self.compact_hash_check_enabled || self.opens("CompactHashCheck")?)
-                .then_some(CORRUPT_CHECK_INTERVAL)
+                .then_some(HASH_CHECK_INTERVAL)
+        };
+        let hash_check_interval = match &self.hash_check_interval {
+            Some(text) => go_duration(text).context("--hash-check-interval")?,
+            None => HASH_CHECK_INTERVAL,
         };
         Ok(MaintenanceConfig {
             quota_bytes,
             frees_quota_alarm: self.quota_auto_disarm,
+            hash_check_interval: Some(hash_check_interval).filter(|interval| !interval.is_zero()),
             corrupt_check_interval,
             checks_at_start: self.initial_corrupt_check || self.opens("InitialCorruptCheck")?,
         })
+    }
+
+    /// Returns the time after which a member with a stalled disk exits, if it does.
+    ///
+    /// # Errors
+    ///
+    /// One sentence with the flag and its defect.
+    pub(super) fn disk_stall_timeout(&self) -> Result<Option<Duration>> {
+        let timeout = go_duration(&self.disk_stall_timeout).context("--disk-stall-timeout")?;
+        if timeout.is_zero() {
+            return Ok(None);
+        }
+        anyhow::ensure!(
+            timeout >= Duration::from_secs(1),
+            "--disk-stall-timeout: the minimum is 1s, and 0 means never"
+        );
+        Ok(Some(timeout))
     }
 
     /// Whether a feature gate is set to true.

@@ -29,6 +29,15 @@ impl Handle {
         assert!(self.lease_source.set(source).is_ok(), "one lease keeper");
     }
 
+    /// The probable leader, for a member whose disk is stalled. Such a member cannot save its vote
+    /// for a new leader, so it does not follow it. It can still forward keepalives, because the
+    /// receiver confirms that it leads.
+    #[must_use]
+    pub fn leader_during_stall(&self) -> Option<MemberId> {
+        let sender = *self.heartbeat_sender.lock();
+        sender.filter(|_| self.is_stalled_follower())
+    }
+
     /// Asks `leader` for the remaining time of leases; none for each that does not exist. For
     /// `checked_at` see [`LeaseSource`].
     ///

@@ -11,4 +11,5 @@ pub(crate) mod leadership;
 pub(crate) mod lease_source;
 pub(crate) mod reachability;
 pub(crate) mod read_index;
+pub(crate) mod succession;
 pub(crate) mod transfer;

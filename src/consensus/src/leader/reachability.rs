@@ -75,7 +75,8 @@ impl ReachabilityTask {
         {
             return;
         }
-        let Some(target) = handle.successor(|_| true) else {
+        let fit = handle.fit_voters(|_| true).await;
+        let Some(target) = handle.successor(|voter| fit.contains(&voter.get())) else {
             return;
         };
         // The next attempt follows after as many checks again.

@@ -71,6 +71,10 @@ impl Handle {
 
     /// The index for which a read must wait, confirmed after the call.
     pub(crate) async fn confirmed_index(&self, deadline: Instant) -> Result<u64, ReadIndexError> {
+        let known = *self.leadership.borrow();
+        if known == Leadership::None && self.is_stalled_follower() {
+            return Err(ReadIndexError::NoLeader);
+        }
         let (reader, index) = oneshot::channel();
         let reply = async {
             send_to_shared(&self.reads, reader).await.ok()?;

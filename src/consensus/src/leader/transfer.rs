@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use model::MemberId;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
+use proto::quoratepb::StorageWaits;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
@@ -29,7 +30,7 @@ pub enum TransferError {
     /// The target has no vote.
     #[error("bad leader transferee")]
     NotAVoter,
-    /// The target did not catch up, or did not take over, in time.
+    /// The target is unfit to lead, or did not catch up or take over in time.
     #[error("request timed out, leader transfer took too long")]
     Timeout,
 }
@@ -86,22 +87,25 @@ impl Handle {
                 Err(_elapsed) => return Err(TransferError::Timeout),
             }
         }
-        if !self.responses(target, deadline).await {
+        if self.fitness_of(target, deadline).await.is_none() {
             return Err(TransferError::Timeout);
         }
         let announced = self.raft.trigger().transfer_leader(target.get()).await;
         announced.map_err(|_stopped| TransferError::NotLeader)
     }
 
-    /// Whether a member responds soon, and before the deadline.
-    pub(crate) async fn responses(&self, member: MemberId, deadline: Instant) -> bool {
+    /// The recent waits of a member that may lead. None also if it does not respond soon, and
+    /// before the deadline.
+    pub(crate) async fn fitness_of(
+        &self,
+        member: MemberId,
+        deadline: Instant,
+    ) -> Option<StorageWaits> {
         let timeout = deadline
             .saturating_duration_since(Instant::now())
             .min(IN_TOUCH);
-        match self.peers.to(member.get()) {
-            Some(peer) => peer.probe(timeout).await.is_ok(),
-            None => false,
-        }
+        let peer = self.peers.to(member.get())?;
+        peer.probe(timeout).await.ok()?.storage_waits
     }
 
     /// Transfers the leadership to the most advanced voter that `is_fit`, or to the next one if

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::log::completions::Completions;
 use crate::log::log_reader::LogView;
 use crate::log::log_writer::LogWriter;
 
@@ -19,6 +20,7 @@ const QUIET: Duration = Duration::from_millis(100);
 
 /// Writes the mark.
 pub(crate) struct CommitMark {
+    pub(crate) completions: Completions,
     pub(crate) view: Arc<LogView>,
     pub(crate) writer: Arc<LogWriter>,
 }
@@ -29,6 +31,8 @@ impl CommitMark {
         loop {
             self.view.committed.notified().await;
             self.quiet().await;
+            // Marks must not fill the queue of a stalled disk. The writer reports its own failure.
+            let _ = self.completions.settled().await;
             // The lock is held until the request is queued. So a later vote is queued after it, and
             // is not overwritten.
             self.writer.submit(wal::Request::SaveState {

@@ -94,8 +94,13 @@ impl Completions {
     ///
     /// A write of the log has failed, so they never will be. Do not flush the state.
     pub(crate) async fn settled(&self) -> Result<(), Arc<wal::Error>> {
+        self.settled_except(0).await
+    }
+
+    /// As [`Self::settled`], but does not wait for the `newest` appends.
+    pub(crate) async fn settled_except(&self, newest: u64) -> Result<(), Arc<wal::Error>> {
         let next = self.appends.lock().next;
-        let Some(last) = next.checked_sub(1) else {
+        let Some(last) = next.checked_sub(newest + 1) else {
             return Ok(());
         };
         tokio::select! {

@@ -7,7 +7,7 @@
 //! | call | returns | durable |
 //! |---|---|---|
 //! | `save_vote` | after the fdatasync | on return |
-//! | `append` | at once, with the entries readable | when the callback runs; one fdatasync for all queued appends |
+//! | `append` | with the entries readable; at once unless the queue is full | when the callback runs; one fdatasync for all queued appends |
 //! | `save_committed` | at once | with the next entries, or soon after the last (`commit_mark`); a lost one is learned again |
 //! | `truncate_after` | at once; a committed entry is never truncated | with the entries that replace the truncated ones |
 //! | `purge` | at once | before a segment is deleted, and only up to a durable state |
@@ -34,6 +34,10 @@ use crate::log::owner::Owner;
 use crate::snapshot::{Durable, Flushed};
 use crate::types::{Entry, RaftLogId, TypeConfig, Vote, from_wal, model_log_id, to_wal};
 use crate::{Error, OpenedLog};
+
+/// Maximum number of appends that wait for the disk. The rest of the writer's queue is for votes
+/// and marks. A full queue would block a worker of the runtime, and with it all clients.
+const APPENDS_MAX: u64 = wal::QUEUE_LENGTH as u64 - 64;
 
 /// The log store.
 pub(crate) struct LogStore {
@@ -168,6 +172,7 @@ impl LogStore {
 
     pub(crate) fn commit_mark(&self) -> CommitMark {
         CommitMark {
+            completions: self.completions.clone(),
             view: self.view.clone(),
             writer: self.writer.clone(),
         }
@@ -243,6 +248,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
+        self.completions
+            .settled_except(APPENDS_MAX - 1)
+            .await
+            .map_err(io::Error::other)?;
         let entries = entries.into_iter();
         let mut records = Vec::with_capacity(entries.size_hint().0);
         let last = {

@@ -14,7 +14,7 @@ use crate::runtime;
 #[derive(Debug)]
 pub(crate) enum LogWriter {
     Thread(wal::Writer),
-    Task(mpsc::Sender<wal::Request>),
+    Task(mpsc::Sender<wal::Request>, Arc<wal::Activity>),
 }
 
 impl LogWriter {
@@ -30,8 +30,18 @@ impl LogWriter {
     /// Writes in a task of the present runtime, which must be a simulation's.
     pub(crate) fn task(log: wal::Log, on_fault: wal::OnFault, delay: SyncDelay) -> Self {
         let (sender, requests) = mpsc::channel(wal::QUEUE_LENGTH);
-        runtime::spawn(run(wal::Committer::new(log, on_fault), requests, delay));
-        Self::Task(sender)
+        let committer = wal::Committer::new(log, on_fault);
+        let activity = Arc::default();
+        runtime::spawn(run(committer, requests, delay, Arc::clone(&activity)));
+        Self::Task(sender, activity)
+    }
+
+    /// Progress of the writer.
+    pub(crate) fn activity(&self) -> Arc<wal::Activity> {
+        match self {
+            Self::Thread(writer) => writer.activity(),
+            Self::Task(_, activity) => Arc::clone(activity),
+        }
     }
 
     /// Submits the request that `with` makes, and returns its outcome.
@@ -53,9 +63,9 @@ impl LogWriter {
     pub(crate) fn submit(&self, request: wal::Request) {
         match self {
             Self::Thread(writer) => writer.submit(request),
-            // A task cannot wait here, and openraft never queues so many requests. A dropped
+            // A task cannot wait here, and the log store never queues so many requests. A dropped
             // request reports that to its sender.
-            Self::Task(sender) => drop(sender.try_send(request)),
+            Self::Task(sender, _) => drop(sender.try_send(request)),
         }
     }
 }
@@ -65,9 +75,11 @@ async fn run(
     mut committer: wal::Committer,
     mut requests: mpsc::Receiver<wal::Request>,
     delay: SyncDelay,
+    activity: Arc<wal::Activity>,
 ) {
     let mut group = Vec::new();
     while requests.recv_many(&mut group, wal::QUEUE_LENGTH).await > 0 {
+        let _work = activity.begin(0);
         if group.iter().any(is_waited_for) {
             delay().await;
         }

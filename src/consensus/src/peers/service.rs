@@ -8,12 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, future, stream};
-use model::{ClusterId, ClusterVersion, LeaseId, LogIndex, Revision};
+use model::{ClusterVersion, LeaseId, LogIndex, Revision, Wire};
 use openraft::raft::{AppendError, VoteRequest};
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
 use proto::quoratepb::refusal::Reason;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use transport::{
     CallError, Header, Local, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
@@ -47,8 +46,6 @@ pub(crate) struct Service {
     pub(crate) handle: Handle,
     pub(crate) known_commit: KnownCommit,
     pub(crate) snapshots: SnapshotReceiver,
-    /// Receives the ids of succeeded clusters whose members call (`removal`).
-    pub(crate) former: mpsc::Sender<ClusterId>,
     pub(crate) fault: FaultReport,
 }
 
@@ -60,27 +57,13 @@ impl Service {
             cluster_id: config.cluster.get(),
             member_id: config.member.get(),
         };
-        if let Err(refusal) = transport::check(header.as_ref(), local) {
-            self.record_former(header);
-            return Err(CallError::Refused(refusal));
-        }
+        transport::check(header.as_ref(), local).map_err(CallError::Refused)?;
         let header = frames::due(header, "no header")?;
         self.check_cluster_version(&header)?;
         if self.handle.applied.roster.has(header.from) {
             self.handle.recent_callers.lock().insert(header.from);
         }
         Ok(header)
-    }
-
-    /// Reports a refused call from a cluster that this one has succeeded, because that cluster may
-    /// still run.
-    fn record_former(&self, header: Option<Header>) {
-        for succession in self.handle.applied.reader.successions().unwrap_or_default() {
-            if header.is_some_and(|header| header.cluster_id == succession.cluster.get()) {
-                // A full channel already has such a report.
-                let _ = self.former.try_send(succession.cluster);
-            }
-        }
     }
 
     /// Refuses a sender at a cluster version that this build does not support. If the version is
@@ -160,6 +143,7 @@ impl Service {
     ) -> Result<PeerReply, CallError> {
         Ok(match call {
             PeerCall::Heartbeat(request) => {
+                *self.handle.heartbeat_sender.lock() = Some(model::MemberId::new(from));
                 PeerReply::Heartbeat(self.heartbeat_now(request).await?)
             }
             PeerCall::Vote(request) => PeerReply::Vote(self.vote(request).await?),
@@ -188,9 +172,7 @@ impl Service {
             PeerCall::HashKeys(request) => {
                 PeerReply::HashKeys(self.hash_keys(request, timeout).await)
             }
-            PeerCall::Report(request) => {
-                PeerReply::Report(self.handle.own_report(request.with_traffic))
-            }
+            PeerCall::Report(request) => PeerReply::Report(self.handle.own_report(request.scope())),
             PeerCall::SnapshotProgress(request) => {
                 PeerReply::SnapshotProgress(self.report_progress(request).await?)
             }
@@ -348,9 +330,11 @@ impl Service {
         let outcome = match hash {
             Some(KeysHash {
                 hash,
+                live_hash,
                 compact_revision,
             }) => Outcome::Hash(pb::KeysHash {
                 crc32c: hash,
+                live_crc32c: live_hash,
                 compact_revision: compact_revision.get(),
             }),
             None => Outcome::None(pb::NoKeysHash {}),
@@ -497,6 +481,9 @@ impl Service {
         timeout: Duration,
     ) -> pb::ChangeMembersResponse {
         use pb::change_members_response::Outcome;
+        if change == MemberChange::Confirm(self.handle.config.member) {
+            self.handle.removal_notice.notify_one();
+        }
         let changed = if self.follows() {
             Err(MembersError::NoLeader)
         } else {
@@ -584,8 +571,9 @@ impl Peer for Service {
             members: members_of(known).iter().map(frames::member).collect(),
             leader_id: self.handle.status().leader.map_or(0, model::MemberId::get),
             membership_log_id: (*known.log_id()).map(frames::log_id),
-            succeeded: successions.iter().map(frames::succession).collect(),
-            token: String::new(),
+            succeeded: successions.iter().map(Wire::encode).collect(),
+            storage_waits: self.handle.fitness(),
+            ..pb::ProbeResponse::default()
         };
         future::ready(Ok(response)).boxed()
     }

@@ -76,6 +76,10 @@ impl Handle {
         let mut leadership = self.leadership();
         loop {
             let known = *leadership.borrow_and_update();
+            if known == Leadership::None && self.is_stalled_follower() {
+                // This member cannot follow a new leader before its disk responds.
+                return Err(ProposeError::NoLeader);
+            }
             let payload = payload.clone();
             let response = match permit.cloned() {
                 None => self.propose_once(known, payload, deadline).await,

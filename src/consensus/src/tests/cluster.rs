@@ -184,6 +184,7 @@ impl Cluster {
             .map(|member| (id(*member), info(*member)))
             .collect();
         let config = Config {
+            disk_stall_timeout: Some(Duration::from_secs(60)),
             others: self
                 .first
                 .iter()

@@ -111,67 +111,71 @@ async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
 
 /// A member whose state finds no space stops applying at some point. It reports that, and if it is
 /// elected nevertheless, it hands over.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// In virtual time, the test ends before the member counts as stalled and yields by itself.
+#[tokio::test(start_paused = true)]
 async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
-    let mut cluster = Cluster::stable(&[1, 2, 3]).await;
-    let leader = cluster.leader().await;
-    let full = cluster.follower().await;
-    cluster.stop(full).await;
-    let storage = cluster.exchange_store(full);
-    cluster.options = state::Options {
-        flush_bytes: 20_000,
-    };
-    storage.limit(0);
-    cluster.start(full).await;
-    let handle = cluster.at(full).handle.clone();
-    // The first entries begin a flush, which fails. The others fill the memory, so the member
-    // applies no further entry.
-    for batch in 0..2 {
-        for n in 0..500 {
-            cluster.at(leader).put(&format!("k{batch}-{n}"), "v").await;
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let full = cluster.follower().await;
+        cluster.stop(full).await;
+        let storage = cluster.exchange_store(full);
+        cluster.options = state::Options {
+            flush_bytes: 20_000,
+        };
+        storage.limit(0);
+        cluster.start(full).await;
+        let handle = cluster.at(full).handle.clone();
+        // The first entries begin a flush, which fails. The others fill the memory, so the member
+        // applies no further entry.
+        for batch in 0..2 {
+            for n in 0..500 {
+                cluster.at(leader).put(&format!("k{batch}-{n}"), "v").await;
+            }
+            until(|| handle.lacks_capacity()).await;
         }
-        until(|| handle.lacks_capacity()).await;
-    }
-    assert!(!cluster.at(leader).handle.lacks_capacity());
+        assert!(!cluster.at(leader).handle.lacks_capacity());
 
-    // The leader's announcement to the next one expires soon.
-    let taken_over = async {
-        while !handle.is_followed() {
-            let _ = cluster
-                .at(leader)
-                .handle
-                .raft
-                .trigger()
-                .transfer_leader(full)
-                .await;
-            sleep(Duration::from_millis(300)).await;
-        }
-    };
-    timeout(Duration::from_secs(20), taken_over).await.unwrap();
-    assert_eq!(
-        *handle.leadership().borrow(),
-        Leadership::None,
-        "it has not applied all entries of earlier terms"
-    );
-    let handed_over = async {
-        while handle.status().is_leader {
-            handle
-                .hand_over(
-                    |member| member != id(full),
-                    Instant::now() + Duration::from_secs(2),
-                )
-                .await;
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_secs(20), handed_over).await.unwrap();
-    assert_ne!(cluster.leader().await, full);
+        // The leader's announcement to the next one expires soon.
+        let taken_over = async {
+            while !handle.is_followed() {
+                let _ = cluster
+                    .at(leader)
+                    .handle
+                    .raft
+                    .trigger()
+                    .transfer_leader(full)
+                    .await;
+                sleep(Duration::from_millis(300)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), taken_over).await.unwrap();
+        assert_eq!(
+            *handle.leadership().borrow(),
+            Leadership::None,
+            "it has not applied all entries of earlier terms"
+        );
+        let handed_over = async {
+            while handle.status().is_leader {
+                handle
+                    .hand_over(
+                        |member| member != id(full),
+                        Instant::now() + Duration::from_secs(2),
+                    )
+                    .await;
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(Duration::from_secs(20), handed_over).await.unwrap();
+        assert_ne!(cluster.leader().await, full);
 
-    storage.limit(u64::MAX);
-    cluster.caught_up(full, leader).await;
-    until(|| !handle.lacks_capacity()).await;
-    drop(handle);
-    cluster.shutdown().await;
+        storage.limit(u64::MAX);
+        cluster.caught_up(full, leader).await;
+        until(|| !handle.lacks_capacity()).await;
+        drop(handle);
+        cluster.shutdown().await;
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

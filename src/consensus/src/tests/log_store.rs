@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use model::{ClusterId, MemberId};
-use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
+use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use tokio::sync::watch;
 
 use super::Disks;
@@ -307,4 +307,23 @@ async fn nothing_is_read_for_a_peer_of_a_range_that_was_purged_in_part() {
     );
     drop((log, reader));
     thread.stop().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_to_a_stalled_disk_wait_before_the_queue_is_full() {
+    let execution = crate::Execution::Inline(Arc::new(|| std::future::pending().boxed()));
+    let (mut log, _thread) = open(&Disks {
+        execution,
+        ..Disks::new()
+    });
+    let appends = async {
+        for index in 0..wal::QUEUE_LENGTH as u64 {
+            log.append([entry(1, index, 1)], IOFlushed::noop())
+                .await
+                .unwrap();
+        }
+    };
+    tokio::time::timeout_at(super::soon(), appends)
+        .await
+        .unwrap_err();
 }

@@ -19,6 +19,7 @@ mod peer_metrics;
 mod refetch;
 mod restart;
 mod snapshots;
+mod stalls;
 mod wires;
 
 use std::collections::BTreeMap;

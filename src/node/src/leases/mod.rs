@@ -547,32 +547,49 @@ impl Leases<'_> {
         Here: Future<Output = Result<T, Unavailable>>,
         There: Future<Output = Result<T, NotLeading>>,
     {
-        let deadline = Instant::now() + self.handle.inner().config.request_timeout();
-        let mut leadership = self.handle.context().consensus.leadership();
+        let config = &self.handle.inner().config;
+        let consensus = &self.handle.context().consensus;
+        let begun = Instant::now();
+        let deadline = begun + config.request_timeout();
+        // A member with a stalled disk gives up early, so that its client can renew elsewhere.
+        let gives_up = || {
+            let now = Instant::now();
+            now >= deadline
+                || (now >= begun + config.election_timeout && consensus.is_stalled_follower())
+        };
+        let mut leadership = consensus.leadership();
         let mut leading = self.handle.inner().keeper.leading();
         loop {
-            let known = *leadership.borrow_and_update();
+            let mut known = *leadership.borrow_and_update();
+            if known == Leadership::None
+                && let Some(leader) = consensus.leader_during_stall()
+            {
+                known = Leadership::Follower { leader };
+            }
             leading.mark_unchanged();
-            let request = async {
+            let mut request = std::pin::pin!(async {
                 match known {
                     Leadership::Follower { leader } => {
                         there(leader).await.map_err(Unavailable::from)
                     }
                     Leadership::Leader { .. } => {
-                        self.handle
-                            .context()
-                            .consensus
+                        consensus
                             .query_as_leader(|| here(self.handle.inner().keeper.clone()))
                             .await
                     }
                     Leadership::None => Err(Unavailable::NoLeader),
                 }
+            });
+            let reply = loop {
+                let next_check = deadline.min(Instant::now() + config.election_timeout);
+                match timeout_at(next_check, &mut request).await {
+                    Ok(reply) => break reply,
+                    Err(_elapsed) if gives_up() => return Err(Unavailable::Timeout),
+                    Err(_elapsed) => {}
+                }
             };
-            match timeout_at(deadline, request)
-                .await
-                .map_err(|_elapsed| Unavailable::Timeout)?
-            {
-                Err(Unavailable::NoLeader) if Instant::now() < deadline => {}
+            match reply {
+                Err(Unavailable::NoLeader) if !gives_up() => {}
                 reply => return reply,
             }
             // The keeper follows a change of leadership shortly after the consensus. A quorum can

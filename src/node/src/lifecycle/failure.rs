@@ -69,6 +69,12 @@ pub enum Failure {
     /// member that differs from most.
     #[error("this member's data differ from those of others, and --initial-corrupt-check is set")]
     OtherData,
+    /// The member's data differ from those of an agreeing majority.
+    #[error(
+        "this member's data differ from those of the majority: move its data directory away, keep \
+         it for a bug report, and start the member again"
+    )]
+    Diverged,
     /// Tokens cannot be made or checked.
     #[error("--auth-token")]
     AuthToken(#[from] JwtKeyError),
@@ -119,28 +125,21 @@ pub enum BootstrapError {
          to join"
     )]
     NoPeers(String),
-    /// The member was told to continue alone, but a majority responds, or a member that has a
-    /// leader.
-    #[error(
-        "--force-new-cluster: {present} of the {others} other voters respond, which is enough for \
-         a majority, or one of them has a leader: the cluster is not lost. Start without the \
-         flag, or end the other members first"
-    )]
-    NotLost {
-        /// Voters that respond.
-        present: usize,
-        /// Voters besides this one.
-        others: usize,
-    },
 }
 
 impl Failure {
+    /// Whether the disk does not respond. Then do not wait for the member to stop.
+    #[must_use]
+    pub const fn is_disk_stall(&self) -> bool {
+        matches!(self, Self::Consensus(consensus::Error::DiskStalled(_)))
+    }
+
     /// Whether a restart is useless until an operator has acted.
     #[must_use]
     pub const fn is_permanent(&self) -> bool {
         matches!(
             self,
-            Self::Dismissed { .. } | Self::Consensus(consensus::Error::FormerClusterAlive(_))
+            Self::Dismissed { .. } | Self::Consensus(consensus::Error::RivalCluster(_))
         )
     }
 

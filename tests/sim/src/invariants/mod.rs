@@ -26,9 +26,11 @@ mod log_before_vote;
 mod log_matching;
 mod member_identity;
 mod monotone;
+pub(crate) mod no_false_alarm;
 mod one_vote;
 pub(crate) mod stable_leader;
 pub(crate) mod stable_voters;
+pub(crate) mod stalled_disks;
 
 /// Interval of the checks of members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -121,6 +123,7 @@ async fn check_closely(
         entries.lock().read(&cluster);
         if nth.is_multiple_of(COMPARE_EVERY) {
             equal_hash::check(&cluster).await;
+            no_false_alarm::check(&cluster);
         }
     }
 }

@@ -44,6 +44,17 @@ impl Nemesis {
         }
     }
 
+    /// Stalls a disk for so long that a leader yields. The next failures find it still stalled.
+    pub(super) async fn stall_a_disk(&mut self) {
+        sleep(Duration::from_millis(self.rng.between(500, 1500))).await;
+        let victim = self.victim();
+        trace!(self.cluster.trace, "nemesis stalls the disk of {victim}");
+        if let Some(disk) = self.cluster.disk(victim) {
+            disk.set_pace(SyncSpeed::Frozen);
+        }
+        sleep(Duration::from_millis(self.rng.between(1800, 4000))).await;
+    }
+
     /// Makes one member lose its disks while all members begin the cluster. Another member asks it
     /// so slowly that the response comes after this loss. By then, the responses of the others are
     /// out of date: they may have a cluster, but these two members do not get their calls.

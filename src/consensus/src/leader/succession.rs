@@ -1,0 +1,75 @@
+//! Keeps the leadership away from a stalled member.
+//!
+//! Such a member says so in its response to a probe, so no leader hands over to it. If it leads, it
+//! announces a successor. That needs no disk. If Raft's own task waits for the disk, the leader
+//! sends no heartbeats either, and the others elect a successor by themselves.
+//!
+//! A vote needs a sync. So a stalled leader yields only if a quorum without it is much faster.
+//! Responses to heartbeats do not show that, because they need no disk.
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use model::MemberId;
+use proto::quoratepb::StorageWaits;
+use tokio::time::{Instant, sleep};
+
+use crate::handle::Handle;
+
+impl Handle {
+    /// The recent waits of this member; none if it must not become the leader now.
+    pub(crate) fn fitness(&self) -> Option<StorageWaits> {
+        self.stall().is_none().then(|| self.storage_waits())
+    }
+
+    /// The other voters that may lead and whose waits are `acceptable`. The search ends at a
+    /// quorum, so that a silent member does not delay it.
+    pub(crate) async fn fit_voters(&self, acceptable: impl Fn(StorageWaits) -> bool) -> Vec<u64> {
+        let deadline = Instant::now() + self.config.response_timeout();
+        let probe = |voter| async move { (voter, self.fitness_of(voter, deadline).await) };
+        let mut probes: FuturesUnordered<_> = self.other_voters().into_iter().map(probe).collect();
+        let mut fit = Vec::new();
+        while !self.applied.roster.is_quorum(&fit)
+            && let Some((voter, waits)) = probes.next().await
+        {
+            if waits.is_some_and(&acceptable) {
+                fit.push(voter.get());
+            }
+        }
+        fit
+    }
+}
+
+/// Hands over whenever this member leads and is stalled. Runs until it is dropped.
+pub(crate) async fn run(handle: Handle) {
+    loop {
+        sleep(handle.config.heartbeat).await;
+        let Some(target) = better_leader(&handle).await else {
+            continue;
+        };
+        let timeout = handle.config.election_timeout;
+        let announced = handle.announce(target, Instant::now() + timeout).await;
+        let target = format!("{:x}", target.get());
+        match announced {
+            Ok(()) => tracing::warn!(target, "this leader is stalled, and hands over"),
+            Err(error) => tracing::warn!(%error, target, "could not hand the leadership over"),
+        }
+        sleep(timeout).await;
+    }
+}
+
+/// The member that should take over from this one now.
+async fn better_leader(handle: &Handle) -> Option<MemberId> {
+    if handle.stall().is_none() || !handle.is_followed() {
+        return None;
+    }
+    #[cfg(feature = "seeded-bugs")]
+    if model::seeded_bug("stalled leader that keeps leading") {
+        return None;
+    }
+    let is_faster = |waits| handle.stalls().any(|stall| stall.is_far_above(waits));
+    let faster = handle.fit_voters(is_faster).await;
+    if !handle.applied.roster.is_quorum(&faster) {
+        return None;
+    }
+    handle.successor(|voter| faster.contains(&voter.get()))
+}

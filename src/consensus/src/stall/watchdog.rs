@@ -1,0 +1,164 @@
+//! The watchdog of the storage. It publishes the waits, logs stalls and slow syncs, and reports a
+//! fault if a disk call does not return.
+//!
+//! It has its own thread, because a read from a stalled disk can block the runtime's workers.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use wal::{Activity, Step};
+
+use crate::fault::FaultReport;
+use crate::handle::Handle;
+use crate::stall::meter::{CHECK_INTERVAL, Meter};
+use crate::stall::stage::{Stage, Stall};
+use crate::{Error, Execution};
+
+/// Duration from which on a sync of the log is logged (etcd's figure).
+const SLOW_SYNC: Duration = Duration::from_secs(1);
+
+/// Size in bytes from which on a write explains its slow sync.
+const LARGE_BYTES: usize = 1 << 20;
+
+/// The watchdog of one member.
+pub(crate) struct Watchdog {
+    handle: Handle,
+    log: Arc<Activity>,
+    fault: FaultReport,
+    meters: [Meter; Stage::ALL.len()],
+    sync: RunningSync,
+    /// The stage whose stall was logged last, while it lasts.
+    stalled: Option<Stage>,
+}
+
+/// Circumstances of the running sync of the log.
+#[derive(Debug, Default)]
+struct RunningSync {
+    bytes: usize,
+    is_beside_flush: bool,
+}
+
+/// The watchdog's thread. A drop waits for its end, because the thread keeps the store open.
+struct WatchdogThread {
+    stop: mpsc::SyncSender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Watchdog {
+    pub(crate) fn new(handle: Handle, log: Arc<Activity>, fault: FaultReport) -> Self {
+        Self {
+            handle,
+            log,
+            fault,
+            meters: Default::default(),
+            sync: RunningSync::default(),
+            stalled: None,
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(mut self, execution: Execution) {
+        let fault = self.fault.clone();
+        match execution {
+            Execution::Threads => match self.spawn() {
+                Ok(_thread) => std::future::pending().await,
+                Err(error) => fault.report(Error::Thread(error)),
+            },
+            Execution::Inline(_) => loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                self.check();
+            },
+        }
+    }
+
+    fn spawn(mut self) -> std::io::Result<WatchdogThread> {
+        let (stop, stopped) = mpsc::sync_channel(1);
+        let thread = thread::Builder::new()
+            .name("watchdog".to_owned())
+            .spawn(move || {
+                while stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    self.check();
+                }
+            })?;
+        Ok(WatchdogThread {
+            stop,
+            thread: Some(thread),
+        })
+    }
+
+    fn check(&mut self) {
+        self.measure();
+        self.log_stall();
+        let Some(timeout) = self.handle.config.disk_stall_timeout else {
+            return;
+        };
+        for stage in Stage::ALL {
+            let waited = self.handle.waited(stage);
+            if stage.is_disk_call() && waited >= timeout {
+                self.fault
+                    .report(Error::DiskStalled(Stall { stage, waited }));
+            }
+        }
+    }
+
+    fn measure(&mut self) {
+        let [log, store, apply] = &mut self.meters;
+        let log_step = self.log.step();
+        let store_step = self.handle.applied.reader.write_step();
+        if let Some(took) = log.check(log_step) {
+            std::mem::take(&mut self.sync).log_if_slow(took);
+        }
+        if log_step.is_running {
+            self.sync.bytes = self.log.bytes();
+            self.sync.is_beside_flush |= store_step.is_running;
+        }
+        store.check(store_step);
+        let status = self.handle.status();
+        apply.check(Step {
+            // The state machine may wait for a large flush, whose steps are its progress then.
+            number: status.applied.get() + store_step.number,
+            is_running: status.applied < status.committed,
+        });
+        *self.handle.waits.lock() = self.meters.each_ref().map(Meter::waits);
+    }
+
+    fn log_stall(&mut self) {
+        let stall = self.handle.stall();
+        let stage = stall.map(|stall| stall.stage);
+        if std::mem::replace(&mut self.stalled, stage) == stage {
+            return;
+        }
+        match stall {
+            Some(reason) => tracing::warn!(%reason, "this member is stalled, and not ready"),
+            None => tracing::info!("this member makes progress again"),
+        }
+    }
+}
+
+impl RunningSync {
+    fn log_if_slow(self, took: Duration) {
+        if took < SLOW_SYNC {
+            return;
+        }
+        let cause = if self.bytes >= LARGE_BYTES {
+            "the write was large"
+        } else if self.is_beside_flush {
+            "the member wrote to its store at the same time"
+        } else {
+            "the disk is slow, or busy with other work"
+        };
+        tracing::warn!(?took, bytes = self.bytes, cause, "slow sync of the log");
+    }
+}
+
+impl Drop for WatchdogThread {
+    fn drop(&mut self) {
+        // Both calls fail only after a panic of the thread, which has printed its message.
+        let _ = self.stop.send(());
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Watch for a data directory that disappears while its member runs.
+//!
+//! Writes and syncs of a deleted file succeed. So the member would acknowledge writes that its next
+//! start cannot find.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::lifecycle::data_dir::{LOG, STATE};
+
+/// Interval of the checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The directories of log and state, with their identities at the start.
+pub(crate) struct DataDirWatch([(PathBuf, Option<Inode>); 2]);
+
+/// Device and number of an inode.
+type Inode = (u64, u64);
+
+impl DataDirWatch {
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        Self([LOG, STATE].map(|name| {
+            let path = data_dir.join(name);
+            let inode = inode(&path).ok();
+            (path, inode)
+        }))
+    }
+
+    /// Runs until it is dropped. A fault that it sends to `report` ends the process.
+    pub(crate) async fn run(self, report: mpsc::Sender<consensus::Error>) {
+        let watch = Arc::new(self);
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let watch = Arc::clone(&watch);
+            if let Ok(Some(path)) = spawn_blocking(move || watch.gone()).await {
+                // A fault that was reported before ends the process as well.
+                let _ = report.try_send(consensus::Error::DataGone(path));
+            }
+        }
+    }
+
+    /// A directory that is missing, empty or replaced. Other errors prove nothing: the process may
+    /// have too many open files.
+    fn gone(&self) -> Option<PathBuf> {
+        let (path, _) = self.0.iter().find(|(path, known)| match inode(path) {
+            Ok(found) => known.is_some_and(|known| known != found) || is_empty(path),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        })?;
+        Some(path.clone())
+    }
+}
+
+fn inode(path: &Path) -> io::Result<Inode> {
+    fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+fn is_empty(path: &Path) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_is_gone_when_it_is_missing_empty_or_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let [log, state] = [LOG, STATE].map(|name| folder.path().join(name));
+        let fill = |path: &Path| fs::create_dir_all(path.join("content")).unwrap();
+        fill(&log);
+        fill(&state);
+        let watch = DataDirWatch::open(folder.path());
+        assert_eq!(watch.gone(), None);
+        fs::remove_dir(state.join("content")).unwrap();
+        assert_eq!(watch.gone(), Some(state));
+        fs::rename(&log, folder.path().join("moved")).unwrap();
+        assert_eq!(watch.gone().as_ref(), Some(&log));
+        fill(&log);
+        assert_eq!(watch.gone(), Some(log));
+    }
+}
