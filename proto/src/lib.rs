@@ -16,6 +16,10 @@ mod txn_size;
 /// `FileDescriptorSet`. gRPC reflection serves them.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/client_api.bin");
 
+/// Metadata key of a `Snapshot` call. With the value `true`, a Quorate member sends its data even
+/// if no leader confirms that they are current.
+pub const SERIALIZABLE_SNAPSHOT: &str = "quorate-serializable";
+
 /// Key-value pairs and events.
 #[expect(
     missing_docs,

@@ -10,10 +10,6 @@ use testkit::free_port;
 
 use crate::server::{Server, fresh};
 
-/// First revision after the restore of a backup at revision 4. Clients have seen none of the
-/// following revisions.
-const RESTORED: i64 = 1_000_000_004;
-
 /// Time limit for the members to have the same data. It is far longer than necessary.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -142,15 +138,12 @@ async fn three_members_are_restored_from_one_file() {
         let restored = snapshot(&[&location[..], &identity].concat());
         let output = String::from_utf8_lossy(&restored.stdout);
         assert!(
-            restored.status.success() && output.contains(&format!("at revision {RESTORED} ")),
+            restored.status.success() && output.contains("from revision 4 "),
             "{restored:?}"
         );
         assert_eq!(wal.exists(), member == "c");
-        let flags: Vec<String> = identity
-            .iter()
-            .map(|flag| (*flag).to_owned())
-            .chain(["--listen-peer-urls".to_owned(), url.clone()])
-            .collect();
+        // As in etcd's runbook, only the restore gets the list of members.
+        let flags = ["--name", member, "--listen-peer-urls", &url].map(str::to_owned);
         members.push(tokio::task::spawn_blocking(move || {
             Server::start(&data, &flags.iter().map(String::as_str).collect::<Vec<_>>())
         }));
@@ -159,8 +152,10 @@ async fn three_members_are_restored_from_one_file() {
     for member in members {
         servers.push(member.await.expect("a member that starts"));
     }
+    let (restored, _) = read(&servers[0], "k").await;
+    assert!((1_000_000_000..1 << 53).contains(&restored), "{restored}");
     for server in &servers {
-        assert_eq!(read(server, "k").await, (RESTORED, vec!["3".to_owned()]));
+        assert_eq!(read(server, "k").await, (restored, vec!["3".to_owned()]));
     }
     let put = PutRequest {
         key: "k".into(),
@@ -176,7 +171,7 @@ async fn three_members_are_restored_from_one_file() {
     for server in &servers {
         assert_eq!(
             read(server, "k").await,
-            (RESTORED + 1, vec!["4".to_owned()])
+            (restored + 1, vec!["4".to_owned()])
         );
     }
     for server in servers {

@@ -9,12 +9,12 @@ use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use node::{BackupStatus, ClusterState, InitialCluster, RestoreConfig, RevisionBump};
 use serde_json::json;
 
-use crate::config::{is_peer_url_secured, parse_members};
+use crate::config::{DEFAULT_PEER_URL, is_peer_url_secured, parse_members};
 
 /// Tasks for a snapshot.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotTask {
-    /// Verifies a snapshot, and prints its hash, revision, number of keys and size.
+    /// Verifies a snapshot, and prints its hash, revision, number of keys, size, time and cluster.
     Status {
         /// Snapshot file.
         file: PathBuf,
@@ -34,7 +34,7 @@ pub(crate) enum SnapshotTask {
         /// never committed
         #[arg(long)]
         data_dir: Option<PathBuf>,
-        /// File to write
+        /// File to write; - for the standard output, from a running member
         file: PathBuf,
     },
     /// Creates the data directory of a member of a new cluster from a snapshot. Restore every
@@ -59,7 +59,7 @@ pub(crate) struct RestoreFlags {
     /// Snapshot file
     file: PathBuf,
     /// Name of the member
-    #[arg(long, default_value = "default")]
+    #[arg(long, env = "ETCD_NAME", default_value = "default")]
     name: String,
     /// New data directory, empty or missing [default: NAME.quorate]
     #[arg(long)]
@@ -68,22 +68,27 @@ pub(crate) struct RestoreFlags {
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// URLs at which the other members reach this one; the member's id is derived from them
+    /// [default: its URLs in --initial-cluster, or <http://localhost:2380>]
     #[arg(
         long,
         value_delimiter = ',',
         action = ArgAction::Set,
-        default_value = "http://localhost:2380"
+        env = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
     )]
     initial_advertise_peer_urls: Vec<String>,
     /// Members of the new cluster as NAME=URL,..., including this one [default: this member alone]
-    #[arg(long, value_delimiter = ',', action = ArgAction::Set)]
+    #[arg(long, env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
     initial_cluster: Vec<String>,
-    /// Name of the new cluster, different from that of the old one
-    #[arg(long, default_value = "etcd-cluster")]
+    /// Name of the new cluster; the same on every member
+    #[arg(
+        long,
+        env = "ETCD_INITIAL_CLUSTER_TOKEN",
+        default_value = "etcd-cluster"
+    )]
     initial_cluster_token: String,
     /// Number to add to the revision. The sum must be above every revision and fencing token that
     /// clients have seen, also after an earlier restore of this snapshot. Older revisions count as
-    /// compacted. 0: unchanged [default: 1000000000; 0 for an import]
+    /// compacted. 0: unchanged [default: the new cluster chooses it by the clock; 0 for an import]
     #[arg(long)]
     bump_revision: Option<u64>,
     /// Accepted for etcdctl; --bump-revision includes it
@@ -100,26 +105,29 @@ pub(crate) struct RestoreFlags {
 impl RestoreFlags {
     /// Returns the settings of a restore. `usual` is the increase of the revision if the flag is
     /// not set.
-    fn config(&self, usual: RevisionBump) -> Result<RestoreConfig> {
-        let bump = self.bump_revision.map_or(usual, RevisionBump);
+    fn config(&self, usual: Option<RevisionBump>) -> Result<RestoreConfig> {
+        let bump = self.bump_revision.map(RevisionBump).or(usual);
         ensure!(
-            bump.0 > 0 || !self.mark_compacted,
+            bump != Some(RevisionBump(0)) || !self.mark_compacted,
             "--mark-compacted needs a --bump-revision above 0"
         );
         ensure!(
             !self.name.is_empty() && !self.name.contains(['=', ',']),
             "--name must be set and hold no '=' or ','"
         );
-        let members = if self.initial_cluster.is_empty() {
-            [(self.name.clone(), self.initial_advertise_peer_urls.clone())].into()
+        let mut members = parse_members(&self.initial_cluster)?;
+        let peer_urls = if self.initial_advertise_peer_urls.is_empty() {
+            members
+                .get(&self.name)
+                .cloned()
+                .unwrap_or_else(|| vec![DEFAULT_PEER_URL.to_owned()])
         } else {
-            parse_members(&self.initial_cluster)?
+            self.initial_advertise_peer_urls.clone()
         };
-        for url in members
-            .values()
-            .flatten()
-            .chain(&self.initial_advertise_peer_urls)
-        {
+        if members.is_empty() {
+            members.insert(self.name.clone(), peer_urls.clone());
+        }
+        for url in members.values().flatten().chain(&peer_urls) {
             is_peer_url_secured(url)?;
         }
         Ok(RestoreConfig {
@@ -129,13 +137,13 @@ impl RestoreFlags {
                 .unwrap_or_else(|| format!("{}.quorate", self.name).into()),
             wal_dir: self.wal_dir.clone(),
             name: self.name.clone(),
-            peer_urls: self.initial_advertise_peer_urls.clone(),
+            peer_urls,
             initial_cluster: InitialCluster {
                 members,
                 token: self.initial_cluster_token.clone(),
                 state: ClusterState::New,
             },
-            bump: Some(bump).filter(|bump| bump.0 > 0),
+            bump,
         })
     }
 }
@@ -152,14 +160,19 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
             let data_dir = data_dir.as_deref();
             let data_dir = data_dir
                 .context("--data-dir is missing: the data directory of a stopped member")?;
+            ensure!(
+                file != Path::new("-"),
+                "with --data-dir, name a file: a copy of the state is made beside it"
+            );
             print_status(&node::save_stopped(data_dir, file)?, Format::Simple)
         }
-        SnapshotTask::Restore(flags) => restore(&flags.file, &flags.config(RevisionBump::USUAL)?),
+        SnapshotTask::Restore(flags) => restore(&flags.file, &flags.config(None)?),
     }
 }
 
 fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
     let BackupStatus {
+        origin,
         checksum,
         revision,
         compact_revision,
@@ -170,10 +183,12 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
     let hash: String = checksum.iter().map(|byte| format!("{byte:02x}")).collect();
     let [first, second, third, fourth, ..] = *checksum;
     let number = u32::from_be_bytes([first, second, third, fourth]);
+    let cluster = format!("{:x}", origin.cluster.get());
+    let time = origin.time();
     let text = match format {
         Format::Simple => format!(
             "hash      {hash}\nrevision  {revision}\ncompacted {compact_revision}\nkeys      \
-             {keys}\nsize      {bytes}\n"
+             {keys}\nsize      {bytes}\ntime      {time}\ncluster   {cluster}\n"
         ),
         Format::Json => {
             let revision = revision.get();
@@ -181,17 +196,28 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
                 "hash": number,
                 "revision": revision,
                 "totalKey": keys,
-                "totalSize": bytes
+                "totalSize": bytes,
+                "createdAt": time,
+                "clusterId": cluster
             });
             format!("{status}\n")
         }
         Format::Table => ctl::table(
-            vec!["hash", "revision", "total keys", "total size"],
+            vec![
+                "hash",
+                "revision",
+                "total keys",
+                "total size",
+                "time",
+                "cluster",
+            ],
             vec![
                 hash[..8].to_owned(),
                 revision.to_string(),
                 keys.to_string(),
                 format!("{bytes} B"),
+                time,
+                cluster,
             ],
         ),
     };
@@ -202,20 +228,13 @@ fn restore(file: &Path, config: &RestoreConfig) -> Result<()> {
     let status = node::restore(file, config)?;
     let name = &config.name;
     let data_dir = config.data_dir.display();
-    let revision = status.revision.get()
-        + config
-            .bump
-            .map_or(0, |RevisionBump(by)| i64::try_from(by).unwrap_or(i64::MAX));
+    let revision = status.revision;
+    let members: Vec<_> = config.initial_cluster.members.keys().cloned().collect();
     writeln!(
         std::io::stdout().lock(),
-        "restored {name} at revision {revision} into {data_dir}"
+        "restored {name} from revision {revision} into {data_dir}; members of the new cluster: {}",
+        members.join(", ")
     )?;
-    if config.bump.is_some() {
-        eprintln!(
-            "If clients have seen a higher revision, for example after an earlier restore, \
-             restore again with a larger --bump-revision"
-        );
-    }
     Ok(())
 }
 
@@ -234,7 +253,7 @@ pub(crate) enum ImportTask {
 /// Contradictory flags, an invalid snapshot, or a directory that cannot be created.
 pub(crate) fn import(task: &ImportTask) -> Result<()> {
     let ImportTask::EtcdSnapshot(flags) = task;
-    let config = flags.config(RevisionBump(0))?;
+    let config = flags.config(Some(RevisionBump(0)))?;
     let imported = node::import_etcd(&flags.file, &config)?;
     let name = &config.name;
     let data_dir = config.data_dir.display();

@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use etcd_client::Client;
 
 use crate::access::{auth, role, user};
-use crate::cluster::{check, endpoint, maintenance, member, snapshot};
+use crate::cluster::{check, endpoint, maintenance, member, snapshot, status};
 use crate::connect;
 use crate::context::Context;
 use crate::discovery::discovered;
@@ -186,7 +186,9 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Alarm(Alarm::List) => maintenance::alarms(context).await,
         Command::Alarm(Alarm::Disarm) => maintenance::disarm(context).await,
         Command::Defrag(flags) => maintenance::defrag(context, &flags).await,
-        Command::Snapshot(Snapshot::Save(words)) => snapshot::save(context, &words).await,
+        Command::Snapshot(Snapshot::Save { file, consistency }) => {
+            snapshot::save(context, &file, consistency == "s").await
+        }
         Command::MoveLeader(words) => maintenance::move_leader(context, &words).await,
         Command::Downgrade(task) => maintenance::downgrade(context, &task).await,
         Command::Auth(Auth::Enable) => auth::enable(context).await,
@@ -199,6 +201,7 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::MakeMirror(flags) => mirror::run(context, &flags).await,
         Command::Check(Check::Perf(flags)) => check::perf(context, &flags).await,
         Command::Check(Check::Datascale(flags)) => check::datascale(context, &flags).await,
+        Command::Recipe(Recipe::Status) => status::run(context).await,
         Command::Recipe(Recipe::List { kinds }) => resource::list(context, &kinds).await,
         Command::Recipe(Recipe::Unlock { name, reason }) => {
             resource::unlock(context, &name, reason.as_deref()).await

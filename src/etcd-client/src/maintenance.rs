@@ -7,7 +7,8 @@ use proto::etcdserverpb::{
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 
-use tonic::Streaming;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Streaming};
 
 use crate::error::Failure;
 use crate::{Client, Error};
@@ -103,7 +104,7 @@ impl Client {
 pub struct Snapshot(Streaming<SnapshotResponse>);
 
 impl Client {
-    /// Requests a snapshot from a member.
+    /// Requests a snapshot from a member. Quorate refuses it unless a leader confirms the data.
     ///
     /// # Errors
     ///
@@ -111,6 +112,22 @@ impl Client {
     /// time. A retry is safe.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let send = |channel, request| async move {
+            MaintenanceClient::new(channel).snapshot(request).await
+        };
+        self.read(SnapshotRequest {}, send).await.map(Snapshot)
+    }
+
+    /// Requests a snapshot whose data may be old. The member needs no leader.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::snapshot`].
+    pub async fn serializable_snapshot(&self) -> Result<Snapshot, Error> {
+        let send = |channel, mut request: Request<SnapshotRequest>| async move {
+            request.metadata_mut().insert(
+                proto::SERIALIZABLE_SNAPSHOT,
+                MetadataValue::from_static("true"),
+            );
             MaintenanceClient::new(channel).snapshot(request).await
         };
         self.read(SnapshotRequest {}, send).await.map(Snapshot)

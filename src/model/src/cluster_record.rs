@@ -1,6 +1,6 @@
 //! Notes that a cluster keeps about its members and its past.
 
-use crate::{ClusterId, LogId, MemberId, wire};
+use crate::{ClusterId, LogId, MemberId, Revision, wire};
 
 /// A change of these notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,18 +16,28 @@ pub enum ClusterRecord {
     Succession(Succession),
 }
 
-/// The end of a cluster that had lost its majority. One of its members continued as a new cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A recovery: a new cluster takes over the data of another one, from a member or from a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Succession {
     /// The cluster that ended.
     pub cluster: ClusterId,
     /// Its last entry that the new cluster took over.
     pub last: LogId,
     /// Time of the succession in milliseconds since 1970, by the clock of the member that
-    /// continued.
+    /// founded the new cluster.
     pub time_ms: u64,
     /// The name of that member.
     pub name: String,
+    /// The new cluster.
+    pub successor: ClusterId,
+    /// The revision at which the new cluster begins.
+    pub revision: Revision,
+    /// Peer URLs of each voter that the founder has left behind. Empty after a restore.
+    pub left_behind: Vec<Vec<String>>,
+    /// Id of the restore, if the data came from a backup.
+    pub restore: Option<ClusterId>,
+    /// Ids of the restored data directories that agreed on the founder.
+    pub directories: Vec<u64>,
 }
 
 wire! { ClusterRecord:
@@ -39,6 +49,11 @@ wire!(Succession {
     cluster,
     last,
     time_ms,
-    name
+    name,
+    successor,
+    revision,
+    left_behind,
+    restore,
+    directories
 });
 wire!(LogId { term, index });

@@ -36,7 +36,8 @@ pub(crate) struct Cluster {
     pub(crate) members: Vec<MemberProcess>,
     pub(crate) network: Network,
     pub(crate) flags: Vec<String>,
-    initial: String,
+    /// The `--initial-cluster` of the members.
+    pub(crate) initial: String,
     _folder: TempDir,
     _permit: SemaphorePermit<'static>,
 }
@@ -276,6 +277,14 @@ impl Cluster {
             }
         }
         panic!("no success within {TIMEOUT:?}: {what}\n{}", self.output());
+    }
+
+    /// Waits until a member has logged a text.
+    pub(crate) async fn wait_for_log(&self, number: usize, text: &str) {
+        self.until(text, async || {
+            (self.members[number].has_logged(text) > 0).then_some(())
+        })
+        .await;
     }
 
     /// Waits until all running members have applied the same entries, and compares their hashes.

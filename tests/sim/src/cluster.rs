@@ -13,6 +13,7 @@ use model::MemberId;
 use node::{Failure, Handle, Member, Node};
 use parking_lot::Mutex;
 use testkit::Rng;
+use testkit::divergence::Divergence;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use wal::{Fault, SurvivingWrites};
@@ -113,6 +114,13 @@ impl Cluster {
             may_be_removed: false,
         };
         self.slots.lock().insert(node, slot);
+    }
+
+    /// Changes the settings for the next start of a member.
+    pub(crate) fn configure(&self, node: NodeIndex, change: impl FnOnce(&mut MemberSetup)) {
+        if let Some(slot) = self.slots.lock().get_mut(&node) {
+            change(&mut slot.setup);
+        }
     }
 
     pub(crate) fn nodes(&self) -> Vec<NodeIndex> {
@@ -238,13 +246,22 @@ impl Cluster {
     /// Runs a member until it ends by itself. Returns the reason.
     async fn live(
         &self,
-        setup: MemberSetup,
+        mut setup: MemberSetup,
         number: u64,
         incarnation: SimProcess,
         is_dead: watch::Receiver<bool>,
         stopped: oneshot::Receiver<()>,
     ) -> String {
         let node_index = setup.node;
+        if setup.is_forced {
+            if member::confirm_loss(&setup, self.network.clone(), incarnation.clone()).await {
+                self.go_on_alone(node_index);
+            }
+            self.configure(node_index, |stored| {
+                stored.is_forced = false;
+                setup = stored.clone();
+            });
+        }
         let mut node: Node =
             match member::start(&setup, self.network.clone(), incarnation.clone()).await {
                 Ok(node) => node,
@@ -291,6 +308,12 @@ impl Cluster {
     /// It is a violation if the member had no reason to give its data up.
     fn set_data_aside(&self, node: NodeIndex, end: &Failure) {
         let mut slots = self.slots.lock();
+        let has_diverged = slots
+            .get(&node)
+            .is_some_and(|slot| slot.setup.store.has_diverged);
+        if matches!(end, Failure::Diverged) && !has_diverged {
+            violation!(self.trace, "false alarm", "{node} stops as diverged");
+        }
         let has_others = |slot: &&mut Slot| slot.setup.members.len() > 1;
         let Some(slot) = slots
             .get_mut(&node)
@@ -490,6 +513,14 @@ impl Cluster {
                 "{node} has lost its store except {records} records"
             );
             slot.setup.store = slot.setup.store.cut_to(records);
+        }
+    }
+
+    /// Makes the store of a stopped member differ from those of the others.
+    pub(crate) fn diverge(&self, node: NodeIndex, divergence: Divergence) {
+        if let Some(slot) = self.slots.lock().get_mut(&node) {
+            trace!(self.trace, "the store of {node} diverges: {divergence:?}");
+            slot.setup.store.diverge(divergence);
         }
     }
 

@@ -5,12 +5,15 @@
 //! cluster has its own watches and invariants. It is compared with the data of the former cluster:
 //! all keys must exist, and tokens must still rise.
 
+mod slips;
+
 use std::time::Duration;
 
 use model::{Identity, KeyValue, RangeRequest};
 use testkit::Rng;
 use tokio::time::{sleep, timeout};
 
+use self::slips::Slip;
 use crate::cluster::{Cluster, ExitCause};
 use crate::convert::prefixed;
 use crate::invariants::Invariants;
@@ -22,10 +25,10 @@ use crate::recovery::all_serve;
 use crate::trace::{trace, violation};
 
 /// Percentage of the runs with several members that end with a disaster.
-const PERCENT: u64 = 15;
+const PERCENT: u64 = 40;
 
 /// Time limit for the whole recovery.
-const TIMEOUT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Time between two attempts.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -40,6 +43,8 @@ enum Disaster {
     FalseAlarm,
     /// All disks are lost. A backup exists.
     Restoration,
+    /// The operator makes a mistake in a recovery.
+    Slip(Slip),
 }
 
 /// The disasters from which a run selects one. Removing a line disables that disaster.
@@ -47,6 +52,13 @@ const DISASTERS: &[Disaster] = &[
     Disaster::LostMajority,
     Disaster::FalseAlarm,
     Disaster::Restoration,
+    Disaster::Slip(Slip::FlagOnAll),
+    Disaster::Slip(Slip::FlagBesideSuccessor),
+    Disaster::Slip(Slip::TwoSuccessors),
+    Disaster::Slip(Slip::OtherBump),
+    Disaster::Slip(Slip::RestoreTwice),
+    Disaster::Slip(Slip::RestoreWithoutList),
+    Disaster::Slip(Slip::UnlistedSpare),
 ];
 
 /// Ends a part of the runs with a disaster, and checks the recovery.
@@ -58,6 +70,10 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
     }
     let disaster = rng.pick(DISASTERS);
     trace!(cluster.trace, "disaster: {disaster:?}");
+    // Fencing tokens rise across several recoveries only if the clocks agree.
+    for node in cluster.nodes() {
+        cluster.configure(node, |setup| setup.late = 0);
+    }
     let recover = async {
         let mut tokens = Tokens::default();
         let node = rng.pick(&cluster.nodes());
@@ -66,6 +82,10 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         let _watch = match disaster {
             Disaster::LostMajority => Some(lose_majority(&mut rng, cluster).await),
             Disaster::Restoration => Some(restore(&mut rng, cluster)),
+            Disaster::Slip(slip) => {
+                slips::make(slip, &mut rng, cluster, &mut tokens).await;
+                None
+            }
             Disaster::FalseAlarm => {
                 go_on_beside(&mut rng, cluster).await;
                 None
@@ -151,7 +171,11 @@ async fn lose_majority(rng: &mut Rng, cluster: &Cluster) -> Invariants {
 
 fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     kill_all(cluster);
-    cluster.restore(rng.pick(&cluster.nodes()));
+    let nodes = cluster.nodes();
+    let backup = cluster.backup(rng.pick(&nodes));
+    for node in &nodes {
+        cluster.restore(*node, &backup, &nodes, None);
+    }
     Invariants::watch(cluster)
 }
 

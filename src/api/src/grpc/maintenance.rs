@@ -241,16 +241,22 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> GrpcResult<Self::SnapshotStream> {
+        let is_serializable = request
+            .metadata()
+            .get(proto::SERIALIZABLE_SNAPSHOT)
+            .is_some_and(|value| value == "true");
         let begun = self
             .context
             .stream(Method::Snapshot, request, async |caller, _, end| {
-                let backup = self
-                    .context
-                    .handle()
-                    .maintenance()
-                    .backup(&caller)
-                    .await
-                    .map_err(status)?;
+                let maintenance = self.context.handle().maintenance();
+                let backup = if is_serializable {
+                    maintenance
+                        .serializable_backup(&caller)
+                        .await
+                        .map_err(status)?
+                } else {
+                    maintenance.backup(&caller).await.map_err(backup_status)?
+                };
                 Ok(BackupResponses { backup, end })
             });
         begun.await
@@ -290,5 +296,18 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         self.context
             .respond(Method::Downgrade, request, response)
             .await
+    }
+}
+
+/// Clients retry a snapshot for a long time after `UNAVAILABLE`, and would hide the remedy.
+fn backup_status(error: node::Error) -> tonic::Status {
+    match error {
+        node::Error::Unavailable(cause) if cause != node::Unavailable::Stopped => {
+            tonic::Status::failed_precondition(format!(
+                "no leader confirms that the data of this member are current ({cause}). Ask \
+                 another member, or accept old data: quorate snapshot save --consistency=s FILE"
+            ))
+        }
+        other => status(other),
     }
 }

@@ -9,7 +9,7 @@ use node::{InitialCluster, PeerListen};
 use super::{ClusterState, ServerFlags, is_peer_url_secured};
 
 /// Default URL for peers, with etcd's port.
-pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// Flags of votes and automatic changes of the membership.
 #[derive(Clone, Copy, Debug, Args)]

@@ -11,3 +11,4 @@ pub(crate) mod member_id_file;
 pub(crate) mod opened_log;
 pub(crate) mod owner;
 pub(crate) mod purge;
+pub(crate) mod small_file;

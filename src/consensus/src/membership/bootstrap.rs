@@ -26,7 +26,7 @@ use crate::membership::probe::{
 use crate::membership::roster::Member;
 use crate::peers::frames;
 use crate::types::{MemberInfo, VotingRole};
-use crate::{Error, OpenedLog};
+use crate::{Error, Handle, OpenedLog};
 
 /// Backoff between two rounds.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
@@ -115,7 +115,10 @@ pub async fn find_cluster(
         new_member,
         dialer,
         peers,
-        calls: Calls::default(),
+        calls: Calls {
+            latest: Arc::default(),
+            expire: !new_member.others.is_empty(),
+        },
     };
     let mut initial_members = None;
     let mut report = Report::default();
@@ -168,6 +171,31 @@ pub async fn find_cluster(
     }
 }
 
+/// Calls the voters while this member has no vote and no leader. Raft makes no calls for such a
+/// member, so a voter that has lost its data would found an empty cluster beside it. Runs until it
+/// is dropped.
+pub(crate) async fn call_voters(handle: Handle) {
+    let interval = handle.config.heartbeat;
+    loop {
+        sleep(interval).await;
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("spare that stays silent") {
+            continue;
+        }
+        if handle.has_vote() || handle.leader_lease.last_heartbeat.is_within(2 * interval) {
+            continue;
+        }
+        let members = handle.members();
+        let voters = members.iter().filter(|member| member.votes);
+        let call = |voter: &Member| {
+            handle
+                .peers
+                .request_reads(voter.id.get(), None, 2 * interval)
+        };
+        future::join_all(voters.map(call)).await;
+    }
+}
+
 /// A new id for a member that has lost its data.
 #[cfg(feature = "seeded-bugs")]
 fn id_of(info: &MemberInfo) -> MemberId {
@@ -181,7 +209,7 @@ fn id_of(info: &MemberInfo) -> MemberId {
 
 /// Log of the reason why this member waits.
 #[derive(Default)]
-struct Report {
+pub(crate) struct Report {
     reason: String,
     /// Time of the next log line.
     due: Option<Instant>,
@@ -189,7 +217,7 @@ struct Report {
 
 impl Report {
     /// Logs a reason that has lasted for a while, and then once a minute.
-    fn record(&mut self, reason: String) {
+    pub(crate) fn record(&mut self, reason: String) {
         let now = Instant::now();
         if self.reason != reason {
             *self = Self {
@@ -204,21 +232,26 @@ impl Report {
 }
 
 /// The latest call from a member of a cluster: the cluster and the time. Clones share it.
-#[derive(Clone, Default)]
-struct Calls(Arc<Mutex<Option<(u64, Instant)>>>);
+#[derive(Clone)]
+struct Calls {
+    latest: Arc<Mutex<Option<(u64, Instant)>>>,
+    /// False if the settings list no other member. A call is then the only sign of the cluster's
+    /// data, and it must still count while an operator stops the caller for a recovery.
+    expire: bool,
+}
 
 impl Calls {
     fn record(&self, header: Option<Header>) {
         if let Some(header) = header {
-            *self.0.lock() = Some((header.cluster_id, Instant::now()));
+            *self.latest.lock() = Some((header.cluster_id, Instant::now()));
         }
     }
 
     /// The cluster whose members call this one.
     fn cluster(&self) -> Option<u64> {
-        let latest = *self.0.lock();
+        let latest = *self.latest.lock();
         latest
-            .filter(|(_, at)| at.elapsed() < CALL_COUNTS_FOR)
+            .filter(|(_, at)| !self.expire || at.elapsed() < CALL_COUNTS_FOR)
             .map(|(cluster, _)| cluster)
     }
 }
@@ -250,11 +283,9 @@ impl Peer for Waiting {
         .boxed()
     }
 
-    /// Notes the calls of a leader, and of a member without one.
+    /// Notes the call: only members of a cluster send one.
     fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
-        if let PeerCall::Heartbeat(_) | PeerCall::PreVote(_) = call {
-            self.calls.record(call.header().copied());
-        }
+        self.calls.record(call.header().copied());
         Absent.call(call, timeout)
     }
 }
@@ -335,7 +366,8 @@ impl Search<'_> {
             return Found::Nothing(format!(
                 "waiting for members of cluster {cluster:x}, which have just called this member: \
                  it joins them as soon as one responds at an address in --initial-cluster. It has \
-                 no data, and begins no new cluster beside them"
+                 no data, and begins no new cluster beside them. If they are gone permanently, \
+                 restart this member"
             ));
         }
         let own = self.member();

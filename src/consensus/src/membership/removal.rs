@@ -1,15 +1,14 @@
 //! Detects that the cluster continues without this member, whose data are then useless. The member
 //! stops, so that its next start can rejoin.
 //!
-//! Usually it learns of its removal from its own log. A member without a leader looks for one and
-//! asks it. Only a leader confirmed by a majority can confirm the removal; any other hint is only a
-//! reason to ask.
+//! A follower never gets the entry that removes it, so the leader sends it a notice. After that
+//! notice, or without a leader, a member looks for the leader and asks it. Only a leader confirmed
+//! by a majority can confirm the removal; any other hint is only a reason to ask.
 
 use std::time::Duration;
 
 use model::ClusterId;
 use proto::quoratepb as pb;
-use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use transport::ProbeResponse;
 
@@ -18,11 +17,9 @@ use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::log_throttle::LogThrottle;
 use crate::membership::probe::{
-    PROBE_TIMEOUT, confirmed_leader, is_succeeded, is_waiting, leader_of, non_member_header,
-    probe_all,
+    PROBE_TIMEOUT, is_waiting, leader_of, non_member_header, probe_all,
 };
 use crate::membership::reconfiguration::quorum;
-use crate::types::model_log_id;
 
 /// Time between the detection and the stop. Meanwhile a leader that removed itself hands over, and
 /// its followers learn of the removal.
@@ -31,9 +28,9 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Time without a leader after which a member looks for one, and interval of that search.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Number of consecutive searches without success after which the cluster may have been given up: a
-/// minute or more. A majority that was only unreachable finds a leader much earlier.
-const CHECKS_FOR_SUCCESSOR: u32 = 20;
+/// Number of consecutive searches after which initial members that still wait for this cluster are
+/// reported. They join within a second if they can reach it.
+const CHECKS_FOR_JOINING: u32 = 3;
 
 /// Timeout of the leader's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,8 +41,6 @@ pub(crate) struct RemovalTask {
     /// Whether this member belonged to the cluster when it last stopped. It may have been killed
     /// before it could report its removal.
     pub(crate) was_in: bool,
-    /// Clusters that this one has succeeded, each time that one of their members calls.
-    pub(crate) former: mpsc::Receiver<ClusterId>,
     pub(crate) fault: FaultReport,
 }
 
@@ -54,7 +49,6 @@ impl RemovalTask {
     pub(crate) async fn run(mut self) {
         let member = self.handle.config.member.get();
         let lost = LogThrottle::default();
-        let left_behind = LogThrottle::default();
         let mut checks_alone = 0;
         // The newest committed membership.
         let mut newest = self.handle.applied.roster.subscribe();
@@ -72,33 +66,22 @@ impl RemovalTask {
             tokio::select! {
                 biased;
                 changed = newest.changed() => if changed.is_err() { break },
+                () = self.handle.removal_notice.notified() => {
+                    self.check_for_leader(&lost, 0).await;
+                }
                 _ = checks.tick() => {
-                    checks_alone = if self.is_left_alone() { checks_alone + 1 } else { 0 };
+                    checks_alone = if is_left_alone(&self.handle) { checks_alone + 1 } else { 0 };
                     if checks_alone > 0 {
-                        self.check_for_leader(&lost).await;
-                    }
-                    if checks_alone >= CHECKS_FOR_SUCCESSOR {
-                        self.check_for_successor(&left_behind).await;
+                        self.check_for_leader(&lost, checks_alone).await;
                     }
                 }
-                Some(cluster) = self.former.recv() => self.check_for_former(cluster).await,
             }
         }
         std::future::pending().await
     }
 
-    /// Whether this member has no leader and leads no other member.
-    fn is_left_alone(&self) -> bool {
-        !self
-            .handle
-            .leader_lease
-            .last_heartbeat
-            .is_within(CHECK_INTERVAL)
-            && !self.handle.is_followed()
-    }
-
     /// Looks for a leader, and asks it whether this member belongs to the cluster.
-    async fn check_for_leader(&self, lost: &LogThrottle) {
+    async fn check_for_leader(&self, lost: &LogThrottle, checks_alone: u32) {
         let own = self.handle.config.member.get();
         let known = self.handle.effective_membership();
         let others: Vec<_> = known.nodes().filter(|(id, _)| **id != own).collect();
@@ -120,13 +103,16 @@ impl RemovalTask {
         }
         // Members without data that respond at addresses of voters. One that has the voter's own id
         // has lost nothing: it is an initial member that has not joined yet.
-        let empty = others.iter().zip(&responses).filter(|((id, _), reply)| {
-            reply
-                .as_ref()
-                .is_some_and(|reply| is_waiting(reply) && reply.member_id != **id)
-        });
-        let empty = empty.filter(|((id, _), _)| known.voter_ids().any(|voter| voter == **id));
-        let names: Vec<_> = empty.map(|((_, info), _)| info.name.as_str()).collect();
+        let mut names = Vec::new();
+        let mut not_joined = Vec::new();
+        for ((id, info), reply) in others.iter().zip(&responses) {
+            let is_voter = known.voter_ids().any(|voter| voter == **id);
+            match reply.as_ref().filter(|reply| is_voter && is_waiting(reply)) {
+                Some(reply) if reply.member_id == **id => not_joined.push(info.name.as_str()),
+                Some(_) => names.push(info.name.as_str()),
+                None => {}
+            }
+        }
         let voters = known.voter_ids().count();
         if voters - names.len() < quorum(voters) && lost.is_due() {
             tracing::error!(
@@ -135,6 +121,13 @@ impl RemovalTask {
                  restore a backup",
                 names.len(),
                 names.join(", ")
+            );
+        } else if !not_joined.is_empty() && checks_alone >= CHECKS_FOR_JOINING && lost.is_due() {
+            tracing::warn!(
+                "the other members ({}) cannot reach this member, although it reaches them. \
+                 Nothing is lost. Check its peer port, its URL in their --initial-cluster, and \
+                 the certificates",
+                not_joined.join(", ")
             );
         }
     }
@@ -176,48 +169,9 @@ impl RemovalTask {
         };
         (refusal.reason() == pb::members_refusal::Reason::NotFound).then_some(Error::Removed)
     }
+}
 
-    /// Checks whether another member has continued as a new cluster, as each start does.
-    async fn check_for_successor(&self, left_behind: &LogThrottle) {
-        let Some(last) = self.handle.last_log() else {
-            return;
-        };
-        let peers = &self.handle.peers;
-        let last = model_log_id(last);
-        let cluster = ClusterId::new(peers.header(0).cluster_id);
-        if let Err(error) = is_succeeded(
-            cluster,
-            last,
-            &self.handle.config.others,
-            peers.dialer(),
-            left_behind,
-        )
-        .await
-        {
-            self.fault.report(error);
-        }
-    }
-
-    /// Checks whether a cluster that this one has succeeded still runs. Then this one must not
-    /// continue.
-    async fn check_for_former(&self, cluster: ClusterId) {
-        let dialer = self.handle.peers.dialer();
-        let peers: Vec<_> = self
-            .handle
-            .config
-            .others
-            .iter()
-            .map(|urls| dialer.dial(urls))
-            .collect();
-        let responses: Vec<_> = probe_all(&peers, PROBE_TIMEOUT)
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-        if let Some(leader) = confirmed_leader(cluster, &responses, dialer).await {
-            self.fault.report(Error::FormerClusterAlive(leader));
-        }
-        // Its members call repeatedly, so one failed check is harmless.
-        sleep(LINGER).await;
-    }
+/// Whether this member has no leader and leads no other member.
+pub(crate) fn is_left_alone(handle: &Handle) -> bool {
+    !handle.leader_lease.last_heartbeat.is_within(CHECK_INTERVAL) && !handle.is_followed()
 }

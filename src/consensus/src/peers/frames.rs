@@ -1,7 +1,7 @@
 //! Conversion between openraft's messages and the frames of `peer.proto`. A frame with missing or
 //! invalid fields is [`Malformed`] and refused as a whole.
 
-use model::{ClusterId, ClusterVersion, MemberId, Succession};
+use model::{ClusterVersion, MemberId};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -13,8 +13,7 @@ use transport::{CallError, Header};
 use crate::format::{decode_membership, encode_membership};
 use crate::membership::roster::Member;
 use crate::types::{
-    Command, Entry, MemberInfo, Payload, RaftLogId, TypeConfig, Vote, VotingRole, model_log_id,
-    next, raft_log_id,
+    Command, Entry, MemberInfo, Payload, RaftLogId, TypeConfig, Vote, VotingRole, next,
 };
 
 /// A frame that this version cannot decode.
@@ -333,29 +332,4 @@ pub(crate) fn read_member(member: pb::Member) -> Member {
         },
         votes: member.votes,
     }
-}
-
-pub(crate) fn succession(succession: &Succession) -> pb::Succession {
-    pb::Succession {
-        cluster_id: succession.cluster.get(),
-        last_log_id: Some(log_id(raft_log_id(succession.last))),
-        name: succession.name.clone(),
-        time_ms: succession.time_ms,
-    }
-}
-
-pub(crate) fn read_succession(succession: pb::Succession) -> Option<Succession> {
-    let last = model_log_id(read_log_id(succession.last_log_id?));
-    let pb::Succession {
-        cluster_id,
-        name,
-        time_ms,
-        ..
-    } = succession;
-    Some(Succession {
-        cluster: ClusterId::new(cluster_id),
-        last,
-        time_ms,
-        name,
-    })
 }

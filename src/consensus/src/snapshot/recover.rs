@@ -10,14 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{ClusterRecord, Command, Identity, LogId, LogIndex, MemberId, Proposal, Succession};
-use state::{Export, Import, Machine, Options, RevisionBump, StoreLocation};
+use model::{LogId, MemberId, Succession};
+use state::{Export, Import, Machine, Options, StoreLocation};
 
 use crate::apply::machine::state_entry;
 use crate::format::encode_stored_membership;
 use crate::log::opened_log::check_reach;
+use crate::recovery::first_entry::{self, after, first_revision, make_log};
 use crate::snapshot::Durable;
-use crate::snapshot::restore_backup::make_log;
 use crate::types::{MemberInfo, Membership, StoredMembership, next, raft_log_id};
 use crate::{Error, LogLocation, OpenedLog, Owner};
 
@@ -59,6 +59,7 @@ impl OpenedLog {
 /// A copy of a member's state with all entries of its log applied.
 pub struct RecoveredState {
     former: Owner,
+    others: OtherVoters,
     last: LogId,
     location: Arc<dyn StoreLocation>,
     machine: Machine,
@@ -101,10 +102,17 @@ impl RecoveredState {
             .ok_or(Error::Corrupt("nothing was ever written to the log"))?;
         Ok(Self {
             former,
+            others: log.other_voters()?,
             last,
             location: to,
             machine,
         })
+    }
+
+    /// The member whose data these are, and its cluster.
+    #[must_use]
+    pub const fn owner(&self) -> Owner {
+        self.former
     }
 
     /// The copy, for a backup.
@@ -137,12 +145,8 @@ impl RecoveredState {
         } else {
             identity
         };
-        let behind = |count| LogId {
-            index: LogIndex::new(self.last.index.get() + count),
-            ..self.last
-        };
-        let joined = behind(1);
-        let last = behind(2);
+        let joined = after(self.last);
+        let last = after(joined);
         let member = identity.member.get();
         let name = info.name.clone();
         let alone = Membership::new(
@@ -156,29 +160,17 @@ impl RecoveredState {
             last: self.last,
             time_ms,
             name,
+            successor: identity.cluster,
+            revision: first_revision(self.machine.reader().revision(), time_ms),
+            left_behind: self.others.peer_urls.into_values().collect(),
+            restore: None,
+            directories: Vec::new(),
         };
-        let note = Proposal {
-            id: 0,
-            proposed_at_ms: time_ms,
-            has_turn: false,
-            identity: Identity::cluster(),
-            command: Command::Cluster(ClusterRecord::Succession(succession)),
-        };
-        let payloads = [
-            (
-                joined,
-                state::Payload::Membership(encode_stored_membership(&membership)),
-            ),
-            (last, state::Payload::Command(note.encode())),
-        ];
-        self.machine.apply(
-            payloads
-                .map(|(log_id, payload)| state::Entry { log_id, payload })
-                .into(),
-        )?;
-        self.machine.start_flush().run()?;
-        drop(self.machine);
-        RevisionBump::USUAL.apply(&*self.location)?;
+        self.machine.apply(vec![state::Entry {
+            log_id: joined,
+            payload: state::Payload::Membership(encode_stored_membership(&membership)),
+        }])?;
+        first_entry::apply(self.machine, &*self.location, last, &succession)?;
         make_log(
             log,
             identity,

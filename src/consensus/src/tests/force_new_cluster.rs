@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, future};
-use model::{ClusterId, KeyRange, LogId, LogIndex, RangeRequest, Revision, Succession, Term};
+use model::{ClusterId, KeyRange, LogId, LogIndex, RangeRequest, Revision, Succession, Term, Wire};
 use state::{Machine, MemoryLocation};
 use tokio::time::sleep;
 use transport::{Peer, ProbeResponse, ResponseFuture};
 
 use super::cluster::{Cluster, id, in_virtual_time, url};
 use super::{Disks, put};
-use crate::peers::frames;
 use crate::{Config, Error, LogLocation, MemberInfo, Owner, RecoveredState};
 
 /// Writes that are not marked as committed in the survivor's log are taken over too.
@@ -134,8 +133,9 @@ impl Peer for Successor {
             last,
             time_ms: 0,
             name: "n3".to_owned(),
+            ..Succession::default()
         };
-        let succeeded = vec![frames::succession(&succession)];
+        let succeeded = vec![succession.encode()];
         future::ready(Ok(ProbeResponse {
             cluster_id: 0xc2,
             succeeded,

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::{self, join_all};
+use futures::{FutureExt, StreamExt};
 use model::{ClusterId, ClusterVersion, MemberId};
 use proto::quoratepb as pb;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use transport::{Dialer, Header, Peer, ProbeResponse, ResponseFuture};
+use transport::{
+    CallError, Dialer, Header, Peer, ProbeResponse, Requests, ResponseFuture, Responses,
+};
 
-use super::cluster::url;
+use super::cluster::{Cluster, in_virtual_time, url};
 use super::wires::{MemberWires, Wires};
 use super::{Disks, RaftMember, soon};
 use crate::log::member_id_file;
@@ -306,11 +308,42 @@ async fn a_member_without_data_bootstraps_no_cluster_while_members_of_another_on
             "others must not found one with it either"
         );
     }
-    let bootstrap = timeout(Duration::from_secs(20), found)
-        .await
-        .expect("no member calls any more")
-        .unwrap();
-    assert_eq!(bootstrap.members.len(), 1);
+    assert!(
+        timeout(Duration::from_secs(60), found).await.is_err(),
+        "the caller may be stopped for its recovery"
+    );
+}
+
+/// A waiting member as a connection shows it: a stream opens, and its first response is an error.
+struct NotServing;
+
+impl Peer for NotServing {
+    fn append(
+        &self,
+        _requests: Requests<pb::AppendRequest>,
+        _idle: Duration,
+    ) -> ResponseFuture<Responses<pb::AppendResponse>> {
+        let refusal = sleep(Duration::from_millis(1)).map(|()| Err(CallError::NotServing));
+        future::ready(Ok(refusal.into_stream().boxed())).boxed()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_backs_off_from_a_member_that_waits() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        cluster.stop(3).await;
+        cluster.wires.plug(&url(3), Arc::new(NotServing));
+        let leader = cluster.leader().await;
+        cluster.at(leader).put("k", "v").await;
+        let before = cluster.wires.streams();
+        sleep(Duration::from_secs(5)).await;
+        let opened = cluster.wires.streams() - before;
+        assert!((1..100).contains(&opened), "{opened} streams");
+        cluster.stop(1).await;
+        cluster.stop(2).await;
+    })
+    .await;
 }
 
 /// Time is virtual: two members of one token found a cluster after the second round.

@@ -1,5 +1,5 @@
 //! Command `snapshot save`: saves the state of one member to a file. The file gets its name only
-//! when it is complete and its checksum is right.
+//! when it is complete and its checksum is right. The name `-` means the standard output.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -19,7 +19,11 @@ const BLOCK_BYTES: u64 = 512;
 
 const CHECKSUM_BYTES: usize = 32;
 
-pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Exit> {
+pub(crate) async fn save(
+    context: &Context,
+    words: &Positional,
+    is_serializable: bool,
+) -> Result<(), Exit> {
     let [path] = &words.words[..] else {
         return Err(Exit::bad_args("snapshot save expects one argument"));
     };
@@ -30,9 +34,16 @@ pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Ex
             "snapshot must be requested to one selected node, not multiple [{endpoints}]"
         )));
     }
+    let snapshot = if is_serializable {
+        context.client.serializable_snapshot().await?
+    } else {
+        context.client.snapshot().await?
+    };
+    if path == "-" {
+        return receive(snapshot, write).await;
+    }
     let temporary = PathBuf::from(format!("{path}.part"));
-    let snapshot = context.client.snapshot().await?;
-    let saved = receive(snapshot, &temporary).await;
+    let saved = receive_file(snapshot, &temporary).await;
     let saved = saved.and_then(|()| fs::rename(&temporary, path).map_err(|error| Exit::io(&error)));
     if saved.is_err() {
         // The first error is more useful than one of this cleanup.
@@ -42,8 +53,8 @@ pub(crate) async fn save(context: &Context, words: &Positional) -> Result<(), Ex
     write(format!("Snapshot saved at {path}\n").as_bytes())
 }
 
-/// Writes all parts to a file, and verifies the checksum in the last 32 bytes.
-async fn receive(mut snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
+/// Writes all parts to a file, durably.
+async fn receive_file(snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
     let failed = |error: std::io::Error| Exit::io(&error);
     // Only the owner may read the file: it has all values, and the hashes of passwords.
     let mut file = OpenOptions::new()
@@ -53,11 +64,20 @@ async fn receive(mut snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
         .mode(0o600)
         .open(path)
         .map_err(failed)?;
+    receive(snapshot, |part| file.write_all(part).map_err(failed)).await?;
+    file.sync_all().map_err(failed)
+}
+
+/// Passes all parts to `output`, and verifies the checksum in the last 32 bytes.
+async fn receive(
+    mut snapshot: Snapshot,
+    mut output: impl FnMut(&[u8]) -> Result<(), Exit>,
+) -> Result<(), Exit> {
     let mut hash = Sha256::new();
     let mut tail = Vec::new();
     let mut length = 0_u64;
     while let Some(part) = snapshot.next().await? {
-        file.write_all(&part.blob).map_err(failed)?;
+        output(&part.blob)?;
         length += part.blob.len() as u64;
         // The last 32 bytes may be the checksum, so they are not hashed yet.
         tail.extend_from_slice(&part.blob);
@@ -65,7 +85,6 @@ async fn receive(mut snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
         hash.update(&tail[..known]);
         tail.drain(..known);
     }
-    file.sync_all().map_err(failed)?;
     let checksum: [u8; CHECKSUM_BYTES] = hash.finalize().into();
     if length % BLOCK_BYTES != CHECKSUM_BYTES as u64 || tail != checksum {
         return Err(Exit::failed(

@@ -101,8 +101,14 @@ pub(crate) struct Defrag {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     /// Saves all data of a member to a file
-    #[command(mut_arg("words", named("FILE", "File to write")))]
-    Save(Positional),
+    #[command(mut_arg("words", named("FILE", "File to write; - for the standard output")))]
+    Save {
+        #[command(flatten)]
+        file: Positional,
+        /// l (linearizable: the leader confirms the data) or s (serializable: perhaps outdated)
+        #[arg(long, default_value = "l", value_parser = ["l", "s"])]
+        consistency: String,
+    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -23,7 +23,8 @@ fn alarm_change() -> impl Strategy<Value = AlarmChange> {
     let kind = prop_oneof![
         Just(AlarmKind::NoSpace),
         Just(AlarmKind::Corrupt),
-        Just(AlarmKind::DiskPressure)
+        Just(AlarmKind::DiskPressure),
+        Just(AlarmKind::Diverged)
     ];
     let cause = prop_oneof![
         Just(None),
@@ -214,7 +215,11 @@ fn cluster_record() -> impl Strategy<Value = ClusterRecord> {
                 cluster: ClusterId::new(cluster),
                 last,
                 time_ms,
+                left_behind: vec![vec![name.clone()]],
                 name,
+                restore: Some(ClusterId::new(term)),
+                directories: vec![index],
+                ..Succession::default()
             })
         });
     prop_oneof![removal, succession]

@@ -1,7 +1,8 @@
 //! The file of a backup, as `Maintenance.Snapshot` streams it and `quorate snapshot` reads it.
 //!
 //! ```text
-//! file     = magic:8 (= "quorsnap") format:u32 (= 2) frame* end padding checksum:32
+//! file     = magic:8 (= "quorsnap") format:u32 (= 3) origin frame* end padding checksum:32
+//! origin   = cluster:u64 time_ms:u64
 //! frame    = length:u32 (not 0) block                 an LZ4 block with one piece
 //! piece    = up to 262144 bytes of the state, in the form that one member sends another
 //! end      = 0:u32
@@ -16,12 +17,13 @@ use std::io::{self, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use lz4_flex::block;
+use model::ClusterId;
 use sha2::{Digest, Sha256};
 use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for
 /// few of them.
@@ -64,6 +66,24 @@ pub enum BackupError {
     Content(#[from] Fault),
 }
 
+/// Source of a backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BackupOrigin {
+    /// The cluster whose data it has.
+    pub cluster: ClusterId,
+    /// Time at which it began, in milliseconds since 1970.
+    pub time_ms: u64,
+}
+
+impl BackupOrigin {
+    /// Its time in the form of RFC 3339, in whole seconds.
+    #[must_use]
+    pub fn time(self) -> String {
+        let time = jiff::Timestamp::from_second((self.time_ms / 1000).cast_signed());
+        time.unwrap_or(jiff::Timestamp::MAX).to_string()
+    }
+}
+
 /// The pieces of a state. They end with the first error.
 pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Bytes, Fault>> + Send>;
 
@@ -75,6 +95,7 @@ pub(crate) fn pieces(export: Export) -> Pieces {
 /// Encodes the pieces of a state as a backup file, part by part.
 #[derive(Default)]
 pub(crate) struct Encoder {
+    origin: BackupOrigin,
     stage: Stage,
     hash: Sha256,
     written: u64,
@@ -90,6 +111,13 @@ enum Stage {
 }
 
 impl Encoder {
+    pub(crate) fn new(origin: BackupOrigin) -> Self {
+        Self {
+            origin,
+            ..Self::default()
+        }
+    }
+
     /// Returns the next part. The first call takes no piece. The next calls take one piece each,
     /// and the last two take none.
     pub(crate) fn part(&mut self, piece: Option<&[u8]>) -> Bytes {
@@ -125,6 +153,8 @@ impl Encoder {
         let mut part = BytesMut::new();
         part.put_slice(MAGIC);
         part.put_u32(FORMAT);
+        part.put_u64(self.origin.cluster.get());
+        part.put_u64(self.origin.time_ms);
         self.put(part)
     }
 
@@ -155,8 +185,8 @@ pub(crate) struct Decoder<R> {
 }
 
 impl<R: Read> Decoder<R> {
-    /// Reads the magic and the format number.
-    pub(crate) fn new(input: R) -> Result<Self, BackupError> {
+    /// Reads the start of the file, up to the first piece.
+    pub(crate) fn open(input: R) -> Result<(Self, BackupOrigin), BackupError> {
         let mut decoder = Self {
             input,
             hash: Sha256::new(),
@@ -169,10 +199,15 @@ impl<R: Read> Decoder<R> {
         if magic != *MAGIC {
             return Err(BackupError::Foreign);
         }
-        match u32::from_be_bytes(decoder.array()?) {
-            FORMAT => Ok(decoder),
-            found => Err(BackupError::UnknownFormat { found }),
+        let found = u32::from_be_bytes(decoder.array()?);
+        if found != FORMAT {
+            return Err(BackupError::UnknownFormat { found });
         }
+        let origin = BackupOrigin {
+            cluster: ClusterId::new(u64::from_be_bytes(decoder.array()?)),
+            time_ms: u64::from_be_bytes(decoder.array()?),
+        };
+        Ok((decoder, origin))
     }
 
     /// Returns the next piece, or `None` after the last.

@@ -12,12 +12,13 @@ use std::path::Path;
 use bolt::{BoltError, EtcdAccess, EtcdAuth, EtcdEvent, EtcdSnapshot};
 use bytes::Bytes;
 use model::{
-    Access, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId, LogIndex,
-    Permission, Revision, Term,
+    Access, ClusterId, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId,
+    LogIndex, Permission, Revision, Term,
 };
 use state::{Fault, Rebuild};
 
-use crate::backup::restore::{RestoreConfig, RestoreError, check, make};
+use crate::backup::restore::{RestoreConfig, RestoreError, Source, check, make};
+use crate::ids::hash;
 
 /// Size of the pieces in which the state goes into the store, in bytes.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
@@ -55,6 +56,7 @@ pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, 
         reason,
     };
     let content = fs::read(file).map_err(|error| refused(format!("it cannot be read: {error}")))?;
+    let digest = hash(&content);
     let unusable = |error: BoltError| refused(error.to_string());
     let snapshot = EtcdSnapshot::open(Bytes::from(content)).map_err(unusable)?;
     let auth = snapshot.auth().map_err(unusable)?;
@@ -86,7 +88,14 @@ pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, 
         roles: auth.roles.len(),
         is_auth_enabled: auth.is_enabled,
     };
-    make(config, bootstrap, last, |restoration| {
+    let source = Source {
+        digest,
+        // etcd's snapshots do not name their cluster.
+        cluster: ClusterId::new(digest),
+        last,
+        revision: imported.revision,
+    };
+    make(config, bootstrap, source, |restoration| {
         for piece in rebuild.chunks(last, CHUNK_BYTES_MAX) {
             restoration.write(piece.map_err(consensus::Error::State)?)?;
         }

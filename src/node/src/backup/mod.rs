@@ -14,7 +14,7 @@ use consensus::Execution;
 use futures::future::try_join;
 use model::{Identity, Rejection, Rights};
 
-use crate::backup::backup_file::{CHECKSUM_BYTES, Encoder, Pieces, pieces};
+use crate::backup::backup_file::{BackupOrigin, CHECKSUM_BYTES, Encoder, Pieces, pieces};
 use crate::error::{Error, Unavailable};
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Maintenance;
@@ -41,13 +41,28 @@ pub struct BackupPart {
 }
 
 impl Maintenance<'_> {
-    /// Begins a backup as of the last applied entry. Only root may do that.
+    /// Begins a backup with every write that was acknowledged before. Only root may do that.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::serializable_backup`]. [`Error::Unavailable`] also if no leader confirms
+    /// this member's data.
+    pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
+        self.handle
+            .auth()
+            .watch_permission(identity)
+            .check(is_root)?;
+        self.handle.confirm_reads().await?;
+        self.serializable_backup(identity).await
+    }
+
+    /// Begins a backup as of the last applied entry, which may be old. Only root may do that.
     ///
     /// # Errors
     ///
     /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: this member
     /// cannot serve the read; retry with backoff, or at another member.
-    pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
+    pub async fn serializable_backup(self, identity: &Identity) -> Result<Backup, Error> {
         let context = self.handle.context();
         let mut permission = self.handle.auth().watch_permission(identity);
         permission.check(is_root)?;
@@ -59,7 +74,11 @@ impl Maintenance<'_> {
         let export = context.reader.export().map_err(state::ReadError::from)?;
         let bytes_estimate = export.bytes_estimate();
         tracing::info!(last = ?export.applied(), bytes_estimate, "a backup begins");
-        let work = Some((pieces(export), Encoder::default()));
+        let origin = BackupOrigin {
+            cluster: context.identity.cluster,
+            time_ms: context.proposer.wall_clock_ms(),
+        };
+        let work = Some((pieces(export), Encoder::new(origin)));
         Ok(Backup {
             work,
             piece: None,

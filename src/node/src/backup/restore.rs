@@ -13,14 +13,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use consensus::{Bootstrap, LogLocation, MemberInfo, Owner, Restoration};
-use model::{ClusterId, LogId, Revision};
-use state::{FjallLocation, RevisionBump, SnapshotCheck, SnapshotSummary};
+use consensus::{Bootstrap, LogLocation, MemberInfo, Owner, Restoration, RestorePlan};
+use model::{ClusterId, LogId, MemberId, Revision};
+use state::{FjallLocation, RevisionBump, SnapshotCheck, SnapshotSummary, StoreLocation};
 use thiserror::Error;
 
-use crate::backup::backup_file::{BackupError, CHECKSUM_BYTES, Decoder};
+use crate::backup::backup_file::{BackupError, BackupOrigin, CHECKSUM_BYTES, Decoder};
 use crate::config::InitialCluster;
-use crate::ids::{cluster_id, member_id};
+use crate::ids::{cluster_id, hash, member_id};
 use crate::lifecycle::bootstrap::{check_list, sorted};
 use crate::lifecycle::data_dir::{LOG, STATE};
 use crate::lifecycle::failure::BootstrapError;
@@ -44,7 +44,7 @@ pub struct RestoreConfig {
     /// The first members of the new cluster, this one among them.
     pub initial_cluster: InitialCluster,
     /// Increase of the revision, so that revisions that clients saw after the backup do not return
-    /// with other changes.
+    /// with other changes. Without it, the new cluster chooses one by the clock.
     pub bump: Option<RevisionBump>,
 }
 
@@ -78,6 +78,9 @@ pub enum RestoreError {
         /// The cause.
         reason: String,
     },
+    /// The increase of the revision is too large.
+    #[error("--bump-revision leads to a revision beyond all that there are")]
+    BumpTooLarge,
     /// The members of the new cluster contradict each other.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
@@ -89,6 +92,8 @@ pub enum RestoreError {
 /// Summary of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupStatus {
+    /// Its cluster and time.
+    pub origin: BackupOrigin,
     /// SHA-256 of all but itself: the last 32 bytes of the file.
     pub checksum: [u8; CHECKSUM_BYTES],
     /// The last log entry whose effects are in it.
@@ -101,6 +106,16 @@ pub struct BackupStatus {
     pub keys: u64,
     /// Size of the file.
     pub bytes: u64,
+}
+
+/// The data from which a member is restored.
+#[derive(Clone, Copy)]
+pub(crate) struct Source {
+    /// Hash of the file.
+    pub(crate) digest: u64,
+    pub(crate) cluster: ClusterId,
+    pub(crate) last: LogId,
+    pub(crate) revision: Revision,
 }
 
 /// Reads a backup to its end and checks it. Returns its summary.
@@ -117,7 +132,7 @@ pub fn inspect(file: &Path) -> Result<BackupStatus, RestoreError> {
 }
 
 fn summarize(file: &Path) -> Result<BackupStatus, BackupError> {
-    let mut backup = Decoder::new(BufReader::new(File::open(file)?))?;
+    let (mut backup, origin) = Decoder::open(BufReader::new(File::open(file)?))?;
     let mut summarize = SnapshotCheck::default();
     while let Some(piece) = backup.piece()? {
         summarize.read(&piece)?;
@@ -133,6 +148,7 @@ fn summarize(file: &Path) -> Result<BackupStatus, BackupError> {
         "nothing was ever applied to its state",
     ))?;
     Ok(BackupStatus {
+        origin,
         checksum,
         last,
         revision,
@@ -155,9 +171,15 @@ pub fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, Rest
         path: file.to_owned(),
         source,
     };
-    make(config, bootstrap, status.last, |restoration| {
+    let source = Source {
+        digest: hash(status.checksum),
+        cluster: status.origin.cluster,
+        last: status.last,
+        revision: status.revision,
+    };
+    make(config, bootstrap, source, |restoration| {
         let input = File::open(file).map_err(|error| unreadable(error.into()))?;
-        let mut backup = Decoder::new(BufReader::new(input)).map_err(unreadable)?;
+        let (mut backup, _) = Decoder::open(BufReader::new(input)).map_err(unreadable)?;
         while let Some(piece) = backup.piece().map_err(unreadable)? {
             restoration.write(piece)?;
         }
@@ -183,7 +205,7 @@ pub(crate) fn check(config: &RestoreConfig) -> Result<Bootstrap, RestoreError> {
     Ok(derive(config)?)
 }
 
-/// Derives the ids of the new cluster and of this member. Each member is restored separately, maybe
+/// Derives the ids of the members, and one of their list. Each member is restored separately, maybe
 /// on another machine, so all ids follow from the list of members.
 fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
     let RestoreConfig {
@@ -214,12 +236,11 @@ fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
     })
 }
 
-/// Creates the data directory of a member. `write` writes its state, which includes the entries up
-/// to `last`.
+/// Creates the data directory of a member. `write` writes its state.
 pub(crate) fn make(
     config: &RestoreConfig,
     bootstrap: Bootstrap,
-    last: LogId,
+    source: Source,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let data_dir = &config.data_dir;
@@ -235,7 +256,7 @@ pub(crate) fn make(
         data_dir.with_added_extension(STAGING)
     };
     remove(&staging).map_err(failed)?;
-    let made = make_at(&staging, config, bootstrap, last, write)
+    let made = make_at(&staging, config, bootstrap, source, write)
         .and_then(|()| put(&staging, data_dir).map_err(failed));
     if made.is_err() {
         // The first failure explains more than one of the clean-up.
@@ -249,7 +270,7 @@ fn make_at(
     staging: &Path,
     config: &RestoreConfig,
     bootstrap: Bootstrap,
-    last: LogId,
+    source: Source,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let failed = |source| RestoreError::DataDir {
@@ -265,16 +286,38 @@ fn make_at(
         log_dir::link_dir(&staging.join(LOG), wal_dir, log_dir::CURRENT).map_err(failed)?;
     }
     let location = FjallLocation::at(staging.join(STATE)).map_err(consensus::Error::State)?;
-    let Bootstrap {
-        mut identity,
-        members,
-    } = bootstrap;
-    // Members with different backups are different clusters, which do not mix their data.
-    identity.cluster = ClusterId::new(identity.cluster.get() ^ last.index.get().rotate_left(32));
-    let mut restoration =
-        Restoration::new(identity, &members, last, config.bump, Arc::new(location))?;
+    let location: Arc<dyn StoreLocation> = Arc::new(location);
+    let Bootstrap { identity, members } = bootstrap;
+    // The backup's alarms name members, perhaps those of an earlier restore with the same list.
+    let renamed = |id: MemberId| MemberId::new(id.get() ^ source.digest);
+    let members = members
+        .into_iter()
+        .map(|(id, info)| (renamed(id), info))
+        .collect();
+    let bumped = |RevisionBump(by)| {
+        source
+            .revision
+            .get()
+            .checked_add_unsigned(by)
+            .ok_or(RestoreError::BumpTooLarge)
+    };
+    let revision = config.bump.map(bumped).transpose()?;
+    // The id covers all that the first state depends on.
+    let inputs = [
+        identity.cluster.get().to_be_bytes(),
+        source.digest.to_be_bytes(),
+        revision.unwrap_or(-1).to_be_bytes(),
+    ];
+    let plan = RestorePlan {
+        id: ClusterId::new(hash(inputs.concat()).max(1)),
+        member: renamed(identity.member),
+        source: source.cluster,
+        last: source.last,
+        revision: revision.map(Revision::new),
+    };
+    let mut restoration = Restoration::new(plan, &members, &location)?;
     write(&mut restoration)?;
-    Ok(restoration.finish(LogLocation::on_disk(staging.join(LOG)))?)
+    Ok(restoration.finish(&LogLocation::on_disk(staging.join(LOG)))?)
 }
 
 /// Moves the content of `staging` to the data directory, durably.
@@ -288,8 +331,8 @@ fn put(staging: &Path, data_dir: &Path) -> io::Result<()> {
         return File::open(parent.unwrap_or(Path::new(".")))?.sync_all();
     }
     let mut names = entries(staging)?;
-    // The log goes first: a member that finds one without a state does not start as a new one.
-    names.sort_by_key(|name| name != LOG);
+    // The mark of the restore goes first and the state last, so a member refuses a part of them.
+    names.sort_by_key(|name| (name == STATE, name == LOG));
     for name in names {
         fs::rename(staging.join(&name), data_dir.join(&name))?;
         File::open(data_dir)?.sync_all()?;

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use consensus::{LogLocation, RecoveredState};
 use state::{FjallLocation, StoreLocation};
 
-use crate::backup::backup_file::{Encoder, pieces};
+use crate::backup::backup_file::{BackupOrigin, Encoder, pieces};
 use crate::backup::restore::{BackupStatus, RestoreError, inspect};
+use crate::ids::wall_clock_ms;
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 
 /// Saves the whole content of a stopped member's data directory, including entries that may not be
@@ -49,7 +50,10 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
         let salvaged = RecoveredState::of(&log, state, location(&copy)?)?;
         let mut output = File::create(&part).map_err(unwritable)?;
         let mut pieces = pieces(salvaged.export()?);
-        let mut encoder = Encoder::default();
+        let mut encoder = Encoder::new(BackupOrigin {
+            cluster: salvaged.owner().cluster,
+            time_ms: wall_clock_ms(),
+        });
         let mut piece = None::<Bytes>;
         while !encoder.is_done() {
             output

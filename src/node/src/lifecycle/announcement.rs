@@ -98,7 +98,9 @@ impl Announcement {
         if known != advertised {
             tracing::warn!(
                 "the cluster calls this member at {known}, but it advertises {advertised}. If it \
-                 has moved: etcdctl member update {:x} --peer-urls={advertised}",
+                 has moved: etcdctl member update {:x} --peer-urls={advertised}. That needs a \
+                 majority at its old addresses. If most members have moved, start one with \
+                 --force-new-cluster, and then restart the others",
                 own.id.get()
             );
         }

@@ -37,13 +37,11 @@ pub(crate) async fn find_identity(
 ) -> Result<(OpenedLog, Machine, Bootstrap), Failure> {
     if let Some((identity, last)) = log.owner()?.zip(log.last()) {
         config.try_discover().await;
-        let others: Vec<_> = config.others().map(|(_, urls)| urls.clone()).collect();
-        let opened = open_store(&config.data_dir, log, location, dialer);
-        let (yielded, opened) = tokio::join!(
-            consensus::yield_to_successor(identity.cluster, last, &others, dialer),
-            opened
-        );
-        yielded?;
+        let listed = config.other_urls();
+        let opened = open_store(&config.data_dir, log, location, dialer).await;
+        // A member whose state is lost can still join a successor.
+        let machine = opened.as_ref().ok().map(|(_, machine)| machine);
+        consensus::yield_to_rivals(identity, last, machine, &listed, dialer, serve).await?;
         let (log, machine) = opened?;
         return Ok((
             log,

@@ -3,11 +3,12 @@
 //! ```text
 //! wal, state       the member's log and state
 //! id               the id of a member without a log (consensus)
+//! restored         marks a restored state that belongs to no cluster yet (consensus)
 //! left             marks log and state as useless: the next start sets them aside
 //! gone/            log and state that were set aside; deleted once the member has caught up without them
 //! next/            log and state of a new cluster that this member begins alone; valid once it contains a file `complete`
 //! recover          requests that the next start continues alone
-//! forced           marks that a start has continued alone: the flag has no effect while this file exists
+//! forced           marks that a start has handled the flag: it has no effect while this file exists
 //! ```
 //!
 //! Each move is one rename. If a process ends between two moves, the next start does the others.
@@ -115,8 +116,13 @@ impl DataDir<'_> {
         record(&self.at(RECOVER))
     }
 
-    /// Withdraws that request.
-    pub(crate) fn forget_request(self) -> io::Result<()> {
+    /// Uses up that request and the flag, although this start does not continue alone.
+    pub(crate) fn decline_recovery(self) -> io::Result<()> {
+        record(&self.at(FORCED))?;
+        self.forget_request()
+    }
+
+    fn forget_request(self) -> io::Result<()> {
         match fs::remove_file(self.at(RECOVER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -129,7 +135,8 @@ impl DataDir<'_> {
         let was_forced = self.at(FORCED).exists();
         if was_forced && has_flag {
             tracing::warn!(
-                "--force-new-cluster was obeyed before, and has no effect any more: remove it"
+                "--force-new-cluster counts only at the first start with it: remove it. To \
+                 continue alone now, run `quorate recover`, and restart this member"
             );
         } else if was_forced {
             fs::remove_file(self.at(FORCED))?;

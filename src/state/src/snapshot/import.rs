@@ -151,9 +151,6 @@ impl Import {
 }
 
 impl RevisionBump {
-    /// More revisions than clusters make within the life of a backup.
-    pub const USUAL: Self = Self(1_000_000_000);
-
     /// Raises the revision of the current store of `location`. No machine may have it open.
     ///
     /// # Errors

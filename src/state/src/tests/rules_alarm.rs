@@ -204,6 +204,7 @@ fn the_cluster_keeps_notes_of_removals_and_successions() {
         },
         time_ms: 1,
         name: "n1".to_owned(),
+        ..Succession::default()
     };
     harness.ok(Command::Cluster(ClusterRecord::Succession(
         succession.clone(),

@@ -8,21 +8,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use consensus::{MemberInfo, Owner, RecoveredState, Restoration};
-use model::{ClusterId, MemberId};
-use state::RevisionBump;
+use bytes::Bytes;
+use consensus::{MemberInfo, Owner, RecoveredState, Restoration, RestorePlan};
+use model::{ClusterId, LogId, MemberId, Revision};
+use state::StoreLocation;
 use testkit::Rng;
 
 use super::{Cluster, Slot};
 use crate::connection::url;
 use crate::disk::{Disk, LogImage};
-use crate::member::name;
+use crate::member::{CLOCK_START_MS, name};
 use crate::network::NodeIndex;
 use crate::store::Store;
 use crate::trace::trace;
 
 /// Largest chunk of a backup in bytes. It is small, so that a backup has several chunks.
 const CHUNK_BYTES_MAX: usize = 16 * 1024;
+
+/// The content of a backup file.
+pub(crate) struct Backup {
+    source: ClusterId,
+    last: LogId,
+    pieces: Vec<Bytes>,
+}
 
 impl Slot {
     /// Gives the member empty disks.
@@ -154,13 +162,19 @@ impl Cluster {
         let salvaged = slot.salvage(&store);
         slot.empty(self.seed);
         slot.setup.store = store;
-        let mut rng = Rng::for_part(self.seed, "alone");
+        let time_ms = CLOCK_START_MS + self.trace.now() / 1000;
+        let mut rng = Rng::for_part(self.seed, &format!("{node} alone at {time_ms}"));
         let identity = Owner {
             cluster: ClusterId::new(rng.next_u64()),
             member: MemberId::new(rng.next_u64()),
         };
         salvaged
-            .succeed(slot.setup.disk.log_location(), identity, info(node), 0)
+            .succeed(
+                slot.setup.disk.log_location(),
+                identity,
+                info(node),
+                time_ms,
+            )
             .expect("an empty disk");
     }
 
@@ -177,48 +191,56 @@ impl Cluster {
         }
     }
 
-    /// Writes a backup of one member to the disks of all members, as `snapshot restore` does on
-    /// each machine. No member may run.
-    pub(crate) fn restore(&self, from: NodeIndex) {
-        let mut slots = self.slots.lock();
-        trace!(
-            self.trace,
-            "all members are restored from a backup of {from}"
-        );
-        let backup = slots[&from]
-            .salvage(&Store::default())
-            .export()
-            .expect("a whole state");
-        let last = backup.applied().expect("a state of something");
-        let pieces: Vec<_> = backup
-            .chunks(CHUNK_BYTES_MAX)
-            .map(|piece| piece.expect("a whole state"))
-            .collect();
-        let mut rng = Rng::for_part(self.seed, "restored");
-        let cluster = ClusterId::new(rng.next_u64());
-        let ids: BTreeMap<NodeIndex, MemberId> = slots
-            .keys()
-            .map(|node| (*node, MemberId::new(rng.next_u64())))
-            .collect();
-        let members: BTreeMap<_, _> = ids.iter().map(|(node, id)| (*id, info(*node))).collect();
-        for (node, slot) in &mut *slots {
-            slot.empty(self.seed);
-            let identity = Owner {
-                cluster,
-                member: ids[node],
-            };
-            let store = Arc::new(slot.setup.store.clone());
-            let restoration =
-                Restoration::new(identity, &members, last, Some(RevisionBump::USUAL), store);
-            let mut restoration = restoration.expect("an empty store");
-            pieces.iter().for_each(|piece| {
-                restoration
-                    .write(piece.clone())
-                    .expect("a piece of a whole state")
-            });
-            restoration
-                .finish(slot.setup.disk.log_location())
-                .expect("an empty disk");
+    /// Saves the data of a stopped member.
+    pub(crate) fn backup(&self, from: NodeIndex) -> Backup {
+        let salvaged = self.slots.lock()[&from].salvage(&Store::default());
+        let export = salvaged.export().expect("a whole state");
+        Backup {
+            source: salvaged.owner().cluster,
+            last: export.applied().expect("a state of something"),
+            pieces: export
+                .chunks(CHUNK_BYTES_MAX)
+                .map(|piece| piece.expect("a whole state"))
+                .collect(),
         }
+    }
+
+    /// Replaces the disks of a stopped member, as `snapshot restore` does with this list of members.
+    /// Equal arguments give equal disks.
+    pub(crate) fn restore(
+        &self,
+        node: NodeIndex,
+        backup: &Backup,
+        listed: &[NodeIndex],
+        revision: Option<Revision>,
+    ) {
+        let mut slots = self.slots.lock();
+        let Some(slot) = slots.get_mut(&node) else {
+            return;
+        };
+        let flags = format!("members {listed:?} and revision {revision:?}");
+        trace!(self.trace, "{node} is restored with {flags}");
+        slot.empty(self.seed);
+        let members: BTreeMap<_, _> = listed
+            .iter()
+            .map(|node| (MemberId::new(*node), info(*node)))
+            .collect();
+        let plan = RestorePlan {
+            id: ClusterId::new(Rng::for_part(self.seed, &flags).next_u64()),
+            member: MemberId::new(node),
+            source: backup.source,
+            last: backup.last,
+            revision,
+        };
+        let store: Arc<dyn StoreLocation> = Arc::new(slot.setup.store.clone());
+        let mut restoration = Restoration::new(plan, &members, &store).expect("an empty store");
+        for piece in &backup.pieces {
+            restoration
+                .write(piece.clone())
+                .expect("a piece of a whole state");
+        }
+        restoration
+            .finish(&slot.setup.disk.log_location())
+            .expect("an empty disk");
     }
 }

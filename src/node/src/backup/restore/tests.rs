@@ -1,17 +1,14 @@
 //! The backup of a member, and the members that are restored from it.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use futures::{FutureExt, future};
-use model::{ClusterId, Identity, KeyRange, LeaseId, PutRequest, RangeRequest, Rejection};
+use model::{Identity, KeyRange, LeaseId, PutRequest, RangeRequest, Rejection};
 use tempfile::TempDir;
-use transport::{Dialer, Peer, ProbeResponse, ResponseFuture};
 
 use super::*;
-use crate::lifecycle::force_new_cluster::force_new_cluster;
-use crate::testing::{URL, alone, config, start};
-use crate::{Error, Failure, Handle};
+use crate::lifecycle::data_dir::DataDir;
+use crate::testing::{URL, alone, start};
+use crate::{Error, Handle};
 
 async fn put(handle: &Handle, key: &str, value: &str, lease: LeaseId) {
     let key = key.to_owned().into();
@@ -58,7 +55,7 @@ fn into(data_dir: PathBuf) -> RestoreConfig {
         name,
         peer_urls,
         initial_cluster: alone("a", "after"),
-        bump: None,
+        bump: Some(RevisionBump(0)),
     }
 }
 
@@ -110,6 +107,7 @@ async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
     let after = start(data_dir.clone()).await;
     let old = before.handle();
     let new = after.handle();
+    assert_eq!(status.origin.cluster, old.header().cluster_id);
     assert_ne!(new.header().cluster_id, old.header().cluster_id);
     assert_ne!(new.header().member_id, old.header().member_id);
     let members = new.cluster().members();
@@ -350,57 +348,12 @@ async fn a_revision_that_was_set_forward_makes_all_before_it_compacted() {
     assert!(!folder.path().join("far").exists());
 }
 
-/// All other members, which have a leader.
-#[derive(Clone, Copy)]
-struct Others(ClusterId);
-
-impl Peer for Others {
-    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
-        let reply = ProbeResponse {
-            cluster_id: self.0.get(),
-            leader_id: 1,
-            ..ProbeResponse::default()
-        };
-        future::ready(Ok(reply)).boxed()
-    }
-}
-
-impl Dialer for Others {
-    fn dial(&self, _urls: &[String]) -> Arc<dyn Peer> {
-        Arc::new(*self)
-    }
-}
-
-/// Otherwise a member with a mistaken request could never start again.
+/// Otherwise it would act at a later start, when the cluster has grown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_to_force_new_cluster_holds_for_one_start_also_when_it_is_refused() {
-    let (folder, file) = saved().await;
-    let data_dir = folder.path().join("after");
-    let mut of_three = into(data_dir.clone());
-    for name in ["b", "c"] {
-        of_three
-            .initial_cluster
-            .members
-            .insert(name.to_owned(), vec![format!("http://{name}:1")]);
-    }
-    restore(&file, &of_three).unwrap();
-    let owner = LogLocation::on_disk(data_dir.join(LOG))
-        .open()
-        .unwrap()
-        .owner()
-        .unwrap()
-        .unwrap();
-
+async fn a_request_to_continue_alone_is_used_up_by_a_start_that_does_not_need_it() {
+    let (folder, _) = saved().await;
+    let data_dir = folder.path().join("before");
     crate::request_recovery(&data_dir).unwrap();
-    let refused = force_new_cluster(&config(data_dir.clone()), &Others(owner.cluster)).await;
-    assert!(
-        matches!(
-            refused,
-            Err(Failure::Bootstrap(BootstrapError::NotLost { .. }))
-        ),
-        "{refused:?}"
-    );
-    force_new_cluster(&config(data_dir), &Others(owner.cluster))
-        .await
-        .unwrap();
+    start(data_dir.clone()).await.stop().await.unwrap();
+    assert!(!DataDir(&data_dir).is_to_recover(true).unwrap());
 }

@@ -1,0 +1,139 @@
+//! The first entry of a recovered cluster, and the revision at which that cluster begins.
+//!
+//! A backup cannot know the fencing tokens that were granted after it, perhaps by an earlier
+//! restore. So the revision comes from the clock, on a scale that grows faster than clusters write.
+
+use std::sync::Arc;
+
+use model::{ClusterRecord, Command, Identity, LogId, LogIndex, Proposal, Revision, Succession};
+use state::{Machine, RevisionBump, StoreLocation};
+
+use crate::snapshot::Durable;
+use crate::{Error, LogLocation, Owner};
+
+/// Start of the scale: 2025-01-01, in milliseconds since 1970.
+const EPOCH_MS: u64 = 1_735_689_600_000;
+
+/// Slope of the scale. Revisions have at most 14 digits until 2040; Lua prints no more.
+const REVISIONS_PER_MS: u64 = 200;
+
+/// End of the scale. It leaves as many revisions again below 2^53, up to which JSON is exact.
+const SCALE_END: i64 = 1 << 52;
+
+/// Increase of the revision if the clock is of no use.
+const FALLBACK_BUMP: i64 = 1_000_000_000;
+
+/// The revision at which a cluster begins whose data end at revision `last`.
+pub(crate) fn first_revision(last: Revision, time_ms: u64) -> Revision {
+    #[cfg(feature = "seeded-bugs")]
+    let time_ms = if model::seeded_bug("recovery with a fixed revision bump") {
+        0
+    } else {
+        time_ms
+    };
+    let by_clock = time_ms
+        .saturating_sub(EPOCH_MS)
+        .saturating_mul(REVISIONS_PER_MS);
+    match i64::try_from(by_clock) {
+        Ok(revision) if last.get() < revision && revision < SCALE_END => Revision::new(revision),
+        Ok(_) | Err(_) => {
+            tracing::warn!(
+                "the clock does not fit revision {last}, which rises by {FALLBACK_BUMP} instead. \
+                 Another recovery from these data can repeat fencing tokens: check the clock"
+            );
+            Revision::new(last.get().saturating_add(FALLBACK_BUMP))
+        }
+    }
+}
+
+/// The id of the next entry in the same term.
+pub(crate) fn after(id: LogId) -> LogId {
+    LogId {
+        index: LogIndex::new(id.index.get() + 1),
+        ..id
+    }
+}
+
+/// Applies `succession` as the entry `log_id`, and raises the revision, durably. A second call
+/// completes an interrupted one. Blocks on the disk.
+pub(crate) fn apply(
+    mut machine: Machine,
+    location: &dyn StoreLocation,
+    log_id: LogId,
+    succession: &Succession,
+) -> Result<(), Error> {
+    if machine.applied().0 != Some(log_id) {
+        let proposal = Proposal {
+            id: 0,
+            proposed_at_ms: succession.time_ms,
+            has_turn: false,
+            identity: Identity::cluster(),
+            command: Command::Cluster(ClusterRecord::Succession(succession.clone())),
+        };
+        let payload = state::Payload::Command(proposal.encode());
+        machine.apply(vec![state::Entry { log_id, payload }])?;
+        machine.start_flush().run()?;
+    }
+    let revision = machine.reader().revision();
+    drop(machine);
+    if succession.revision > revision {
+        RevisionBump(succession.revision.get().abs_diff(revision.get())).apply(location)?;
+    }
+    Ok(())
+}
+
+/// Creates the log of a member whose state is `durable` and complete.
+///
+/// # Errors
+///
+/// [`Error::Log`]: a log already exists, or the new one cannot be written. Do not start the member.
+pub(crate) fn make_log(log: LogLocation, identity: Owner, durable: &Durable) -> Result<(), Error> {
+    let LogLocation {
+        fs,
+        dir,
+        options,
+        execution: _,
+    } = log;
+    let mark = durable.mark();
+    let last = mark.log_id;
+    let state = wal::State {
+        term: last.term,
+        // For itself, so that it votes for no other member in the state's term: elections begin in
+        // the next one.
+        voted_for: Some(identity.member.get()),
+        is_vote_committed: false,
+        commit: Some(last),
+    };
+    let made = wal::Log::create(fs, &dir, &identity.encode(), options).and_then(|(mut log, _)| {
+        log.save_snapshot(mark)?;
+        log.purge(last)?;
+        log.save_state(state)?;
+        log.flush()
+    });
+    made.map_err(|error| Error::Log(Arc::new(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn a_later_recovery_begins_above_all_that_an_earlier_one_wrote() {
+        let first = first_revision(Revision::new(500), NOW_MS);
+        let a_second_later = first.get() + 100_000;
+        for backup in [Revision::new(2), Revision::new(500), first] {
+            assert!(first_revision(backup, NOW_MS + 1000).get() > a_second_later);
+        }
+    }
+
+    #[test]
+    fn with_any_clock_the_revision_rises_and_stays_exact_in_json() {
+        let last = first_revision(Revision::new(500), NOW_MS);
+        for time_ms in [0, NOW_MS, 10 * NOW_MS, 100 * NOW_MS, u64::MAX] {
+            let next = first_revision(last, time_ms);
+            assert!(next > last && next.get() < 1 << 53, "{time_ms}: {next}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The search for the other members before one continues alone (`--force-new-cluster`).
+//!
+//! Continuing alone loses the entries that the others have committed without this member. So the
+//! search lasts a while: they may just be starting, perhaps with the same flag.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use model::LogId;
+use tokio::time::{Instant, sleep};
+use transport::{Dialer, ProbeResponse};
+
+use super::{Starting, dial_all, responses_of, successions};
+use crate::membership::probe::is_waiting;
+use crate::peers::frames;
+use crate::types::raft_log_id;
+use crate::{Error, OpenedLog, OtherVoters, Owner, Serve};
+
+/// Time for which the others are searched.
+const SEARCH_TIME: Duration = Duration::from_secs(15);
+
+/// Backoff before they are asked again.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+
+/// Timeout of one request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An operator's claim that the cluster of a stopped member has lost its majority.
+#[derive(Debug)]
+pub struct LostMajority {
+    owner: Owner,
+    last: LogId,
+    others: OtherVoters,
+}
+
+impl LostMajority {
+    /// The claim for the owner of `log`; none if it has no data, or is the only voter. Blocks on
+    /// the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Corrupt`], [`Error::Log`]: the log cannot be read. Do not use it.
+    pub fn of(log: &OpenedLog) -> Result<Option<Self>, Error> {
+        let others = log.other_voters()?;
+        let found = log
+            .owner()?
+            .zip(log.last())
+            .filter(|_| !others.peer_urls.is_empty());
+        Ok(found.map(|(owner, last)| Self {
+            owner,
+            last,
+            others,
+        }))
+    }
+
+    /// Whether this member is to continue alone. If not, it logs the reason, and the caller starts
+    /// it as usual. `listed` has the peer URLs of the other members in the settings.
+    pub async fn confirm(
+        &self,
+        listed: &[Vec<String>],
+        dialer: &dyn Dialer,
+        serve: &Serve,
+    ) -> bool {
+        let own = ProbeResponse {
+            cluster_id: self.owner.cluster.get(),
+            member_id: self.owner.member.get(),
+            forces_from: Some(frames::log_id(raft_log_id(self.last))),
+            ..ProbeResponse::default()
+        };
+        serve(Arc::new(Starting(own.clone())));
+        tracing::warn!(
+            seconds = SEARCH_TIME.as_secs(),
+            "looking for the other members before this one continues alone"
+        );
+        let voters = dial_all(dialer, self.others.peer_urls.values());
+        let listed = dial_all(dialer, listed);
+        let deadline = Instant::now() + SEARCH_TIME;
+        loop {
+            let (of_voters, of_listed) = join(
+                responses_of(&voters, PROBE_TIMEOUT),
+                responses_of(&listed, PROBE_TIMEOUT),
+            )
+            .await;
+            if let Some(reason) = self.objection(&of_voters, &of_listed) {
+                tracing::warn!(
+                    "--force-new-cluster has no effect, and this member starts as usual: \
+                     {reason}. To continue alone, stop the other members, run `quorate recover`, \
+                     and restart this one"
+                );
+                return false;
+            }
+            // Of several members with the flag, the one with the newest log continues.
+            let rank = |reply: &ProbeResponse| {
+                (
+                    reply.forces_from.map(|id| (id.term, id.index)),
+                    reply.member_id,
+                )
+            };
+            let defers = of_voters
+                .iter()
+                .chain(&of_listed)
+                .any(|reply| reply.cluster_id == own.cluster_id && rank(reply) > rank(&own));
+            // Where an empty directory responds, no voter will.
+            let empty = of_voters.iter().filter(|reply| is_waiting(reply)).count();
+            if !defers && (empty == voters.len() || Instant::now() >= deadline) {
+                return true;
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// The reason not to continue alone. A voter counts only at its address in the membership,
+    /// because Raft calls it there.
+    fn objection(
+        &self,
+        of_voters: &[ProbeResponse],
+        of_listed: &[ProbeResponse],
+    ) -> Option<String> {
+        let cluster = self.owner.cluster;
+        let present: Vec<_> = of_voters
+            .iter()
+            .filter(|reply| reply.cluster_id == cluster.get())
+            .collect();
+        if present.len() >= self.others.majority || present.iter().any(|reply| reply.leader_id != 0)
+        {
+            return Some("the cluster is not lost, since it has a majority or a leader".to_owned());
+        }
+        let mut recoveries = of_voters.iter().chain(of_listed).flat_map(successions);
+        let earlier = recoveries.find(|succession| succession.cluster == cluster)?;
+        Some(format!(
+            "{} has recovered the cluster already",
+            earlier.name
+        ))
+    }
+}

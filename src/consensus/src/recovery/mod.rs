@@ -1,0 +1,62 @@
+//! Recovery from a disaster, by one rule: each recovery begins a new cluster with a random id, and
+//! of the clusters with a common past only one serves.
+//!
+//! The ids keep Raft from mixing two histories. The first entry of the new cluster is a
+//! [`Succession`], which names the former one. Probes carry these entries, so members recognise the
+//! clusters that compete with theirs (`rivals`). The data come from one member (`forced`) or from a
+//! backup (`restored`).
+
+pub(crate) mod first_entry;
+pub(crate) mod forced;
+pub(crate) mod restored;
+pub(crate) mod rivals;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, future};
+use model::{Succession, Wire};
+use transport::{Dialer, Peer, ProbeResponse, ResponseFuture};
+
+use crate::membership::probe::probe_all;
+
+/// Peer service of a member that does not run yet. It responds only to probes.
+struct Starting(ProbeResponse);
+
+impl Peer for Starting {
+    fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
+        future::ready(Ok(self.0.clone())).boxed()
+    }
+}
+
+/// The recoveries in the past of the responding member's cluster.
+fn successions(reply: &ProbeResponse) -> impl Iterator<Item = Succession> {
+    reply
+        .succeeded
+        .iter()
+        .filter_map(|encoded| Succession::decode(encoded.clone()).ok())
+}
+
+/// The recovery that began the responding member's cluster.
+fn origin(reply: &ProbeResponse) -> Option<Succession> {
+    successions(reply).find(|succession| succession.successor.get() == reply.cluster_id)
+}
+
+fn dial_all<'a>(
+    dialer: &dyn Dialer,
+    addresses: impl IntoIterator<Item = &'a Vec<String>>,
+) -> Vec<Arc<dyn Peer>> {
+    addresses
+        .into_iter()
+        .map(|urls| dialer.dial(urls))
+        .collect()
+}
+
+/// The responses of the peers that respond to a probe in time.
+async fn responses_of(peers: &[Arc<dyn Peer>], timeout: Duration) -> Vec<ProbeResponse> {
+    probe_all(peers, timeout)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}

@@ -1,0 +1,351 @@
+//! The first start of a restored member: a majority of them founds the new cluster.
+//!
+//! Each member is restored separately, so two restores of one backup leave equal directories. They
+//! must not run Raft together. So a restored directory has no log, only a state and the file
+//! `restored`. The members agree on a founder, which chooses the cluster's id and first entry. The
+//! others copy both from its probe response, and then create their logs.
+//!
+//! Safety does not depend on that agreement. A directory joins one cluster, and a cluster needs a
+//! majority of the restored members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::{ClusterId, LogId, MemberId, Revision, Succession, Wire, wire};
+use state::{Fault, Machine, Options, StoreLocation};
+use tokio::time::sleep;
+use transport::{Dialer, ProbeResponse};
+
+use super::first_entry::{self, after, first_revision, make_log};
+use super::rivals::{description, serving_member};
+use super::{Starting, dial_all, origin, responses_of};
+use crate::format::decode_stored_membership;
+use crate::log::small_file;
+use crate::membership::bootstrap::Report;
+use crate::membership::probe::{PROBE_TIMEOUT, confirmed_leader};
+use crate::membership::reconfiguration::quorum;
+use crate::snapshot::Durable;
+use crate::types::{StoredMembership, raft_log_id};
+use crate::{Error, LogLocation, Owner, Serve, secret};
+
+/// Backoff between two rounds.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Settings of a restored member. All but `member` are the same on each.
+#[derive(Clone, Copy, Debug)]
+pub struct RestorePlan {
+    /// Digest of the backup, the members and the revision; not 0. Only members with the same id
+    /// found a cluster together.
+    pub id: ClusterId,
+    /// This member.
+    pub member: MemberId,
+    /// The cluster that wrote the backup.
+    pub source: ClusterId,
+    /// The last entry in the backup.
+    pub last: LogId,
+    /// The revision at which the new cluster begins; none if it chooses one by the clock.
+    pub revision: Option<Revision>,
+}
+
+wire!(RestorePlan {
+    id,
+    member,
+    source,
+    last,
+    revision
+});
+
+/// Content of the file `restored`.
+#[derive(Clone)]
+pub(crate) struct Restored {
+    plan: RestorePlan,
+    /// Random id of the directory; 0 before its first start.
+    directory: u64,
+    /// The first entry of the cluster, from the moment when this directory belongs to one.
+    decision: Option<Succession>,
+}
+
+wire!(Restored {
+    plan,
+    directory,
+    decision
+});
+
+impl Restored {
+    pub(crate) const fn new(plan: RestorePlan) -> Self {
+        Self {
+            plan,
+            directory: 0,
+            decision: None,
+        }
+    }
+
+    fn read(log: &LogLocation) -> Result<Option<Self>, Error> {
+        let content = small_file::read(&*log.fs, &path(log))?;
+        let decoded = content
+            .map(|content| Self::decode(content.into()))
+            .transpose();
+        decoded.map_err(|_| incomplete())
+    }
+
+    pub(crate) fn write(&self, log: &LogLocation) -> Result<(), Error> {
+        small_file::write(&*log.fs, &path(log), &self.encode())
+    }
+}
+
+fn path(log: &LogLocation) -> PathBuf {
+    log.dir.with_file_name("restored")
+}
+
+fn incomplete() -> Error {
+    Fault::Damaged("the restored directory is incomplete: restore the backup again").into()
+}
+
+/// Waits until a newly restored member belongs to a cluster, and creates its log. Does nothing for
+/// any other member. `listed` has the peer URLs of the other members in the settings.
+///
+/// # Errors
+///
+/// [`Error::State`], [`Error::Log`]: the data cannot be read or written. The next start retries.
+pub async fn found_restored(
+    log: &LogLocation,
+    location: &Arc<dyn StoreLocation>,
+    listed: &[Vec<String>],
+    dialer: &dyn Dialer,
+    serve: &Serve,
+    wall_clock_ms: &(dyn Fn() -> u64 + Send + Sync),
+) -> Result<(), Error> {
+    let open = {
+        let log = log.clone();
+        let location = Arc::clone(location);
+        move || Founding::open(log, location)
+    };
+    let Some((founding, machine)) = log.execution.blocking(open).await?? else {
+        return Ok(());
+    };
+    let succession = match founding.file.decision.clone() {
+        Some(decision) => decision,
+        None => founding.agree(listed, dialer, serve, wall_clock_ms).await,
+    };
+    let identity = Owner {
+        cluster: succession.successor,
+        member: founding.file.plan.member,
+    };
+    serve(Arc::new(Starting(description(
+        identity,
+        &founding.membership,
+        std::slice::from_ref(&succession),
+    ))));
+    tracing::info!(
+        cluster = format_args!("{:x}", identity.cluster.get()),
+        revision = succession.revision.get(),
+        "began a new cluster from the backup"
+    );
+    log.execution
+        .blocking(move || founding.finish(machine, identity, &succession))
+        .await?
+}
+
+/// A restored member before it has a log.
+struct Founding {
+    file: Restored,
+    membership: StoredMembership,
+    revision: Revision,
+    log: LogLocation,
+    location: Arc<dyn StoreLocation>,
+}
+
+impl Founding {
+    fn open(
+        log: LogLocation,
+        location: Arc<dyn StoreLocation>,
+    ) -> Result<Option<(Self, Machine)>, Error> {
+        let Some(mut file) = Restored::read(&log)? else {
+            return Ok(None);
+        };
+        let machine = Machine::open(Arc::clone(&location), Options::default())?;
+        let (applied, membership) = machine.applied();
+        if ![Some(file.plan.last), Some(after(file.plan.last))].contains(&applied) {
+            return Err(incomplete());
+        }
+        if file.directory == 0 {
+            file.directory = secret()[0].max(1);
+            file.write(&log)?;
+        }
+        let founding = Self {
+            file,
+            membership: decode_stored_membership(membership)?,
+            revision: machine.reader().revision(),
+            log,
+            location,
+        };
+        Ok(Some((founding, machine)))
+    }
+
+    /// Waits until this member can join the new cluster or found it. Returns its first entry.
+    async fn agree(
+        &self,
+        listed: &[Vec<String>],
+        dialer: &dyn Dialer,
+        serve: &Serve,
+        wall_clock_ms: &(dyn Fn() -> u64 + Send + Sync),
+    ) -> Succession {
+        let Restored {
+            plan, directory, ..
+        } = self.file;
+        let others = self
+            .membership
+            .nodes()
+            .filter(|(id, _)| **id != plan.member.get());
+        let addresses: BTreeSet<_> = others
+            .map(|(_, info)| &info.peer_urls)
+            .chain(listed)
+            .collect();
+        let peers = dial_all(dialer, addresses);
+        let majority = quorum(self.membership.voter_ids().count());
+        let mut own = ProbeResponse {
+            cluster_id: plan.id.get(),
+            member_id: plan.member.get(),
+            restored_directory: directory,
+            ..ProbeResponse::default()
+        };
+        let mut report = Report::default();
+        loop {
+            serve(Arc::new(Starting(own.clone())));
+            sleep(RETRY_BACKOFF).await;
+            let responses = responses_of(&peers, PROBE_TIMEOUT).await;
+            if let Some(succession) = self.cluster_to_join(&responses, dialer).await {
+                return succession;
+            }
+            if let Some(name) = serving_member(&responses, dialer).await {
+                own.founder = 0;
+                if responses
+                    .iter()
+                    .any(|reply| self.expected_by(reply).is_some())
+                {
+                    report.record("waiting for the leader of the restored cluster".to_owned());
+                    continue;
+                }
+                report.record(format!(
+                    "{name} serves another history, so this restored member waits. To join {name}, \
+                     move the data directory away and start again. To serve the backup, stop all \
+                     members, and restore the same file with the same flags on each"
+                ));
+                continue;
+            }
+            let partners: BTreeMap<_, _> = responses
+                .iter()
+                .filter(|reply| {
+                    reply.cluster_id == own.cluster_id && reply.member_id != own.member_id
+                })
+                .map(|reply| (reply.member_id, reply))
+                .collect();
+            let mut directories: Vec<_> = partners
+                .values()
+                .map(|reply| reply.restored_directory)
+                .collect();
+            directories.push(directory);
+            own.founder = directories.iter().copied().fold(directory, u64::min);
+            // A partner that names this member is not founding a cluster at this moment.
+            let is_agreed = own.founder == directory
+                && partners.values().all(|reply| reply.founder == directory);
+            if is_agreed && directories.len() >= majority {
+                return self.found(directories, wall_clock_ms());
+            }
+            report.record(format!(
+                "waiting for restored members: {majority} must reach each other, and this one \
+                 counts {}. Restore each from the same file, with the same --initial-cluster, \
+                 --initial-cluster-token and --bump-revision",
+                directories.len()
+            ));
+        }
+    }
+
+    /// The first entry of the cluster that this member may join now.
+    async fn cluster_to_join(
+        &self,
+        responses: &[ProbeResponse],
+        dialer: &dyn Dialer,
+    ) -> Option<Succession> {
+        let mut agreed = None;
+        for reply in responses {
+            let Some(first) = self.expected_by(reply) else {
+                continue;
+            };
+            // Any other member may have missed an earlier start of this one.
+            if reply.leader_id == reply.member_id
+                && confirmed_leader(first.successor, std::slice::from_ref(reply), dialer)
+                    .await
+                    .is_some()
+            {
+                return Some(first);
+            }
+            if first.directories.contains(&self.file.directory) {
+                agreed = Some(first);
+            }
+        }
+        agreed
+    }
+
+    /// The first entry of the responding member's cluster, if that comes from the same restore and
+    /// has not seen this member start. After a start, the member's id belongs to that directory.
+    fn expected_by(&self, reply: &ProbeResponse) -> Option<Succession> {
+        let plan = self.file.plan;
+        let own = reply
+            .members
+            .iter()
+            .find(|member| member.id == plan.member.get())?;
+        origin(reply).filter(|first| first.restore == Some(plan.id) && own.max_cluster_version == 0)
+    }
+
+    fn found(&self, directories: Vec<u64>, time_ms: u64) -> Succession {
+        let plan = self.file.plan;
+        let successor = secret()[0].max(1);
+        #[cfg(feature = "seeded-bugs")]
+        let successor = if model::seeded_bug("two restores with one cluster id") {
+            !plan.id.get()
+        } else {
+            successor
+        };
+        let own = self.membership.get_node(&plan.member.get());
+        Succession {
+            cluster: plan.source,
+            last: plan.last,
+            time_ms,
+            name: own.map(|info| info.name.clone()).unwrap_or_default(),
+            successor: ClusterId::new(successor),
+            revision: plan
+                .revision
+                .unwrap_or_else(|| first_revision(self.revision, time_ms)),
+            left_behind: Vec::new(),
+            restore: Some(plan.id),
+            directories,
+        }
+    }
+
+    /// Makes the directory that of an ordinary member. After a crash, the next start repeats this.
+    fn finish(
+        mut self,
+        machine: Machine,
+        identity: Owner,
+        succession: &Succession,
+    ) -> Result<(), Error> {
+        let log = self.log;
+        self.file.decision = Some(succession.clone());
+        self.file.write(&log)?;
+        let last = after(self.file.plan.last);
+        first_entry::apply(machine, &*self.location, last, succession)?;
+        let failed = |error| Error::Log(Arc::new(error));
+        if wal::Log::exists(&*log.fs, &log.dir).map_err(failed)? {
+            wal::Log::delete(&*log.fs, &log.dir).map_err(failed)?;
+        }
+        let durable = Durable {
+            last: raft_log_id(last),
+            membership: self.membership,
+        };
+        make_log(log.clone(), identity, &durable)?;
+        small_file::remove(&*log.fs, &path(&log))
+    }
+}

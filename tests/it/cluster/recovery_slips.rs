@@ -1,0 +1,300 @@
+//! Mistakes of an operator in backups and recoveries. None may lead to two histories. etcd accepts
+//! most of them, so the tests do not run on it.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use proto::etcdserverpb::ResponseHeader;
+
+use super::force_new_cluster::{FORCE, put, read};
+use super::members::Cluster;
+use super::program::Program;
+
+const OTHER_HISTORY: &str = "serves another history";
+
+fn snapshot(words: &[&str]) -> Command {
+    let mut command = Program::chosen().command();
+    command.arg("snapshot").args(words);
+    command
+}
+
+/// Runs a command, while the network between the members goes on.
+fn run(command: &mut Command) -> Output {
+    tokio::task::block_in_place(|| command.output().expect("the program runs"))
+}
+
+/// Saves a backup of the first member through the standard output.
+fn save(cluster: &Cluster, consistency: &str) -> Result<PathBuf, String> {
+    let member = &cluster.members[0];
+    let output = run(snapshot(&["save", "-", "--consistency", consistency])
+        .args(["--endpoints", &member.client_url]));
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    let file = member.data.with_extension("backup");
+    std::fs::write(&file, output.stdout).expect("a file");
+    Ok(file)
+}
+
+/// Replaces the data of a stopped member. Its name and the list come from the environment.
+fn restore(cluster: &Cluster, number: usize, file: &Path, list: &str, flags: &[&str]) {
+    let member = &cluster.members[number];
+    std::fs::remove_dir_all(&member.data).expect("a folder of its own");
+    let mut command = snapshot(&["restore", "--data-dir"]);
+    command.arg(&member.data).arg(file).args(flags);
+    command
+        .env("ETCD_NAME", &member.name)
+        .env("ETCD_INITIAL_CLUSTER", list);
+    let output = run(&mut command);
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Three stopped members with the key `k`, and a backup of them.
+async fn stopped_cluster() -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    put(&cluster, 0, "k").await;
+    cluster.agree().await;
+    let file = cluster
+        .until("a backup", async || save(&cluster, "l").ok())
+        .await;
+    kill_all(&mut cluster);
+    (cluster, file)
+}
+
+/// The present time in the form of RFC 3339.
+fn now() -> String {
+    let output = run(Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%SZ"]));
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+fn kill_all(cluster: &mut Cluster) {
+    for member in &mut cluster.members {
+        member.kill();
+    }
+}
+
+/// Checks that these members have `k`, and share a new write. Returns a header from after it.
+async fn one_history(cluster: &Cluster, numbers: &[usize], key: &str) -> ResponseHeader {
+    put(cluster, numbers[0], key).await;
+    for number in numbers {
+        assert_eq!(read(cluster, *number, "k").await.count, 1);
+        assert_eq!(read(cluster, *number, key).await.count, 1);
+    }
+    read(cluster, numbers[0], key)
+        .await
+        .header
+        .expect("a header")
+}
+
+/// Waits until a member logs why it does not serve.
+async fn waits(cluster: &Cluster, number: usize, reason: &str) {
+    cluster.wait_for_log(number, reason).await;
+    cluster
+        .until("a closed port", async || {
+            cluster.status(number).await.is_none().then_some(())
+        })
+        .await;
+}
+
+/// Starts a member with outdated data until it waits. On a stalled machine its first probes can
+/// time out, and it would then yield only after a minute without a leader.
+async fn start_outdated(cluster: &mut Cluster, number: usize) {
+    for _ in 0..5 {
+        cluster.start_member(number);
+        let has_yielded = async || {
+            if cluster.members[number].has_logged(OTHER_HISTORY) > 0 {
+                return Some(true);
+            }
+            cluster.status(number).await.map(|_| false)
+        };
+        if cluster.until("the end of a start", has_yielded).await {
+            return;
+        }
+        cluster.members[number].kill();
+    }
+    panic!("it serves: {}", cluster.members[number].output());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_flag_on_all_healthy_members_changes_nothing() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, _) = stopped_cluster().await;
+    cluster.flags.push(FORCE.to_owned());
+    for number in 0..3 {
+        cluster.start_member(number);
+    }
+    assert!(one_history(&cluster, &[0, 1, 2], "new").await.revision < 1000);
+    cluster.wait_for_log(0, "the cluster is not lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_flag_begins_no_cluster_beside_a_successor() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, _) = stopped_cluster().await;
+    // Empty members at the other addresses end the search of the first one at once.
+    let kept = cluster.members[1].data.with_extension("kept");
+    std::fs::rename(&cluster.members[1].data, &kept).expect("a folder");
+    std::fs::remove_dir_all(&cluster.members[2].data).expect("a folder");
+    cluster.flags.push(FORCE.to_owned());
+    for number in 0..3 {
+        cluster.start_member(number);
+    }
+    one_history(&cluster, &[0, 1, 2], "new").await;
+    cluster.lose(1);
+    std::fs::rename(&kept, &cluster.members[1].data).expect("a folder");
+    cluster.start_member(1);
+    cluster
+        .wait_for_log(1, "m0 has recovered the cluster already")
+        .await;
+    assert_eq!(cluster.members[1].has_logged("has begun a new cluster"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_another_bump_stays_out_until_it_is_restored_like_the_others() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, file) = stopped_cluster().await;
+    let bump = ["--bump-revision=2000000000"];
+    for (number, flags) in [(2, &[][..]), (0, &bump), (1, &bump)] {
+        restore(&cluster, number, &file, &cluster.initial, flags);
+        cluster.start_member(number);
+    }
+    let revision = one_history(&cluster, &[0, 1], "new").await.revision;
+    assert!(
+        (2_000_000_000..2_000_001_000).contains(&revision),
+        "{revision}"
+    );
+    waits(&cluster, 2, OTHER_HISTORY).await;
+    cluster.members[2].kill();
+    restore(&cluster, 2, &file, &cluster.initial, &bump);
+    cluster.start_member(2);
+    one_history(&cluster, &[0, 1, 2], "later").await;
+    cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_restore_has_higher_revisions_and_keeps_out_a_member_of_the_first() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, file) = stopped_cluster().await;
+    for number in 0..3 {
+        restore(&cluster, number, &file, &cluster.initial, &[]);
+        cluster.start_member(number);
+    }
+    let first = one_history(&cluster, &[0, 1, 2], "first").await;
+    kill_all(&mut cluster);
+    for number in 0..2 {
+        restore(&cluster, number, &file, &cluster.initial, &[]);
+        cluster.start_member(number);
+    }
+    let second = one_history(&cluster, &[0, 1], "second").await;
+    assert_ne!(first.cluster_id, second.cluster_id);
+    assert!(first.revision < second.revision && second.revision < 1 << 53);
+    start_outdated(&mut cluster, 2).await;
+    cluster.lose(2);
+    cluster.start_member(2);
+    one_history(&cluster, &[0, 1, 2], "later").await;
+    assert_eq!(read(&cluster, 2, "first").await.count, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_members_that_were_each_restored_alone_only_one_serves() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, file) = stopped_cluster().await;
+    for number in 0..3 {
+        restore(&cluster, number, &file, "", &[]);
+    }
+    for number in 0..3 {
+        cluster.start_member(number);
+    }
+    let two_yield = async || {
+        let mut serving = 0;
+        for (number, member) in cluster.members.iter().enumerate() {
+            if cluster.status(number).await.is_some() {
+                serving += 1;
+            } else if member.has_logged(OTHER_HISTORY) == 0 {
+                return None;
+            }
+        }
+        (serving == 1).then_some(())
+    };
+    cluster.until("one member that serves", two_yield).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_empty_cluster_begins_beside_a_spare() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    // A founder listens for five heartbeats, which must outlast a stall of the machine.
+    let timing = ["--heartbeat-interval=1000", "--election-timeout=10000"];
+    let mut cluster = Cluster::start(1, 1, &timing).await;
+    cluster.start_member(1);
+    one_history(&cluster, &[0, 1], "k").await;
+    cluster.lose(0);
+    cluster.start_member(0);
+    waits(&cluster, 0, "which have just called this member").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_without_a_leader_needs_a_flag() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, _) = stopped_cluster().await;
+    cluster.start_member(0);
+    let header = cluster
+        .until("a status", async || cluster.status(0).await?.header)
+        .await;
+    let refusal = save(&cluster, "l").expect_err("no leader");
+    assert!(refusal.contains("--consistency=s"), "{refusal}");
+    let before = now();
+    let file = save(&cluster, "s").expect("old data");
+    let status = run(snapshot(&["status", "-w", "json"]).arg(file));
+    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("JSON");
+    assert_eq!(status["clusterId"], format!("{:x}", header.cluster_id));
+    let time = status["createdAt"].as_str().expect("text").to_owned();
+    assert!((before..=now()).contains(&time), "{time}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_member_with_a_closed_port_reports_it_and_no_loss() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::prepare(3, 0, &[]).await;
+    for other in [0, 1] {
+        cluster.network.close_port(2, other);
+    }
+    for number in 0..3 {
+        cluster.start_member(number);
+    }
+    cluster.wait_for_log(2, "cannot reach this member").await;
+    assert_eq!(cluster.members[2].has_logged("lost their data"), 0);
+    cluster.network.heal();
+    one_history(&cluster, &[0, 1, 2], "k").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_whose_addresses_have_all_changed_get_advice_that_needs_no_majority() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let (mut cluster, _) = stopped_cluster().await;
+    cluster.members[0].move_peers(0, &cluster.network);
+    cluster.start_member(0);
+    cluster
+        .wait_for_log(
+            0,
+            "If most members have moved, start one with --force-new-cluster",
+        )
+        .await;
+}

@@ -1,0 +1,200 @@
+//! Mistakes of an operator in a recovery. After each, exactly one cluster must serve. The operator
+//! then follows the advice in the logs, and empties the members outside of that cluster.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::{ClusterId, Revision};
+use node::ClusterState;
+use testkit::Rng;
+use tokio::time::{Instant, sleep};
+use wal::SurvivingWrites;
+
+use super::{RETRY_BACKOFF, kill_all};
+use crate::cluster::{Cluster, ExitCause};
+use crate::invariants::fencing_tokens::Tokens;
+use crate::network::NodeIndex;
+use crate::trace::violation;
+
+/// Time for which the members are observed. It is longer than the search of a forced member.
+const OBSERVED_FOR: Duration = Duration::from_secs(25);
+
+/// Kind of mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Slip {
+    /// All members get `--force-new-cluster`. Any of them but one may have lost their disks.
+    FlagOnAll,
+    /// A second member gets the flag while the first one serves alone.
+    FlagBesideSuccessor,
+    /// Two members continue alone, each while the other is stopped or paused.
+    TwoSuccessors,
+    /// One member is restored with another `--bump-revision`.
+    OtherBump,
+    /// A restore is repeated, but not on one member.
+    RestoreTwice,
+    /// Each member is restored as a cluster of one.
+    RestoreWithoutList,
+    /// The only voter loses its disk, and its settings do not list the spare.
+    UnlistedSpare,
+}
+
+/// Makes the mistake, and checks its outcome. The caller then starts the stopped members.
+pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &mut Tokens) {
+    kill_all(cluster);
+    let all = cluster.nodes();
+    for node in &all {
+        cluster.configure(*node, |setup| setup.members.clone_from(&all));
+    }
+    let mut nodes = all.clone();
+    rng.shuffle(&mut nodes);
+    let first = nodes[0];
+    let second = nodes[1];
+    let backup = cluster.backup(first);
+    match slip {
+        Slip::FlagOnAll => {
+            for node in &nodes {
+                if *node != first && rng.once_in(2) {
+                    cluster.lose_disks(*node);
+                }
+                cluster.configure(*node, |setup| setup.is_forced = true);
+            }
+        }
+        Slip::FlagBesideSuccessor => {
+            force(cluster, first).await;
+            tokens.take(cluster, first).await;
+            cluster.configure(second, |setup| setup.is_forced = true);
+        }
+        Slip::TwoSuccessors => {
+            force(cluster, first).await;
+            cluster.pause(first, super::TIMEOUT);
+            force(cluster, second).await;
+            if rng.once_in(2) {
+                kill_all(cluster);
+            } else {
+                cluster.resume();
+                sleep(Duration::from_secs(8)).await;
+            }
+        }
+        Slip::OtherBump => {
+            for node in &nodes {
+                let revision = (*node != first).then_some(Revision::new(2_000_000_000));
+                cluster.restore(*node, &backup, &all, revision);
+            }
+        }
+        Slip::RestoreTwice => {
+            for node in &nodes {
+                cluster.restore(*node, &backup, &all, None);
+            }
+            start_all(rng, cluster).await;
+            sleep(Duration::from_millis(rng.between(0, 500))).await;
+            cluster.kill(second, ExitCause::PowerCut(SurvivingWrites::Nothing));
+            cluster.start(second);
+            tokens.take(cluster, first).await;
+            kill_all(cluster);
+            for node in &nodes[1..] {
+                cluster.restore(*node, &backup, &all, None);
+            }
+        }
+        Slip::RestoreWithoutList => {
+            for node in &nodes {
+                cluster.restore(*node, &backup, &[*node], None);
+            }
+        }
+        Slip::UnlistedSpare => lose_only_voter(cluster, first, second, tokens).await,
+    }
+    let ((), serving) = tokio::join!(start_all(rng, cluster), serving_clusters(cluster));
+    if serving.len() != 1 {
+        violation!(
+            cluster.trace,
+            "one history",
+            "after {slip:?}, these clusters serve: {serving:x?}"
+        );
+    }
+    for node in nodes {
+        let own = cluster
+            .process(node)
+            .map(|process| process.handle.header().cluster_id);
+        if own.is_none_or(|own| !serving.contains(&own)) {
+            cluster.kill(node, ExitCause::Killed);
+            cluster.lose_disks(node);
+        } else if node == first && matches!(slip, Slip::OtherBump | Slip::RestoreTwice) {
+            violation!(
+                cluster.trace,
+                "one history",
+                "after {slip:?}, {node} takes part with other data"
+            );
+        }
+    }
+}
+
+/// Builds a cluster of a voter and a spare, empties the voter, and recovers from the spare.
+async fn lose_only_voter(
+    cluster: &Cluster,
+    voter: NodeIndex,
+    spare: NodeIndex,
+    tokens: &mut Tokens,
+) {
+    force(cluster, voter).await;
+    cluster.lose_disks(spare);
+    cluster.start(spare);
+    tokens.take(cluster, spare).await;
+    cluster.kill(voter, ExitCause::Killed);
+    cluster.lose_disks(voter);
+    cluster.configure(voter, |setup| {
+        setup.members = vec![voter];
+        setup.cluster = ClusterState::New;
+    });
+    cluster.start(voter);
+    sleep(OBSERVED_FOR).await;
+    if cluster.process(voter).is_some() {
+        violation!(
+            cluster.trace,
+            "one history",
+            "{voter} began an empty cluster beside {spare}"
+        );
+    }
+    kill_all(cluster);
+    cluster.list(voter, spare);
+    force(cluster, spare).await;
+}
+
+/// Starts a member with `--force-new-cluster`, and waits until it has a leader.
+async fn force(cluster: &Cluster, node: NodeIndex) {
+    cluster.configure(node, |setup| setup.is_forced = true);
+    cluster.start(node);
+    while cluster
+        .process(node)
+        .is_none_or(|process| process.handle.status().leader.is_none())
+    {
+        sleep(RETRY_BACKOFF).await;
+    }
+}
+
+/// Starts the members in any order: at once, or one after the other.
+async fn start_all(rng: &mut Rng, cluster: &Cluster) {
+    let mut nodes = cluster.nodes();
+    rng.shuffle(&mut nodes);
+    let gap_ms_max = rng.pick(&[1, 200, 1500]);
+    for node in nodes {
+        sleep(Duration::from_millis(rng.between(0, gap_ms_max))).await;
+        cluster.start(node);
+    }
+}
+
+/// Returns the clusters that confirm a read at some time of the observation.
+async fn serving_clusters(cluster: &Cluster) -> BTreeSet<ClusterId> {
+    let until = Instant::now() + OBSERVED_FOR;
+    let mut serving = BTreeSet::new();
+    while Instant::now() < until {
+        for node in cluster.nodes() {
+            let confirmed =
+                cluster.send_request(node, Duration::from_millis(200), |handle| async move {
+                    handle.confirm_reads().await?;
+                    Ok(handle.header().cluster_id)
+                });
+            serving.extend(confirmed.await);
+        }
+        sleep(4 * RETRY_BACKOFF).await;
+    }
+    serving
+}
