@@ -4,6 +4,7 @@
 mod auth;
 mod bulk;
 mod config;
+mod hash;
 mod idle;
 mod kv;
 mod lease;
@@ -119,6 +120,8 @@ pub(crate) enum Scenario {
     ConfigFanOut,
     /// Many keys: load time, memory and restart.
     Bulk,
+    /// Puts during a hash of many keys.
+    PutDuringHash,
     /// Kill of a process that holds a lock.
     HolderKilled,
     /// Kill or stop of the leader.
@@ -129,7 +132,7 @@ pub(crate) enum Scenario {
 
 impl Scenario {
     /// All scenarios, in the order in which they run.
-    pub(crate) const ALL: [Self; 31] = [
+    pub(crate) const ALL: [Self; 32] = [
         Self::Idle,
         Self::Put { clients: 1 },
         Self::Put { clients: 64 },
@@ -167,6 +170,7 @@ impl Scenario {
         Self::Sessions,
         Self::ConfigFanOut,
         Self::Bulk,
+        Self::PutDuringHash,
         Self::HolderKilled,
         Self::LeaderEnds(Outage::Killed, RequestKind::Put),
         Self::LeaderEnds(Outage::Killed, RequestKind::Lock),
@@ -221,6 +225,7 @@ impl Scenario {
             }
             Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
             Self::Bulk => "many keys of 256 B: load, memory, restart",
+            Self::PutDuringHash => "puts of 64 clients while all members hash many keys",
             Self::HolderKilled => {
                 "kill -9 of a process that holds a lock until the next client holds it"
             }
@@ -287,6 +292,7 @@ impl Scenario {
             Self::Sessions => many_sessions::sessions(server, plan).await,
             Self::ConfigFanOut => config::fan_out(server, plan).await,
             Self::Bulk => bulk::run(server, plan).await,
+            Self::PutDuringHash => hash::run(server, plan).await,
             Self::HolderKilled => lock_holder::killed(server, plan).await,
             Self::LeaderEnds(outage, kind) => outage::leader(server, plan, (outage, kind)).await,
             Self::MemberJoins => outage::join(server, plan).await,
@@ -326,6 +332,7 @@ impl fmt::Display for Scenario {
             Self::Sessions => formatter.write_str("sessions-50k"),
             Self::ConfigFanOut => formatter.write_str("config-fan-out"),
             Self::Bulk => formatter.write_str("keys-1m"),
+            Self::PutDuringHash => formatter.write_str("hash-1m"),
             Self::HolderKilled => formatter.write_str("holder-killed"),
             Self::LeaderEnds(outage, kind) => {
                 let ended = if *outage == Outage::Killed {

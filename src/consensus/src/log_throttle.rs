@@ -11,11 +11,12 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time of the last warning. Clones are cheap and share all state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogThrottle(Arc<Mutex<Option<Instant>>>);
+pub struct LogThrottle(Arc<Mutex<Option<Instant>>>);
 
 impl LogThrottle {
     /// Whether to log the warning now. It then counts as logged.
-    pub(crate) fn is_due(&self) -> bool {
+    #[must_use]
+    pub fn is_due(&self) -> bool {
         let now = Instant::now();
         let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| now >= last + INTERVAL);

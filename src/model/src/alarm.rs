@@ -1,4 +1,4 @@
-//! Cluster-wide alarms, in etcd's kinds and one more. The state machine keeps them; members raise
+//! Cluster-wide alarms, in etcd's kinds and two more. The state machine keeps them; members raise
 //! and end them.
 
 use std::fmt;
@@ -18,6 +18,9 @@ pub enum AlarmKind {
     /// A member's disk is nearly full. This alarm refuses nothing: the other members have space.
     /// The name is from Kubernetes; etcd has no such alarm.
     DiskPressure = 100,
+    /// A member's data differ from those of an agreeing majority. That member stops, and the others
+    /// refuse nothing.
+    Diverged = 101,
 }
 
 impl AlarmKind {
@@ -26,7 +29,7 @@ impl AlarmKind {
     pub const fn is_refusal(self) -> bool {
         match self {
             Self::NoSpace | Self::Corrupt => true,
-            Self::DiskPressure => false,
+            Self::DiskPressure | Self::Diverged => false,
         }
     }
 
@@ -39,9 +42,14 @@ impl AlarmKind {
     /// The kind of that number.
     #[must_use]
     pub fn of_number(number: u8) -> Option<Self> {
-        [Self::NoSpace, Self::Corrupt, Self::DiskPressure]
-            .into_iter()
-            .find(|kind| kind.number() == number)
+        [
+            Self::NoSpace,
+            Self::Corrupt,
+            Self::DiskPressure,
+            Self::Diverged,
+        ]
+        .into_iter()
+        .find(|kind| kind.number() == number)
     }
 }
 
@@ -51,6 +59,7 @@ impl fmt::Display for AlarmKind {
             Self::NoSpace => "NOSPACE",
             Self::Corrupt => "CORRUPT",
             Self::DiskPressure => "DISKPRESSURE",
+            Self::Diverged => "DIVERGED",
         })
     }
 }
@@ -122,6 +131,7 @@ mod tests {
             AlarmKind::NoSpace,
             AlarmKind::Corrupt,
             AlarmKind::DiskPressure,
+            AlarmKind::Diverged,
         ] {
             assert_eq!(AlarmKind::of_number(kind.number()), Some(kind));
         }

@@ -207,8 +207,13 @@ impl Cluster<'_> {
         MemberId::new(hash([peer_urls.concat().as_bytes(), &number].concat()))
     }
 
-    /// Health of all members. Takes up to a second if one does not respond and no leader reports
-    /// its silence.
+    /// Milliseconds by which this member's wall clock is ahead of the median clock of the voters.
+    #[must_use]
+    pub fn clock_offset_ms(self) -> i64 {
+        self.handle.context().clocks.offset_ms()
+    }
+
+    /// Health of all members, with a test write. Takes up to two seconds.
     pub async fn health(self) -> Arc<ClusterHealth> {
         self.handle
             .inner()
@@ -217,7 +222,7 @@ impl Cluster<'_> {
             .await
     }
 
-    /// Recent traffic of all members. Takes as long as [`Self::health`].
+    /// Recent traffic of all members. Takes up to a second.
     pub async fn traffic(self) -> Arc<ClusterTraffic> {
         self.handle
             .inner()

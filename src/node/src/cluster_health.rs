@@ -7,25 +7,36 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{DiskSpace, Report, ReportSource};
+use consensus::{DiskSpace, Report, ReportScope, ReportSource};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use model::MemberId;
+use model::{Command, MemberId};
 use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::watch as latest;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::context::Context;
+use crate::ids::WallClock;
 use crate::metrics::Metrics;
+use crate::peer_checks::clocks::Clocks;
 use crate::traffic::ClusterTraffic;
 
 /// Time for which callers share a response.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
+/// Short wait for members that do not respond to the leader. Most are down, but one with a stalled
+/// disk can still report that.
+const SILENT_MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Time in which a test write must be committed and applied.
+const TEST_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Health of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterHealth {
+    /// Whether a test write through this member succeeded in time. Alarms do not refuse it.
+    pub commits: bool,
     /// Start of the present leadership, in milliseconds since 1970.
     pub leader_since_ms: Option<u64>,
     /// Health of each member, by id.
@@ -99,19 +110,22 @@ fn begin<T: Send + Sync + 'static>(
 }
 
 impl HealthCache {
-    /// Health of all members. Takes up to a second if one does not respond and no leader reports
-    /// its silence.
+    /// Health of all members. Takes at most [`TEST_WRITE_TIMEOUT`].
     pub(crate) async fn health(&self, context: &Context) -> Arc<ClusterHealth> {
-        let request = query_all(context, false);
+        let request = query_all(context, ReportScope::Sizes);
+        let write = test_write(context.clone());
         let now_ms = context.proposer.wall_clock_ms();
         self.members
-            .or(async move { ClusterHealth::of(request.await, now_ms) })
+            .or(async move {
+                let (reports, commits) = tokio::join!(request, write);
+                ClusterHealth::of(reports, commits, now_ms)
+            })
             .await
     }
 
-    /// Recent traffic of all members. Takes as long as [`Self::health`].
+    /// Recent traffic of all members. Takes up to a second.
     pub(crate) async fn traffic(&self, context: &Context) -> Arc<ClusterTraffic> {
-        let request = query_all(context, true);
+        let request = query_all(context, ReportScope::Traffic);
         let now_ms = context.proposer.wall_clock_ms();
         let counted = async move {
             let steps = |(member, report, _): Reported| Some((member, report?.traffic));
@@ -128,15 +142,25 @@ impl HealthCache {
     }
 }
 
+/// Whether a log entry that changes nothing is committed and applied in time.
+async fn test_write(context: Context) -> bool {
+    if context.consensus.status().leader.is_none() {
+        return false;
+    }
+    let nothing = Command::LeaseCheckpoint(Vec::new());
+    let write = context.proposer.propose_as_cluster(nothing);
+    matches!(timeout(TEST_WRITE_TIMEOUT, write).await, Ok(Ok(_)))
+}
+
 /// Asks all members for a report.
 fn query_all(
     context: &Context,
-    with_traffic: bool,
+    scope: ReportScope,
 ) -> impl Future<Output = Vec<Reported>> + Send + use<> {
     let consensus = context.consensus.clone();
     let own = context.identity.member;
     async move {
-        let report = consensus.own_report(with_traffic);
+        let report = consensus.own_report(scope);
         let silent_in = |report: &Report| {
             report
                 .silent
@@ -144,7 +168,6 @@ fn query_all(
                 .map(|member| MemberId::new(member.id))
                 .collect::<Vec<_>>()
         };
-        // Members that do not respond to the leader are not waited for.
         let mut silent = BTreeSet::from_iter(silent_in(&report));
         let mut open: BTreeSet<MemberId> = consensus
             .members()
@@ -156,16 +179,21 @@ fn query_all(
             let consensus = &consensus;
             async move {
                 let begun = Instant::now();
-                let report = consensus.report_of(member, with_traffic).await;
+                let report = consensus.report_of(member, scope).await;
                 (member, report, Some(begun.elapsed()))
             }
         };
-        let mut request: FuturesUnordered<_> =
-            open.difference(&silent).copied().map(request).collect();
+        let mut request: FuturesUnordered<_> = open.iter().copied().map(request).collect();
         let mut reports = vec![(own, Some(report), None)];
-        while !open.is_subset(&silent)
-            && let Some(reported) = request.next().await
-        {
+        loop {
+            let next = if open.is_subset(&silent) {
+                timeout(SILENT_MEMBER_TIMEOUT, request.next())
+                    .await
+                    .unwrap_or(None)
+            } else {
+                request.next().await
+            };
+            let Some(reported) = next else { break };
             open.remove(&reported.0);
             silent.extend(reported.1.iter().flat_map(silent_in));
             reports.push(reported);
@@ -179,7 +207,7 @@ fn query_all(
 type Reported = (MemberId, Option<Report>, Option<Duration>);
 
 impl ClusterHealth {
-    fn of(reports: Vec<Reported>, now_ms: u64) -> Self {
+    fn of(reports: Vec<Reported>, commits: bool, now_ms: u64) -> Self {
         let known = || reports.iter().filter_map(|(_, report, _)| report.as_ref());
         let committed = known().map(|report| report.committed).max().unwrap_or(0);
         let leader = known().find(|report| report.leads_since_ms > 0);
@@ -210,6 +238,7 @@ impl ClusterHealth {
             (id, surveyed)
         });
         Self {
+            commits,
             leader_since_ms,
             members: members.collect(),
         }
@@ -219,6 +248,8 @@ impl ClusterHealth {
 /// Reports about this member, for itself and for the others.
 pub(crate) struct Reporter {
     pub(crate) started_at_ms: u64,
+    pub(crate) wall_clock: WallClock,
+    pub(crate) clocks: Arc<Clocks>,
     pub(crate) reader: Reader,
     pub(crate) metrics: Arc<Metrics>,
     /// A path on each disk that this member writes to.
@@ -226,24 +257,33 @@ pub(crate) struct Reporter {
 }
 
 impl ReportSource for Reporter {
-    fn report(&self, with_traffic: bool) -> Report {
+    fn report(&self, scope: ReportScope) -> Report {
+        let brief = Report {
+            started_at_ms: self.started_at_ms,
+            leads_since_ms: self.metrics.leads_since_ms.load(Ordering::Relaxed),
+            wall_clock_ms: (self.wall_clock)(),
+            clock_offset_ms: self.clocks.offset_ms(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..Report::default()
+        };
+        if scope == ReportScope::Brief {
+            return brief;
+        }
         let spaces = self.disks.iter().filter_map(|disk| disk::space(disk));
         let tightest =
             spaces.min_by_key(|space| u128::from(space.free) * 1_000_000 / u128::from(space.total));
         Report {
-            started_at_ms: self.started_at_ms,
             store_bytes: self.reader.size().total,
             disk: tightest.map(|space| DiskSpace {
                 free_bytes: space.free,
                 total_bytes: space.total,
             }),
-            leads_since_ms: self.metrics.leads_since_ms.load(Ordering::Relaxed),
-            traffic: if with_traffic {
+            traffic: if scope == ReportScope::Traffic {
                 self.metrics.traffic.steps()
             } else {
                 Vec::new()
             },
-            ..Report::default()
+            ..brief
         }
     }
 }
@@ -270,7 +310,7 @@ mod tests {
             .zip(reports)
             .map(|(id, report)| (id, report, Some(SECOND)))
             .collect();
-        ClusterHealth::of(reports, 100_000)
+        ClusterHealth::of(reports, true, 100_000)
     }
 
     #[test]

@@ -1,66 +1,31 @@
 // The state of the cluster, and everything that needs attention, worst first.
 import { href } from "./app.js";
-import { now } from "./api.js";
-import { bytes, clock, count, formatMs, plural } from "./components.js";
+import { connection, isSilent, now } from "./api.js";
+import { clock, formatMs, plural } from "./components.js";
 
-export const BEHIND = 1000;
-export const DISK_LOW = 0.1;
 export const LONG_QUEUE = 5;
 export const LONG_WAIT_MS = 600000;
 
-/** @param {Api["Cluster"]} cluster */
-export function health({ members }) {
-  const voters = members.filter(({ votes }) => votes);
-  const reachableCount = voters.filter(({ reachable }) => reachable).length;
-  const needed = Math.floor(voters.length / 2) + 1;
-  const spare = reachableCount - needed;
-  const respond = `${reachableCount} of ${voters.length} members ${reachableCount === 1 ? "responds" : "respond"}`;
-  /**
-   * @param {Severity} severity
-   * @param {string} word
-   * @param {string} text
-   */
-  const as = (severity, word, text) => ({ severity, word, text });
-  if (spare < 0)
-    return as(
-      "bad",
-      "No quorum",
-      `${respond}; ${needed} are needed. Writes fail, and no lock changes hands, until another one is back.`,
-    );
-  if (!members.some(({ role }) => role === "leader"))
-    return as(
-      "warn",
-      "No leader",
-      `${respond} and elect a leader. Writes wait until there is one.`,
-    );
-  if (voters.length === 1)
-    return as(
-      "good",
-      "Healthy",
-      "One member: when it stops, everything stops.",
-    );
-  const tolerance = spare
-    ? `The cluster can lose ${spare === 1 ? "one" : spare}`
-    : "If one";
-  if (reachableCount < voters.length)
-    return as(
-      "warn",
-      "Degraded",
-      `${respond}. ${tolerance} more${spare ? "" : " fails, all writes stop"}.`,
-    );
-  return as(
-    "good",
-    "Healthy",
-    `All ${reachableCount} members respond. ${tolerance}${spare ? " and keep working" : " fails, all writes stop"}.`,
-  );
-}
+/** @type {Record<Api["HealthStatus"], Severity>} */
+const severities = { healthy: "good", degraded: "warn", unavailable: "bad" };
 
-/** @type {Strings} */
-const alarms = {
-  NOSPACE: "Writes fail until there is space",
-  CORRUPT: "Its data differs from that of the other members",
-  DISKPRESSURE: "Its disk is filling up",
-};
+/**
+ * The member's verdict, unless it is out of date.
+ * @param {Source<Api["Cluster"]>} source
+ * @returns {{severity?: Severity, word?: string, text?: string}}
+ */
+export function health({ value, error }) {
+  if (isSilent())
+    return {
+      severity: "bad",
+      word: "Unreachable",
+      text: `The health of the cluster is unknown since ${clock(connection.lastResponseAt)}: this console's member does not respond.`,
+    };
+  if (!value) return {};
+  if (error) return { severity: "bad", word: "Unknown", text: error.message };
+  const { status, headline, summary } = value.health;
+  return { severity: severities[status], word: headline, text: summary };
+}
 
 /** @param {Api["Holder"]} holder */
 const held = (holder) => `Held by ${holder?.name ?? "an unnamed session"}`;
@@ -94,39 +59,8 @@ export function attention({
    */
   const add = (severity, what, why, url) =>
     found.push({ severity, what, why, url });
-  for (const { alarm, member } of cluster.alarms) {
-    add(
-      "bad",
-      `${alarm} on ${cluster.members.find(({ id }) => id === member)?.name ?? member}`,
-      alarms[alarm],
-    );
-  }
-  for (const {
-    name,
-    id,
-    reachable,
-    behind,
-    disk: { free_bytes: free, total_bytes: total } = {},
-  } of cluster.members) {
-    if (!reachable)
-      add(
-        "bad",
-        `${name || id} does not respond`,
-        "Check the process, the machine and the network",
-      );
-    if (behind > BEHIND)
-      add(
-        "warn",
-        `${name} is ${count(behind)} entries behind`,
-        "It catches up, or its disk is slow",
-      );
-    if (free < total * DISK_LOW)
-      add(
-        "warn",
-        `Disk of ${name} is almost full`,
-        `${bytes(free)} of ${bytes(total)} free`,
-      );
-  }
+  for (const { critical, summary, advice } of cluster.health.findings)
+    add(critical ? "bad" : "warn", summary, advice);
   for (const { name, reason } of cluster.waiting)
     add("warn", `${name} waits to join`, reason);
   for (const {

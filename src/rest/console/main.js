@@ -181,9 +181,10 @@ const chooseNamespace = () =>
 
 /**
  * Warns about old data, with links to the consoles of the other members.
- * @param {Api["Cluster"]} cluster
+ * @param {Source<Api["Cluster"]>} source
  */
-function warning(cluster) {
+function warning(source) {
+  const cluster = source.value;
   if (isSilent()) {
     const others =
       cluster?.members.filter(
@@ -201,7 +202,7 @@ function warning(cluster) {
       links.length > 0 && ["Try ", links, "."],
     );
   }
-  const { severity, word, text } = cluster ? health(cluster) : {};
+  const { severity, word, text } = health(source);
   return (
     severity === "bad" &&
     page.view !== "overview" &&
@@ -289,12 +290,12 @@ const message = (toast) =>
 
 onDraw(() => {
   const view = views[page.view] ?? overview;
-  /** @type {Api["Cluster"]} */
-  const cluster = live("v1/cluster", 2000).value;
+  /** @type {Source<Api["Cluster"]>} */
+  const cluster = live("v1/cluster", 2000);
   const content = renderView(view);
   pollLeases();
   render(document.getElementById("console"), [
-    sidebar(cluster?.members),
+    sidebar(cluster.value?.members),
     warning(cluster),
     h(
       "main",
@@ -318,7 +319,7 @@ onDraw(() => {
   endFrame();
   measure();
   document.title = `${page.parts.at(-1) ?? view.title} · ${page.ns} · Quorate`;
-  setFavicon(isSilent() ? "warn" : cluster ? health(cluster).severity : "good");
+  setFavicon(health(cluster).severity ?? "good");
 });
 
 /** @param {EventOf<Event>} event */

@@ -1,6 +1,8 @@
 //! The cluster as this member sees it: members with their roles and their health, alarms, and the
 //! traffic of clients.
 
+mod health;
+
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -15,6 +17,7 @@ use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
+use health::{HealthDocument, Observations};
 
 /// A cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -24,6 +27,18 @@ use crate::state::Rest;
     "term": 3,
     "cluster_version": 1,
     "leader_since": "2026-12-22T03:00:00.120Z",
+    "health": {
+        "status": "healthy",
+        "headline": "Healthy",
+        "summary": "Writes succeed, but they stop if a working voter fails.",
+        "findings": []
+    },
+    "store": {
+        "live_bytes": 120_000_000,
+        "live_limit_bytes": 2_147_483_648_u64,
+        "history_bytes": 250_000_000,
+        "history_limit_bytes": 4_294_967_296_u64
+    },
     "alarms": [],
     "waiting": [],
     "members": [{
@@ -36,6 +51,8 @@ use crate::state::Rest;
         "peer_urls": ["http://10.0.0.1:2380"],
         "client_urls": ["http://10.0.0.1:2379"],
         "started_at": "2026-12-20T10:00:00.000Z",
+        "version": "0.1.0",
+        "clock_offset_ms": 0,
         "behind": 0,
         "store_bytes": 412_000_000,
         "disk": {"free_bytes": 30_236_569_763_u64, "total_bytes": 68_719_476_736_u64}
@@ -54,12 +71,32 @@ pub(crate) struct ClusterDocument {
     /// Start of the current leadership.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader_since: Option<Timestamp>,
+    /// Its health, which includes the result of a test write.
+    health: HealthDocument,
+    /// Usage of the store's limits.
+    store: StoreDocument,
     /// Members by ascending id.
     members: Vec<MemberDocument>,
     /// Alarms that are raised.
     alarms: Vec<AlarmDocument>,
     /// Members that wait to be admitted. Only the leader has this list.
     waiting: Vec<WaitingDocument>,
+}
+
+/// Usage of the store. At either limit, the cluster refuses writes that add data.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = StoreUsage)]
+pub(crate) struct StoreDocument {
+    /// Bytes of live keys and values.
+    live_bytes: u64,
+    /// Their limit. Absent without a quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    live_limit_bytes: Option<u64>,
+    /// Bytes of old versions that no compaction has dropped.
+    history_bytes: u64,
+    /// Their limit. Absent without a quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history_limit_bytes: Option<u64>,
 }
 
 /// A member.
@@ -91,6 +128,17 @@ pub(crate) struct MemberDocument {
     /// Start of its process. Absent, like all fields below, if it did not respond within a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_at: Option<Timestamp>,
+    /// The version of Quorate that it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("0.1.0"))]
+    version: Option<String>,
+    /// Milliseconds by which its clock is ahead of the median clock of the voters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clock_offset_ms: Option<i64>,
+    /// Its work that makes no progress, for people. Absent if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("a sync of the log has not returned for 3 s"))]
+    stall: Option<String>,
     /// Number of committed log entries that it has not applied yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     behind: Option<u64>,
@@ -143,8 +191,8 @@ pub(crate) struct WaitingDocument {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Alarm)]
 pub(crate) struct AlarmDocument {
-    /// Kind of the alarm: `NOSPACE`, `CORRUPT`, or `DISKPRESSURE`, which is a warning and refuses
-    /// no writes.
+    /// Kind of the alarm. `NOSPACE` and `CORRUPT` refuse writes. `DISKPRESSURE` and `DIVERGED`
+    /// concern only one member.
     #[schema(examples("NOSPACE"))]
     alarm: String,
     /// Id of the member with the problem.
@@ -181,8 +229,7 @@ pub(crate) struct TrafficDocument {
     p99: Vec<Option<ApiDuration>>,
 }
 
-/// Shows the members of the cluster with their roles and their health, and the alarms that are
-/// raised.
+/// Shows the health of the cluster, its members with their roles, and the alarms that are raised.
 #[utoipa::path(
     get,
     path = "/cluster",
@@ -241,6 +288,9 @@ pub(crate) async fn show(
             started_at: report
                 .as_ref()
                 .and_then(|report| Timestamp::of_ms(report.started_at_ms)),
+            version: report.as_ref().map(|report| report.version.clone()),
+            clock_offset_ms: report.as_ref().map(|report| report.clock_offset_ms),
+            stall: report.as_ref().and_then(|report| report.stall.clone()),
             behind: report.as_ref().map(|_| behind),
             store_bytes: report.as_ref().map(|report| report.store_bytes),
             disk: report.and_then(|report| report.disk).map(disk),
@@ -262,9 +312,22 @@ pub(crate) async fn show(
         .handle
         .maintenance()
         .alarms()
-        .map_err(Problem::of_read)?
-        .into_iter();
-    let alarms = alarms.map(|alarm| AlarmDocument {
+        .map_err(Problem::of_read)?;
+    let members: Vec<_> = members.collect();
+    let usage = rest.handle.maintenance().store_usage();
+    let store = StoreDocument {
+        live_bytes: usage.live_bytes,
+        live_limit_bytes: usage.live_limit,
+        history_bytes: usage.history_bytes,
+        history_limit_bytes: usage.history_limit,
+    };
+    let observations = Observations {
+        members: &members,
+        alarms: &alarms,
+        store: &store,
+        commits: survey.commits,
+    };
+    let alarms = alarms.iter().map(|alarm| AlarmDocument {
         alarm: alarm.kind.to_string(),
         member: format!("{:x}", alarm.member.get()),
     });
@@ -274,7 +337,9 @@ pub(crate) async fn show(
         term: header.term.get(),
         cluster_version: rest.handle.cluster().cluster_version().get(),
         leader_since: survey.leader_since_ms.and_then(Timestamp::of_ms),
-        members: members.collect(),
+        health: observations.health(),
+        store,
+        members,
         alarms: alarms.collect(),
         waiting: waiting.collect(),
     };

@@ -7,6 +7,7 @@
 mod certificates;
 pub mod checker;
 mod clock;
+pub mod divergence;
 mod edits;
 mod poller;
 mod ports;

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use transport::{
-    Absent, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+    CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
 };
 
 use crate::message::Message;
@@ -325,8 +325,6 @@ impl Peer for Connection {
 
     fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
         let may_double = match call {
-            // No check of the simulation needs these calls.
-            PeerCall::HashKeys(_) | PeerCall::Report(_) => return Absent.call(call, timeout),
             PeerCall::TransferLeader(_) | PeerCall::Propose(_) | PeerCall::ChangeMembers(_) => {
                 false
             }

@@ -15,6 +15,7 @@ mod connection;
 mod convert;
 mod disaster_recovery;
 mod disk;
+mod divergence;
 mod invariants;
 mod member;
 mod message;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use crate::clients::{self, ClientCounts, Watchers};
 use crate::cluster::Cluster;
 use crate::disaster_recovery;
+use crate::divergence;
 use crate::invariants::Invariants;
 use crate::member::{CLOCKS, MemberSetup};
 use crate::nemesis::Nemesis;
@@ -129,6 +130,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     }
     if trace.violations().is_empty() {
         drop((watchers, invariants));
+        divergence::check(seed, &cluster).await;
         disaster_recovery::check(seed, &cluster).await;
     }
     let responded = history

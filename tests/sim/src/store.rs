@@ -10,11 +10,14 @@ use state::{
     Edit, Fault, MemoryLocation, MemoryStorage, PARTITION_STARTS, StagedStore, Storage,
     StoreLocation, View,
 };
+use testkit::divergence::{Divergence, HEAD_KEY};
 
 /// The store of one member. Clones share its content.
 #[derive(Clone, Default)]
 pub(crate) struct Store {
     location: MemoryLocation,
+    /// Whether the simulation has made it differ from the stores of the others.
+    pub(crate) has_diverged: bool,
     faults: Arc<Mutex<Faults>>,
 }
 
@@ -42,6 +45,7 @@ impl Store {
         storage.ingest(&mut kept).expect("memory can be written");
         Self {
             location: MemoryLocation::over(Arc::new(storage)),
+            has_diverged: self.has_diverged,
             faults: Arc::default(),
         }
     }
@@ -49,6 +53,16 @@ impl Store {
     /// Returns a copy of the current content. Later writes do not change it.
     pub(crate) fn copy(&self) -> Self {
         self.cut_to(usize::MAX)
+    }
+
+    /// Makes the store of a stopped member differ from those of the others.
+    pub(crate) fn diverge(&mut self, divergence: Divergence) {
+        let storage = self.location.open().expect("memory can be opened");
+        let head = storage.view().get(HEAD_KEY).expect("a readable store");
+        let (key, value) = divergence.record(&head.expect("a head record"));
+        let mut group = std::iter::once((key.into(), Some(value.into())));
+        storage.ingest(&mut group).expect("a writable store");
+        self.has_diverged = true;
     }
 
     /// Makes the disk full until [`Self::repair`].

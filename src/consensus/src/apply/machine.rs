@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::apply::maintenance::Maintenance;
+use crate::apply::revision_samples::RevisionSamples;
 use crate::apply::watermark::Watermark;
 use crate::execution::Execution;
 use crate::fault::FaultReport;
@@ -73,6 +74,7 @@ pub(crate) struct StateMachine {
     pub(crate) roster: Roster,
     /// This member's proposals that another one logs.
     pub(crate) pending: Pending,
+    pub(crate) revisions: RevisionSamples,
     /// Greatest term whose blank entry was applied.
     pub(crate) blank_term: watch::Sender<u64>,
     unflushed_entries: u64,
@@ -199,12 +201,15 @@ impl StateMachine {
         let membership = decode_stored_membership(machine.applied().1)?;
         let roster = Roster::new(membership.clone());
         roster.set_cluster_version(machine.cluster_version());
+        let revisions = RevisionSamples::default();
+        revisions.reset(&machine);
         Ok(Self {
             owned: Mutex::new(Owned { machine, sink }),
             parts,
             membership,
             roster,
             pending: Pending::default(),
+            revisions,
             blank_term: watch::Sender::new(0),
             unflushed_entries: 0,
             unflushed_bytes: 0,
@@ -226,6 +231,9 @@ impl StateMachine {
             .map_err(|fault| failed(&self.parts.fault, fault))?;
         self.parts.metrics.applied(begun.elapsed());
         assert_eq!(applied.replies.len(), count, "one reply for each entry");
+        let revisions = applied.replies.iter().map(|reply| reply.revision);
+        self.revisions
+            .record(last.index + 1 - count as u64, revisions);
 
         if let Some(membership) = group.membership {
             self.roster.set(membership.clone());
@@ -394,6 +402,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         (self.unflushed_entries, self.unflushed_bytes) = (0, 0);
         self.parts.watermark.advance(last.index + 1);
         self.pending.replaced(last.index);
+        self.revisions.reset(&owned.machine);
         owned.sink.replaced();
         // A snapshot includes the blank entry of its own term.
         self.blank_term.send_if_modified(|blank| {

@@ -4,4 +4,5 @@
 pub(crate) mod flushes;
 pub(crate) mod machine;
 pub(crate) mod maintenance;
+pub(crate) mod revision_samples;
 pub(crate) mod watermark;

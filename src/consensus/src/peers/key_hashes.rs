@@ -16,6 +16,8 @@ use crate::peers::time_left;
 pub struct KeysHash {
     /// The checksum. Two are comparable if their compact revisions are equal.
     pub hash: u32,
+    /// The checksum of the live keys alone. It does not depend on the compact revision.
+    pub live_hash: u32,
     /// The oldest included revision; zero if history was never compacted.
     pub compact_revision: Revision,
 }
@@ -63,9 +65,11 @@ impl Handle {
         match reply.ok()?.outcome? {
             Outcome::Hash(pb::KeysHash {
                 crc32c,
+                live_crc32c,
                 compact_revision,
             }) => Some(KeysHash {
                 hash: crc32c,
+                live_hash: live_crc32c,
                 compact_revision: Revision::new(compact_revision),
             }),
             Outcome::None(pb::NoKeysHash {}) => None,

@@ -1,21 +1,21 @@
-//! Reports on the condition of members, for display. They are exchanged here; the crate above
-//! provides most of their data. No decision depends on them.
+//! Reports on the condition of members, for their mutual checks and for display. They are exchanged
+//! here; the crate above provides most of their data.
 
 use std::sync::Arc;
 
 use model::MemberId;
 use openraft::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
-use proto::quoratepb::{ReportRequest, ReportResponse as Report, SilentMember};
+use proto::quoratepb::{ReportRequest, ReportResponse as Report, ReportScope, SilentMember};
 
 use crate::handle::Handle;
 use crate::membership::probe::PROBE_TIMEOUT;
 
 /// Provides reports on this member.
 pub trait ReportSource: Send + Sync {
-    /// The report, without the consensus's part: log indexes and silent members. `leads_since_ms`
-    /// may be that of an earlier term.
-    fn report(&self, with_traffic: bool) -> Report;
+    /// The report, without the consensus's part: log indexes, revisions and silent members.
+    /// `leads_since_ms` may be that of an earlier term.
+    fn report(&self, scope: ReportScope) -> Report;
 }
 
 impl Handle {
@@ -33,11 +33,11 @@ impl Handle {
 
     /// The report of this member.
     #[must_use]
-    pub fn own_report(&self, with_traffic: bool) -> Report {
+    pub fn own_report(&self, scope: ReportScope) -> Report {
         let report = self
             .report_source
             .get()
-            .map(|source| source.report(with_traffic))
+            .map(|source| source.report(scope))
             .unwrap_or_default();
         let status = self.status();
         let leads = status.leader == Some(self.config.member);
@@ -46,16 +46,18 @@ impl Handle {
             applied: status.applied.get(),
             leads_since_ms: if leads { report.leads_since_ms } else { 0 },
             silent: if leads { self.silent() } else { Vec::new() },
+            revisions: self.applied.revisions.all(),
+            stall: self.stall().map(|stall| stall.to_string()),
             ..report
         }
     }
 
     /// Asks `member` for its report; none if it does not respond within a second.
-    pub async fn report_of(&self, member: MemberId, with_traffic: bool) -> Option<Report> {
+    pub async fn report_of(&self, member: MemberId, scope: ReportScope) -> Option<Report> {
         let header = Some(self.peers.header(member.get()));
         let request = ReportRequest {
             header,
-            with_traffic,
+            scope: scope.into(),
         };
         self.peers
             .to(member.get())?

@@ -74,6 +74,7 @@ impl HashSource for OddHashes {
         let number = u32::try_from(revision.get()).unwrap();
         let hash = KeysHash {
             hash: number,
+            live_hash: number + 1,
             compact_revision: Revision::new(3),
         };
         future::ready(Some(hash).filter(|_| number <= 10)).boxed()
@@ -100,6 +101,7 @@ async fn a_member_tells_its_checksum_if_it_has_one() {
         request(7).await,
         Some(KeysHash {
             hash: 7,
+            live_hash: 8,
             compact_revision: Revision::new(3)
         })
     );

@@ -5,3 +5,4 @@ pub(crate) mod endpoint;
 pub(crate) mod maintenance;
 pub(crate) mod member;
 pub(crate) mod snapshot;
+pub(crate) mod status;

@@ -1,4 +1,4 @@
-//! Flags of the commands that etcdctl does not have: `list`, `unlock`, `config`, `queue`,
+//! Flags of the commands that etcdctl does not have: `status`, `list`, `unlock`, `config`, `queue`,
 //! `schedule` and `session`. They use the REST API.
 
 use clap::{Args, Subcommand};
@@ -18,6 +18,9 @@ const CONFIG_SET: &str = "Application and environment, such as shop/prod";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recipe {
+    /// Prints the health of the cluster, what needs attention, and the members
+    #[command(after_help = "Exit codes: 0 writes succeed; others: they fail, or no response.")]
+    Status,
     /// Lists what a namespace has: locks with their holders, elections with their leaders, queues,
     /// sessions and all else
     #[command(after_help = EXIT_CODES)]

@@ -20,6 +20,8 @@ pub struct Node {
     /// Closed after the consensus has ended: a leader that hands over still needs its peers.
     pub(super) peer_port: Option<PeerPort>,
     pub(super) tasks: Tasks,
+    /// Turns true when this member differs from the majority.
+    pub(super) diverged: latest::Receiver<bool>,
     pub(super) faults: mpsc::Receiver<consensus::Error>,
 }
 
@@ -73,6 +75,7 @@ impl Node {
             // Tasks end because of a fault, not the other way round.
             biased;
             Some(fault) = self.faults.recv() => self.handle.cluster().explained(fault),
+            Ok(_) = self.diverged.wait_for(|diverged| *diverged) => Failure::Diverged,
             Some(name) = self.tasks.next_ended() => Failure::Task(name),
         }
     }

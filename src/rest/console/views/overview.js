@@ -1,13 +1,7 @@
 // The first view in an incident: health, spare capacity, problems, and recent
 // changes.
 import { api, draw, enc, href, list, live, memo, now, page } from "../app.js";
-import {
-  BEHIND,
-  DISK_LOW,
-  LONG_WAIT_MS,
-  attention,
-  health,
-} from "../attention.js";
+import { LONG_WAIT_MS, attention, health } from "../attention.js";
 import {
   ago,
   bar,
@@ -46,18 +40,14 @@ const columns = [
     cell: (row) => [h("b", row.name || "not started"), " ", role(row)],
     small: state,
   },
-  { head: "State", width: 1, from: 480, cell: state },
+  { head: "State", width: 1.4, from: 480, cell: state },
+  { head: "Version", width: "5rem", from: 640, cell: (row) => row.version },
   {
     head: "Behind",
     width: "6rem",
     end: true,
     from: 760,
-    cell: ({ behind }) =>
-      h(
-        "span",
-        { class: behind > BEHIND ? "warn" : !behind && "quiet" },
-        behind,
-      ),
+    cell: ({ behind }) => h("span", { class: !behind && "quiet" }, behind),
   },
   {
     head: "Round trip",
@@ -93,7 +83,13 @@ function milliseconds(duration) {
 }
 
 /** @param {Api["Member"]} member */
-function state({ reachable, unreachable_since: silent, started_at: started }) {
+function state({
+  reachable,
+  unreachable_since: silent,
+  started_at: started,
+  stall,
+}) {
+  if (stall) return h("span.bad", { title: stall }, "stalled");
   if (!reachable)
     return h(
       "span.bad",
@@ -107,7 +103,7 @@ function disk({ free_bytes: free, total_bytes: total }) {
   return h(
     "span.left",
     { title: `${bytes(free)} of ${bytes(total)} free` },
-    bar(1 - free / total, free < total * DISK_LOW && "warn"),
+    bar(1 - free / total),
     `${bytes(free)} free`,
   );
 }
@@ -140,6 +136,8 @@ export function show() {
     [cluster, configs, others, locks, elections, ...stuck],
     () => attention({ cluster, configs, others, locks, stuck, elections }),
   );
+  const verdict = health(source);
+  const isHealthy = verdict.severity === "good";
   const all = [configs, others, locks, elections];
   const isEmpty = all.every((items) => items?.length === 0);
   const seen = all.includes(undefined)
@@ -148,15 +146,20 @@ export function show() {
   return h(
     "section.list.overview",
     { key: "list" },
-    healthHeader(cluster),
+    healthHeader(cluster, verdict),
     h(
       "div.columns",
       h(
         "section",
-        h("h2", found.length ? "Needs attention" : "Nothing needs attention"),
+        h(
+          "h2",
+          isHealthy && !found.length
+            ? "Nothing needs attention"
+            : "Needs attention",
+        ),
         found.length
           ? h("ul.attention", found.map(notice))
-          : quiet(seen, " look fine."),
+          : quiet(isHealthy ? `${seen} look fine.` : verdict.text),
       ),
       traffic && charts(traffic),
     ),
@@ -166,15 +169,18 @@ export function show() {
       rows: order(cluster.members, ({ name }) => name),
       columns,
     }),
-    isEmpty && health(cluster).severity === "good"
+    h("div.columns", store(cluster.store)),
+    isEmpty && isHealthy
       ? h("div.empty", noLocks())
       : h("div.columns", releases(configs), namespace && usage(namespace)),
   );
 }
 
-/** @param {Api["Cluster"]} cluster */
-function healthHeader(cluster) {
-  const { severity, word, text } = health(cluster);
+/**
+ * @param {Api["Cluster"]} cluster
+ * @param {ReturnType<typeof health>} verdict
+ */
+function healthHeader(cluster, { severity, word, text }) {
   const leader = cluster.members.find(({ role }) => role === "leader");
   return h(
     "header.state",
@@ -257,20 +263,42 @@ const usage = ({ quota = {}, usage: used }) =>
       Object.entries(used).map(([what, number]) => {
         const amount = what === "bytes" ? bytes : count;
         const limit = quota[/** @type {keyof Api["Quota"]} */ (what)];
-        const share = number / limit;
-        return h(
-          "div",
-          h("dt", what),
-          h(
-            "dd",
-            limit && bar(share, share > 0.9 && "warn"),
-            amount(number),
-            limit && ` of ${amount(limit)}`,
-          ),
-        );
+        return gauge(what, number, limit, amount);
       }),
     ),
   );
+
+/** @param {Api["StoreUsage"]} used */
+const store = (used) =>
+  h(
+    "section",
+    h("h2", "Store"),
+    h(
+      "dl",
+      gauge("Live data", used.live_bytes, used.live_limit_bytes, bytes),
+      gauge("History", used.history_bytes, used.history_limit_bytes, bytes),
+    ),
+  );
+
+/**
+ * @param {string} what
+ * @param {number} number
+ * @param {number | undefined} limit
+ * @param {(number: number) => string} amount
+ */
+function gauge(what, number, limit, amount) {
+  const share = number / limit;
+  return h(
+    "div",
+    h("dt", what),
+    h(
+      "dd",
+      limit && bar(share, share > 0.9 && "warn"),
+      amount(number),
+      limit && ` of ${amount(limit)}`,
+    ),
+  );
+}
 
 // ---- Traffic. The pointer marks the same moment in all charts.
 

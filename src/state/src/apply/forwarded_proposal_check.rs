@@ -52,6 +52,8 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         | Command::Alarm(_)
         | Command::Auth(AuthCommand::GrantToken { .. })
         | Command::Cluster(ClusterRecord::Removal { .. }) => true,
+        // Changes nothing: a member tests whether its writes commit.
+        Command::LeaseCheckpoint(checkpoints) => checkpoints.is_empty(),
         _ => false,
     };
     // No client requests it, and an unsupported cluster version would stop all members.

@@ -33,10 +33,7 @@ pub(crate) fn hash_kv(view: &ReadView, requested: Revision) -> Result<HashKv, Re
     let compact_revision = view.compact_revision;
     let mut digest = Digest(NOTHING);
     if compact_revision > Revision::ZERO {
-        let all = KeyRange::From(bytes::Bytes::new());
-        for found in Merge::open(view, &all, compact_revision) {
-            digest.version(&found?.into_kv()?);
-        }
+        digest.keys(view, compact_revision)?;
     }
     for change in history::changes(view, compact_revision.next()) {
         let change = change?;
@@ -51,6 +48,13 @@ pub(crate) fn hash_kv(view: &ReadView, requested: Revision) -> Result<HashKv, Re
         compact_revision,
         revision: view.revision,
     })
+}
+
+/// The checksum of the keys that exist at `requested`, or at the latest revision if that is zero.
+pub(crate) fn hash_live(view: &ReadView, requested: Revision) -> Result<u32, ReadError> {
+    let mut digest = Digest(NOTHING);
+    digest.keys(view, view.resolve(requested)?)?;
+    Ok(digest.0)
 }
 
 /// The checksum of the whole state: keys, history, leases, metadata and quotas with their usage.
@@ -80,6 +84,14 @@ const NOTHING: u32 = 1;
 struct Digest(u32);
 
 impl Digest {
+    fn keys(&mut self, view: &ReadView, at: Revision) -> Result<(), ReadError> {
+        let all = KeyRange::From(bytes::Bytes::new());
+        for found in Merge::open(view, &all, at) {
+            self.version(&found?.into_kv()?);
+        }
+        Ok(())
+    }
+
     fn leases(&mut self, leases: &LeaseTable) {
         for (id, ttl, remaining) in leases.all() {
             [id.get(), ttl, remaining]

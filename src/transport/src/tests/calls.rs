@@ -138,7 +138,7 @@ async fn forwarded_calls_go_through_and_back() {
         .report(
             ReportRequest {
                 header: None,
-                with_traffic: true,
+                scope: ReportScope::Traffic.into(),
             },
             TIMEOUT,
         )

@@ -217,7 +217,8 @@ impl Peer for Fake {
                 })
             }
             PeerCall::Report(request) => {
-                let traffic = vec![TrafficStep::default(); request.with_traffic.into()];
+                let has_traffic = request.scope() == ReportScope::Traffic;
+                let traffic = vec![TrafficStep::default(); has_traffic.into()];
                 PeerReply::Report(ReportResponse {
                     applied: 5,
                     traffic,

@@ -1,6 +1,6 @@
 // Tests of the console while members are stopped. It must mark old data as old.
 import assert from "node:assert/strict";
-import { control, members, until } from "./members.mjs";
+import { control, members, send, until } from "./members.mjs";
 
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 
@@ -25,9 +25,34 @@ export const checks = {
       }
     },
 
+  "the headline shows refused writes, and a member that is gone": async (
+    page,
+    space,
+  ) => {
+    const headline = (name) => page.getByRole("heading", { name }).waitFor();
+    const alarm = (action) =>
+      send("POST", "/v3/maintenance/alarm", { action, alarm: "NOSPACE" });
+    await space.open(page, "overview");
+    await page.getByText("can lose one member").waitFor();
+    await page.getByText("of 2.0 GiB").waitFor();
+    await alarm("ACTIVATE");
+    try {
+      await headline("No space");
+    } finally {
+      await alarm("DEACTIVATE");
+    }
+    await control("stop", "n1");
+    try {
+      await headline("Unreachable");
+    } finally {
+      await control("start", "n1");
+    }
+    await page.getByText("can lose one member").waitFor();
+  },
+
   "two of three members stop: no quorum": async (page, space) => {
     await space.open(page, "overview");
-    await page.getByText("All 3 members respond").waitFor();
+    await page.getByText("can lose one member").waitFor();
     await control("stop", "n2", "n3");
     try {
       await page.getByRole("heading", { name: "No quorum" }).waitFor();
@@ -39,6 +64,6 @@ export const checks = {
     } finally {
       await control("start", "n2", "n3");
     }
-    await page.getByText("All 3 members respond").waitFor();
+    await page.getByText("can lose one member").waitFor();
   },
 };

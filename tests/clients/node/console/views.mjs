@@ -116,7 +116,7 @@ export const checks = {
     try {
       await page.goto(`${address}/`);
       await page.getByRole("link", { name: "Open the console" }).click();
-      await page.getByText("All 3 members respond").waitFor();
+      await page.getByText("can lose one member").waitFor();
       await page.goto(`${address}/console#/${space.name}/locks/orders`);
       await details(page).getByText("Held by billing-7").waitFor();
       await page.goto(`${address}/docs`);

@@ -1,0 +1,42 @@
+//! Puts while all members hash many keys, as they do when they compare their data.
+//!
+//! The scenario requests one `HashKV` after the other from each member, so that the hashes cover
+//! the whole window.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+
+use proto::etcdserverpb::HashKvRequest;
+use tokio::task::JoinSet;
+
+use super::{Plan, kv, preload};
+use crate::connection::Connections;
+use crate::keys::KeySpace;
+use crate::sample::{Failure, Sample};
+use crate::servers::Server;
+
+/// Concurrent clients.
+const CLIENTS: usize = 64;
+
+/// Loads the keys, and measures puts during the hashes.
+pub(super) async fn run(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    preload::load(server, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
+    let mut hashes: JoinSet<_> = server
+        .all_addresses()
+        .into_iter()
+        .map(keep_hashing)
+        .collect();
+    let mut sample = kv::put(server, plan, CLIENTS).await?;
+    if let Some(ended) = hashes.try_join_next() {
+        ended.map_err(|error| Failure::broken(error.to_string()))??;
+    }
+    sample.note = Some(format!("{} keys", plan.bulk_keys));
+    Ok(sample)
+}
+
+async fn keep_hashing(member: SocketAddr) -> Result<Infallible, Failure> {
+    let mut maintenance = Connections::open(&[member], 1).await?.maintenance(0);
+    loop {
+        maintenance.hash_kv(HashKvRequest::default()).await?;
+    }
+}

@@ -1,0 +1,74 @@
+//! The revisions of the store after some recent log entries, which members compare.
+//!
+//! Members apply entries at different times and in different groups, so they need common indexes.
+//! In a quiet cluster, that is the last entry. In a busy one, these are the multiples of [`STEP`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use model::Revision;
+use parking_lot::Mutex;
+use proto::quoratepb::RevisionSample;
+
+/// Distance between the log indexes of two samples.
+const STEP: u64 = 256;
+
+/// Maximum number of samples. Members that are further apart have none in common.
+const SAMPLES_MAX: usize = 64;
+
+/// The samples of one member. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RevisionSamples(Arc<Mutex<VecDeque<RevisionSample>>>);
+
+impl RevisionSamples {
+    /// Records the revisions after consecutive entries, from index `first` on.
+    pub(crate) fn record(&self, first: u64, revisions: impl IntoIterator<Item = Revision>) {
+        let mut samples = self.0.lock();
+        for (index, revision) in (first..).zip(revisions) {
+            if samples
+                .back()
+                .is_some_and(|last| !last.index.is_multiple_of(STEP))
+            {
+                samples.pop_back();
+            } else if samples.len() == SAMPLES_MAX {
+                samples.pop_front();
+            }
+            samples.push_back(RevisionSample {
+                index,
+                revision: revision.get(),
+            });
+        }
+    }
+
+    /// Starts again with a state that was opened or installed.
+    pub(crate) fn reset(&self, machine: &state::Machine) {
+        self.0.lock().clear();
+        if let Some(applied) = machine.applied().0 {
+            self.record(applied.index.get(), [machine.reader().revision()]);
+        }
+    }
+
+    /// All samples, oldest first.
+    pub(crate) fn all(&self) -> Vec<RevisionSample> {
+        self.0.lock().iter().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_are_the_last_entry_and_recent_multiples_of_the_step() {
+        let samples = RevisionSamples::default();
+        samples.record(250, (0..10).map(Revision::new));
+        samples.record(260, (10..300).map(Revision::new));
+        let expected = [(256, 6), (512, 262), (549, 299)];
+        assert_eq!(
+            samples.all(),
+            expected.map(|(index, revision)| RevisionSample { index, revision })
+        );
+        samples.record(550, (300..30_000).map(Revision::new));
+        assert_eq!(samples.all().len(), SAMPLES_MAX);
+    }
+}

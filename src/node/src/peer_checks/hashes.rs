@@ -1,0 +1,206 @@
+//! Comparison of the members' keys and history, by hashes at one revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{Execution, HashSource, KeysHash, Leadership};
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use model::{MemberId, Revision};
+use state::Reader;
+use tokio::time::{Instant, sleep};
+
+use super::verdict::{AlarmPolicy, UNDECIDED_MAX, Verdict};
+use crate::config::MaintenanceConfig;
+use crate::context::Context;
+use crate::metrics::Metrics;
+
+/// Time that another member gets to reach the revision, and to respond.
+const TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// Factor by which the hash of another member may take longer than this member's.
+const SLOWDOWN_MAX: u32 = 10;
+
+/// Interval at which a member that is behind checks whether it has caught up.
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Result of one comparison.
+pub(super) struct Comparison {
+    pub(super) verdict: Verdict,
+    /// Names of the members that gave no hash.
+    missing: Vec<String>,
+}
+
+/// This member's hashes, for itself and for others.
+#[derive(Clone)]
+struct KeyHashes {
+    reader: Reader,
+    execution: Execution,
+    metrics: Arc<Metrics>,
+}
+
+impl KeyHashes {
+    fn new(context: &Context) -> Self {
+        Self {
+            reader: context.reader.clone(),
+            execution: context.execution.clone(),
+            metrics: Arc::clone(&context.metrics),
+        }
+    }
+
+    async fn at(&self, revision: Revision) -> Option<KeysHash> {
+        // The read ends with this future, so that it cannot delay a shutdown.
+        let (reader, _caller) = self.reader.for_caller();
+        let begun = Instant::now();
+        let job = move || reader.hash_kv_and_live(revision);
+        let (history, live_hash) = self.execution.blocking(job).await.ok()?.ok()?;
+        self.metrics.hashes.observe(begun.elapsed());
+        Some(KeysHash {
+            hash: history.hash,
+            live_hash,
+            compact_revision: history.compact_revision,
+        })
+    }
+}
+
+impl HashSource for KeyHashes {
+    fn hash(&self, revision: Revision, deadline: Instant) -> BoxFuture<'static, Option<KeysHash>> {
+        let hashes = self.clone();
+        async move {
+            while hashes.reader.revision() < revision {
+                if Instant::now() >= deadline {
+                    return None;
+                }
+                sleep(CATCH_UP_POLL_INTERVAL).await;
+            }
+            hashes.at(revision).await
+        }
+        .boxed()
+    }
+}
+
+/// Responds to the other members' requests for hashes from now on.
+pub(super) fn serve(context: &Context) {
+    context
+        .consensus
+        .serve_hashes(Arc::new(KeyHashes::new(context)));
+}
+
+/// Compares the members at an interval while this one leads. Returns when it has diverged itself.
+pub(super) async fn run(context: &Context, config: MaintenanceConfig) {
+    let Some(interval) = config.corrupt_check_interval.or(config.hash_check_interval) else {
+        return std::future::pending().await;
+    };
+    let mut policy = AlarmPolicy::new(config);
+    let mut pause = interval;
+    loop {
+        sleep(pause).await;
+        let leads = matches!(
+            *context.consensus.leadership().borrow(),
+            Leadership::Leader { .. }
+        );
+        if !leads || context.consensus.members().len() == 1 {
+            continue;
+        }
+        let Comparison { verdict, missing } = compare(context).await;
+        if !missing.is_empty() {
+            tracing::warn!(
+                members = missing.join(","),
+                "cannot compare hashes with members that do not respond or lack the revision"
+            );
+        }
+        policy.enforce(context, "hashes", &verdict).await;
+        if verdict.outvotes(context.identity.member) {
+            return;
+        }
+        pause = match verdict {
+            Verdict::Unknown | Verdict::Equal | Verdict::NoMajority => interval,
+            // A missing voter may be back soon, and the alarm may not have been committed.
+            Verdict::Undecided | Verdict::Outvoted(_) => interval.min(UNDECIDED_MAX),
+        };
+    }
+}
+
+/// Compares all members at this member's revision.
+pub(super) async fn compare(context: &Context) -> Comparison {
+    let revision = context.reader.revision();
+    let begun = Instant::now();
+    let own = KeyHashes::new(context).at(revision).await;
+    let deadline = Instant::now() + TIMEOUT_MIN + SLOWDOWN_MAX * begun.elapsed();
+    let request = |member: MemberId| async move {
+        let hash = if member == context.identity.member {
+            own
+        } else {
+            context.consensus.hash_of(member, revision, deadline).await
+        };
+        Some((member, hash?))
+    };
+    let members = context.consensus.members();
+    let ids: Vec<_> = members.iter().map(|member| member.id).collect();
+    let responses = join_all(ids.into_iter().map(request)).await;
+    let hashes: BTreeMap<_, _> = responses.into_iter().flatten().collect();
+    let missing = members
+        .iter()
+        .filter(|member| !hashes.contains_key(&member.id));
+    Comparison {
+        verdict: judge(&super::voters(&members), &hashes),
+        missing: missing.map(|member| member.info.name.clone()).collect(),
+    }
+}
+
+/// Compares the live keys of all members, and the histories that begin at the same revision.
+fn judge(voters: &BTreeSet<MemberId>, hashes: &BTreeMap<MemberId, KeysHash>) -> Verdict {
+    #[cfg(feature = "seeded-bugs")]
+    if model::seeded_bug("hashes that always agree") {
+        return Verdict::Equal;
+    }
+    let mut live = BTreeMap::new();
+    let mut histories = BTreeMap::<Revision, BTreeMap<MemberId, u32>>::new();
+    for (member, hash) in hashes {
+        live.insert(*member, hash.live_hash);
+        histories
+            .entry(hash.compact_revision)
+            .or_default()
+            .insert(*member, hash.hash);
+    }
+    histories
+        .values()
+        .map(|history| Verdict::of(voters, history))
+        .fold(Verdict::of(voters, &live), Verdict::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_compact_revision_is_no_difference_and_hides_none() {
+        let ids = [1, 2, 3].map(MemberId::new);
+        let good = KeysHash {
+            hash: 5,
+            live_hash: 7,
+            compact_revision: Revision::new(10),
+        };
+        let verdict = |third| {
+            judge(
+                &ids.into(),
+                &ids.into_iter().zip([good, good, third]).collect(),
+            )
+        };
+        let other_history = KeysHash { hash: 6, ..good };
+        let compacted = KeysHash {
+            compact_revision: Revision::new(11),
+            ..other_history
+        };
+        assert!(verdict(other_history).outvotes(ids[2]));
+        assert_eq!(verdict(compacted), Verdict::Equal);
+        assert!(
+            verdict(KeysHash {
+                live_hash: 8,
+                ..compacted
+            })
+            .outvotes(ids[2])
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! Checks between members: of their revisions and clocks each second, and of a hash of all keys at
+//! a long interval.
+//!
+//! All members apply the same log, but a defect or a wrong restore can give them different data.
+//! A member that differs from an agreeing majority gets the alarm DIVERGED, and stops. The alarm is
+//! in its own state too, so it does not start again on these data.
+
+pub(crate) mod clocks;
+mod hashes;
+mod revisions;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use consensus::{LogThrottle, Member, ReportScope};
+use futures::future::join_all;
+use model::{AlarmKind, MemberId};
+use state::Reader;
+use tokio::sync::watch as latest;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::config::MaintenanceConfig;
+use crate::context::Context;
+use crate::handle::Handle;
+use crate::tasks::Tasks;
+use verdict::{AlarmPolicy, Verdict};
+
+/// Interval at which each member asks the voters for their revisions and clocks.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without a comparison of revisions after which a member warns.
+const UNCOMPARED_MAX: Duration = Duration::from_secs(60);
+
+/// Spawns the checks. The receiver turns true when this member has diverged, and must stop.
+pub(crate) fn spawn(handle: &Handle, tasks: &mut Tasks) -> latest::Receiver<bool> {
+    let context = handle.context().clone();
+    let config = handle.config().maintenance;
+    let (report, diverged) = latest::channel(false);
+    hashes::serve(&context);
+    tasks.spawn("checks between members", async move {
+        tokio::select! {
+            biased;
+            () = compare_revisions(&context, config) => {}
+            () = hashes::run(&context, config) => {}
+        }
+        report.send_replace(true);
+    });
+    diverged
+}
+
+/// Whether the cluster has found that `member` differs from the majority.
+pub(crate) fn has_diverged(reader: &Reader, member: MemberId) -> bool {
+    verdict::is_raised(reader, AlarmKind::Diverged, member)
+}
+
+/// Compares once, before this member serves. Returns whether it differs from other members and no
+/// majority confirms it. Members start one after the other, so a missing response is no difference.
+pub(crate) async fn differs_at_start(context: &Context) -> bool {
+    let differs = |verdict: Verdict| {
+        verdict.outvotes(context.identity.member)
+            || matches!(verdict, Verdict::Undecided | Verdict::NoMajority)
+    };
+    differs(exchange(context).await) || differs(hashes::compare(context).await.verdict)
+}
+
+/// Returns when this member has diverged.
+async fn compare_revisions(context: &Context, config: MaintenanceConfig) {
+    let member = context.identity.member;
+    let mut policy = AlarmPolicy::new(config);
+    let mut compared_at = Instant::now();
+    let warning = LogThrottle::default();
+    let mut ticks = interval(EXCHANGE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !has_diverged(&context.reader, member) {
+        let verdict = exchange(context).await;
+        policy.enforce(context, "revisions", &verdict).await;
+        if verdict.outvotes(member) {
+            return;
+        }
+        if verdict != Verdict::Unknown {
+            compared_at = Instant::now();
+        } else if compared_at.elapsed() > UNCOMPARED_MAX && warning.is_due() {
+            tracing::warn!(
+                "cannot compare revisions: too few voters respond, or this member is far behind"
+            );
+        }
+        ticks.tick().await;
+    }
+}
+
+/// Asks the other voters for their reports. Records their clocks, and judges their revisions.
+async fn exchange(context: &Context) -> Verdict {
+    let own = context.identity.member;
+    let voters = voters(&context.consensus.members());
+    let request = |voter: MemberId| async move {
+        let sent_ms = context.proposer.wall_clock_ms();
+        let report = context
+            .consensus
+            .report_of(voter, ReportScope::Brief)
+            .await?;
+        let received_ms = context.proposer.wall_clock_ms();
+        context.clocks.record(voter, report.wall_clock_ms);
+        let offset_ms = clocks::offset_ms(sent_ms, report.wall_clock_ms, received_ms);
+        Some((offset_ms, (voter, report.revisions)))
+    };
+    // This comes first, because one voter that does not respond delays all responses.
+    let own_samples = context.consensus.own_report(ReportScope::Brief).revisions;
+    let others = voters.iter().copied().filter(|voter| *voter != own);
+    let responses = join_all(others.map(request)).await;
+    let (offsets_ms, mut samples): (Vec<_>, BTreeMap<_, _>) =
+        responses.into_iter().flatten().unzip();
+    context.clocks.compare(&voters, offsets_ms);
+    samples.insert(own, own_samples);
+    revisions::judge(own, &voters, &samples)
+}
+
+fn voters(members: &[Member]) -> BTreeSet<MemberId> {
+    members
+        .iter()
+        .filter(|member| member.votes)
+        .map(|member| member.id)
+        .collect()
+}

@@ -1,0 +1,187 @@
+//! The result of a comparison between members, and the alarms that follow from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, MemberId};
+use state::Reader;
+use tokio::time::Instant;
+
+use crate::config::MaintenanceConfig;
+use crate::context::Context;
+
+/// Time that missing voters get to decide a difference. It covers a restart.
+pub(super) const UNDECIDED_MAX: Duration = Duration::from_secs(30);
+
+/// Result of a comparison. Of several results, the greatest counts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    /// No majority of the voters has a comparable value.
+    Unknown,
+    /// All compared members agree.
+    Equal,
+    /// Voters differ, and those without a value have to decide.
+    Undecided,
+    /// All voters have a value, and no majority agrees.
+    NoMajority,
+    /// These members differ from an agreeing majority of all voters.
+    Outvoted(Vec<MemberId>),
+}
+
+impl Verdict {
+    /// Compares `values` that must be equal. Members without a vote are judged, but do not count.
+    pub(super) fn of<T: PartialEq>(
+        voters: &BTreeSet<MemberId>,
+        values: &BTreeMap<MemberId, T>,
+    ) -> Self {
+        let is_majority = |count: usize| 2 * count > voters.len();
+        let votes: Vec<&T> = voters
+            .iter()
+            .filter_map(|voter| values.get(voter))
+            .collect();
+        let count = |value: &T| votes.iter().filter(|vote| **vote == value).count();
+        match votes.iter().copied().find(|vote| is_majority(count(vote))) {
+            Some(agreed) => {
+                let differing = values.iter().filter(|(_, value)| *value != agreed);
+                let members: Vec<_> = differing.map(|(member, _)| *member).collect();
+                if members.is_empty() {
+                    Self::Equal
+                } else {
+                    Self::Outvoted(members)
+                }
+            }
+            None if !is_majority(votes.len()) => Self::Unknown,
+            None if votes.len() < voters.len() => Self::Undecided,
+            None => Self::NoMajority,
+        }
+    }
+
+    pub(super) fn outvotes(&self, member: MemberId) -> bool {
+        matches!(self, Self::Outvoted(members) if members.contains(&member))
+    }
+}
+
+/// Turns the verdicts of one repeated check into alarms.
+pub(super) struct AlarmPolicy {
+    /// Whether each difference stops all writes, as in etcd.
+    is_strict: bool,
+    undecided_since: Option<Instant>,
+}
+
+impl AlarmPolicy {
+    pub(super) const fn new(config: MaintenanceConfig) -> Self {
+        Self {
+            is_strict: config.corrupt_check_interval.is_some(),
+            undecided_since: None,
+        }
+    }
+
+    /// Raises the alarms for a verdict. `compared` names the values in the log.
+    pub(super) async fn enforce(&mut self, context: &Context, compared: &str, verdict: &Verdict) {
+        if *verdict == Verdict::Undecided && self.undecided_since.is_none() {
+            tracing::warn!("members have different {compared}: waiting for the other voters");
+        }
+        for (kind, member) in self.alarms(verdict) {
+            if is_raised(&context.reader, kind, member) {
+                continue;
+            }
+            tracing::error!(
+                member = format_args!("{:x}", member.get()),
+                "members have different {compared}: raising the alarm {kind}"
+            );
+            let alarm = Alarm {
+                kind,
+                member,
+                cause: AlarmCause::Watch,
+            };
+            let raise = Command::Alarm(AlarmChange::Raise(alarm));
+            if let Err(error) = context.proposer.propose_as_cluster(raise).await {
+                tracing::warn!(%error, "could not raise the alarm {kind}");
+            }
+        }
+    }
+
+    fn alarms(&mut self, verdict: &Verdict) -> Vec<(AlarmKind, MemberId)> {
+        let cluster_wide = (AlarmKind::Corrupt, MemberId::default());
+        let mut alarms = Vec::new();
+        match verdict {
+            Verdict::Unknown => {}
+            Verdict::Equal => self.undecided_since = None,
+            Verdict::Undecided => {
+                let since = self.undecided_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= UNDECIDED_MAX {
+                    alarms.push(cluster_wide);
+                }
+            }
+            Verdict::NoMajority => alarms.push(cluster_wide),
+            Verdict::Outvoted(members) => {
+                self.undecided_since = None;
+                for member in members {
+                    if self.is_strict {
+                        alarms.push((AlarmKind::Corrupt, *member));
+                    }
+                    alarms.push((AlarmKind::Diverged, *member));
+                }
+            }
+        }
+        alarms
+    }
+}
+
+pub(super) fn is_raised(reader: &Reader, kind: AlarmKind, member: MemberId) -> bool {
+    let alarms = reader.alarms().unwrap_or_default();
+    alarms
+        .iter()
+        .any(|alarm| alarm.kind == kind && alarm.member == member)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdict on the values of members 1, 2 and so on, of which the first `voters` vote.
+    fn verdict(voters: u64, values: &[u32]) -> Verdict {
+        let values = (1..).map(MemberId::new).zip(values).collect();
+        Verdict::of(&(1..=voters).map(MemberId::new).collect(), &values)
+    }
+
+    fn outvoted(members: &[u64]) -> Verdict {
+        Verdict::Outvoted(members.iter().copied().map(MemberId::new).collect())
+    }
+
+    #[test]
+    fn only_a_majority_of_all_voters_outvotes_a_member() {
+        assert_eq!(verdict(0, &[5]), Verdict::Unknown);
+        assert_eq!(verdict(3, &[5]), Verdict::Unknown);
+        assert_eq!(verdict(3, &[5, 5]), Verdict::Equal);
+        assert_eq!(verdict(3, &[5, 6, 5]), outvoted(&[2]));
+        assert_eq!(verdict(5, &[5, 6, 5, 7, 5]), outvoted(&[2, 4]));
+        assert_eq!(verdict(1, &[5, 6, 6]), outvoted(&[2, 3]));
+        assert_eq!(verdict(5, &[5, 6, 5]), Verdict::Undecided);
+        assert_eq!(verdict(2, &[5, 6]), Verdict::NoMajority);
+        assert_eq!(verdict(3, &[5, 6, 7]), Verdict::NoMajority);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_stop_only_without_a_majority_or_with_the_flag_of_etcd() {
+        let cluster_wide = [(AlarmKind::Corrupt, MemberId::default())];
+        let diverged = (AlarmKind::Diverged, MemberId::new(2));
+        let mut policy = AlarmPolicy::new(MaintenanceConfig::default());
+        assert_eq!(policy.alarms(&Verdict::NoMajority), cluster_wide);
+        assert!(policy.alarms(&Verdict::Undecided).is_empty());
+        tokio::time::advance(UNDECIDED_MAX).await;
+        assert!(policy.alarms(&Verdict::Unknown).is_empty());
+        assert_eq!(policy.alarms(&Verdict::Undecided), cluster_wide);
+        assert_eq!(policy.alarms(&outvoted(&[2])), [diverged]);
+        assert!(policy.alarms(&Verdict::Undecided).is_empty());
+
+        let mut strict = AlarmPolicy::new(MaintenanceConfig {
+            corrupt_check_interval: Some(UNDECIDED_MAX),
+            ..MaintenanceConfig::default()
+        });
+        assert_eq!(
+            strict.alarms(&outvoted(&[2])),
+            [(AlarmKind::Corrupt, MemberId::new(2)), diverged]
+        );
+    }
+}

@@ -1,0 +1,383 @@
+//! The health verdict of a cluster. The console and `quorate status` only display it.
+
+use model::{Alarm, AlarmKind};
+use node::CLOCK_OFFSET_MS_MAX;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{MemberDocument, Role, StoreDocument};
+
+/// Number of unapplied log entries above which a member is a problem.
+const BEHIND_MAX: u64 = 1000;
+
+/// Free share of a disk in percent below which it is a problem.
+const DISK_FREE_PERCENT_MIN: u64 = 10;
+
+/// Used share of a limit of the store in percent above which it is a problem.
+const STORE_USED_PERCENT_MAX: u64 = 80;
+
+/// Health of the cluster.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Health)]
+pub(crate) struct HealthDocument {
+    /// The verdict.
+    status: Status,
+    /// The verdict in one or two words, for people.
+    headline: String,
+    /// Its reason and its consequences, for people.
+    summary: String,
+    /// Everything that needs an operator, critical findings first. Empty if the cluster is healthy.
+    findings: Vec<Finding>,
+}
+
+/// A health verdict. `unavailable`: writes through this member fail. `degraded`: they succeed, but
+/// there are findings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = HealthStatus)]
+enum Status {
+    Healthy,
+    Degraded,
+    Unavailable,
+}
+
+/// Something that needs an operator.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = HealthFinding, example = json!({
+    "critical": true,
+    "summary": "b does not respond",
+    "advice": "Check the process, the machine and the network"
+}))]
+struct Finding {
+    /// Whether a member or the cluster has failed. Otherwise, this is a warning.
+    critical: bool,
+    /// What is wrong, for people.
+    summary: String,
+    /// What to do, for people.
+    advice: String,
+}
+
+/// The inputs of a verdict.
+pub(super) struct Observations<'a> {
+    pub(super) members: &'a [MemberDocument],
+    pub(super) alarms: &'a [Alarm],
+    pub(super) store: &'a StoreDocument,
+    /// Whether a test write succeeded.
+    pub(super) commits: bool,
+}
+
+impl Observations<'_> {
+    pub(super) fn health(&self) -> HealthDocument {
+        let mut findings: Vec<_> = self
+            .alarms
+            .iter()
+            .map(|alarm| self.alarm_finding(*alarm))
+            .collect();
+        findings.extend(self.members.iter().flat_map(member_findings));
+        findings.extend(store_findings(self.store));
+        findings.sort_by_key(|finding| !finding.critical);
+        let (status, headline, summary) = match (self.outage(), findings.first()) {
+            (Some((headline, summary)), _) => (Status::Unavailable, headline, summary),
+            (None, Some(worst)) => {
+                let summary = format!("{}. {}", worst.summary, self.fault_tolerance());
+                (Status::Degraded, "Degraded", summary)
+            }
+            (None, None) => (Status::Healthy, "Healthy", self.fault_tolerance()),
+        };
+        HealthDocument {
+            status,
+            headline: headline.to_owned(),
+            summary,
+            findings,
+        }
+    }
+
+    /// Headline and summary, if writes fail.
+    fn outage(&self) -> Option<(&'static str, String)> {
+        let has_alarm = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);
+        let voters = self.voters().count();
+        let reachable = self.voters().filter(|voter| voter.reachable).count();
+        let quorum = self.quorum();
+        if !self.commits && reachable < quorum {
+            let respond = if reachable == 1 {
+                "responds"
+            } else {
+                "respond"
+            };
+            let summary = format!(
+                "{reachable} of {voters} members {respond}; {quorum} are needed. Writes fail, and \
+                 no lock changes hands."
+            );
+            return Some(("No quorum", summary));
+        }
+        let (headline, summary) = if self
+            .members
+            .iter()
+            .all(|member| member.role != Role::Leader)
+        {
+            (
+                "No leader",
+                "Writes fail until the members have elected one.",
+            )
+        } else if !self.commits {
+            (
+                "Writes fail",
+                "A test write failed or timed out. Check disks, load and network.",
+            )
+        } else if has_alarm(AlarmKind::Corrupt) {
+            (
+                "Corrupt",
+                "Members have different data, so the cluster refuses writes.",
+            )
+        } else if has_alarm(AlarmKind::NoSpace) {
+            (
+                "No space",
+                "The cluster refuses writes that add data, and new locks.",
+            )
+        } else {
+            return None;
+        };
+        Some((headline, summary.to_owned()))
+    }
+
+    fn fault_tolerance(&self) -> String {
+        let working = self
+            .voters()
+            .filter(|voter| voter.reachable && voter.stall.is_none());
+        match working.count().saturating_sub(self.quorum()) {
+            0 => "Writes succeed, but they stop if a working voter fails.".to_owned(),
+            1 => "Writes succeed. The cluster can lose one member and keep working.".to_owned(),
+            more => {
+                format!("Writes succeed. The cluster can lose {more} members and keep working.")
+            }
+        }
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &MemberDocument> {
+        self.members.iter().filter(|member| member.votes)
+    }
+
+    fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    fn alarm_finding(&self, alarm: Alarm) -> Finding {
+        let id = format!("{:x}", alarm.member.get());
+        let summary = match self.members.iter().find(|member| member.id == id) {
+            Some(member) => format!("Alarm {} on {}", alarm.kind, name_of(member)),
+            None => format!("Alarm {}", alarm.kind),
+        };
+        let advice = match alarm.kind {
+            AlarmKind::NoSpace => "Delete keys, compact the history, or free disk space",
+            AlarmKind::Corrupt => "Replace the members that differ, then disarm the alarm",
+            AlarmKind::DiskPressure => "Free space on its disk",
+            AlarmKind::Diverged => "Its data differ from the majority's: start it without them",
+        };
+        Finding::critical(summary, advice)
+    }
+}
+
+impl Finding {
+    fn critical(summary: String, advice: &str) -> Self {
+        Self {
+            critical: true,
+            summary,
+            advice: advice.to_owned(),
+        }
+    }
+
+    fn warning(summary: String, advice: &str) -> Self {
+        Self {
+            critical: false,
+            summary,
+            advice: advice.to_owned(),
+        }
+    }
+}
+
+fn member_findings(member: &MemberDocument) -> Vec<Finding> {
+    let name = name_of(member);
+    let mut findings = Vec::new();
+    if let Some(stall) = &member.stall {
+        findings.push(Finding::critical(
+            format!("{name} is stalled: {stall}"),
+            "Check its disk",
+        ));
+    } else if !member.reachable {
+        findings.push(Finding::critical(
+            format!("{name} does not respond"),
+            "Check the process, the machine and the network",
+        ));
+    }
+    if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX) {
+        findings.push(Finding::warning(
+            format!("{name} is {behind} entries behind"),
+            "If it does not catch up, check its disk",
+        ));
+    }
+    if let Some(disk) = &member.disk
+        && disk.free_bytes < disk.total_bytes / 100 * DISK_FREE_PERCENT_MIN
+    {
+        findings.push(Finding::warning(
+            format!("The disk of {name} is almost full"),
+            "Free space on it",
+        ));
+    }
+    let offset_ms = member.clock_offset_ms.unwrap_or(0).unsigned_abs();
+    if offset_ms > CLOCK_OFFSET_MS_MAX {
+        findings.push(Finding::warning(
+            format!("The clock of {name} is off by {} s", offset_ms / 1000),
+            "Check its time synchronisation",
+        ));
+    }
+    findings
+}
+
+fn store_findings(store: &StoreDocument) -> impl Iterator<Item = Finding> {
+    let parts = [
+        (
+            "Live data",
+            store.live_bytes,
+            store.live_limit_bytes,
+            "Delete keys, or raise the quota",
+        ),
+        (
+            "Old versions",
+            store.history_bytes,
+            store.history_limit_bytes,
+            "Compact the history",
+        ),
+    ];
+    parts
+        .into_iter()
+        .filter_map(|(part, bytes, limit, advice)| {
+            let percent = bytes.saturating_mul(100).checked_div(limit?)?;
+            let summary = format!("{part} use {percent} % of their limit");
+            (percent > STORE_USED_PERCENT_MAX).then(|| Finding::warning(summary, advice))
+        })
+}
+
+fn name_of(member: &MemberDocument) -> &str {
+    if member.name.is_empty() {
+        &member.id
+    } else {
+        &member.name
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{AlarmCause, MemberId};
+
+    use super::*;
+
+    struct Cluster {
+        members: [MemberDocument; 3],
+        alarm: Option<AlarmKind>,
+        store: StoreDocument,
+        commits: bool,
+    }
+
+    fn member(number: u64) -> MemberDocument {
+        MemberDocument {
+            id: number.to_string(),
+            name: format!("n{number}"),
+            role: if number == 1 {
+                Role::Leader
+            } else {
+                Role::Voter
+            },
+            votes: true,
+            reachable: true,
+            max_cluster_version: 1,
+            peer_urls: Vec::new(),
+            client_urls: Vec::new(),
+            unreachable_since: None,
+            round_trip: None,
+            started_at: None,
+            version: None,
+            clock_offset_ms: Some(3),
+            stall: None,
+            behind: Some(0),
+            store_bytes: None,
+            disk: None,
+        }
+    }
+
+    /// The verdict on three healthy members after a change.
+    fn health(change: fn(&mut Cluster)) -> HealthDocument {
+        let mut cluster = Cluster {
+            members: [1, 2, 3].map(member),
+            alarm: None,
+            store: StoreDocument {
+                live_bytes: 10,
+                live_limit_bytes: Some(100),
+                history_bytes: 100,
+                history_limit_bytes: Some(200),
+            },
+            commits: true,
+        };
+        change(&mut cluster);
+        let alarm = cluster.alarm.map(|kind| Alarm {
+            kind,
+            member: MemberId::new(3),
+            cause: AlarmCause::Watch,
+        });
+        let observations = Observations {
+            members: &cluster.members,
+            alarms: alarm.as_slice(),
+            store: &cluster.store,
+            commits: cluster.commits,
+        };
+        observations.health()
+    }
+
+    #[test]
+    fn the_headline_says_why_writes_fail() {
+        let check = |headline: &str, change| {
+            let health = health(change);
+            assert_eq!(
+                (health.status, &*health.headline),
+                (Status::Unavailable, headline)
+            );
+        };
+        check("Writes fail", |cluster| cluster.commits = false);
+        check("No space", |cluster| {
+            cluster.alarm = Some(AlarmKind::NoSpace)
+        });
+        check("Corrupt", |cluster| {
+            cluster.alarm = Some(AlarmKind::Corrupt)
+        });
+        check("No leader", |cluster| cluster.members[0].role = Role::Voter);
+        check("No quorum", |cluster| {
+            cluster.commits = false;
+            cluster.members[1].reachable = false;
+            cluster.members[2].reachable = false;
+        });
+    }
+
+    #[test]
+    fn each_finding_degrades_a_cluster() {
+        assert_eq!(health(|_| {}).status, Status::Healthy);
+        let check = |summary: &str, change| {
+            let health = health(change);
+            assert_eq!(health.status, Status::Degraded);
+            assert!(health.summary.starts_with(summary), "{health:?}");
+        };
+        check("n2 does not respond", |cluster| {
+            cluster.members[1].reachable = false
+        });
+        check("n2 is stalled: a sync. Writes succeed, but", |cluster| {
+            cluster.members[1].stall = Some("a sync".to_owned())
+        });
+        check("Alarm DIVERGED on n3", |cluster| {
+            cluster.alarm = Some(AlarmKind::Diverged)
+        });
+        check("The clock of n1 is off by 5 s", |cluster| {
+            cluster.members[0].clock_offset_ms = Some(-5000)
+        });
+        check("Old versions use 97 %", |cluster| {
+            cluster.store.history_bytes = 194
+        });
+    }
+}
