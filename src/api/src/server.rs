@@ -61,7 +61,7 @@ impl Server {
     pub fn new(handle: Handle, options: Options, rest: RestRoutes) -> Self {
         let (drain, draining) = latest::channel(false);
         let draining = Draining::new(draining);
-        let metrics = Arc::new(Metrics::new(handle.clone(), options.audit.as_ref()));
+        let metrics = Arc::new(Metrics::new(handle.clone(), &options));
         let user_rates = UserRates::new(options.requests_per_second_per_user);
         let rates = user_rates.clone();
         let paces = Paces::default();

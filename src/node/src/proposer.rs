@@ -16,6 +16,7 @@ use crate::error::{Error, Unavailable};
 use crate::ids::{IdSource, WallClock};
 use crate::long_requests::{LongRequests, wait_for_merge};
 use crate::metrics::Metrics;
+use crate::slow_requests::{Cause, SlowRequests};
 
 /// Proposes commands on behalf of this member and its clients.
 pub(crate) struct Proposer {
@@ -27,6 +28,7 @@ pub(crate) struct Proposer {
     pub(crate) long_writes: LongRequests,
     /// Notified while a long write waits for the removal of the garbage in its ranges.
     pub(crate) merge_wanted: Notify,
+    pub(crate) slow_requests: SlowRequests,
     request_bytes_max: usize,
     request_timeout: Duration,
 }
@@ -52,6 +54,7 @@ impl Proposer {
             metrics,
             long_writes,
             merge_wanted,
+            slow_requests: SlowRequests::new(config.slow_request_threshold),
             request_bytes_max,
             request_timeout,
         }
@@ -171,6 +174,11 @@ impl Proposer {
         deadline: Instant,
         permits: Option<&Arc<OwnedSemaphorePermit>>,
     ) -> Result<(Revision, Outcome), Error> {
+        let bytes = payload.len();
+        let _phase = self.slow_requests.begin(Cause::Commit, || {
+            let pending = self.metrics.proposals_pending.load(Ordering::Relaxed);
+            format!("write of {bytes} bytes, with {pending} other writes pending")
+        });
         let committed = self.pending().end(
             self.consensus
                 .propose_with_permit(payload, deadline, permits)

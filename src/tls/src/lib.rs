@@ -19,6 +19,7 @@ mod verifiers;
 
 mod certified_name;
 mod client;
+mod expiry;
 mod handshake_warnings;
 mod server;
 
@@ -32,6 +33,7 @@ pub use certified_name::CertifiedName;
 pub use client::{Client, Connector, Trust};
 pub use cluster_secret::ClusterCertificate;
 pub use error::TlsError;
+pub use expiry::Expiry;
 pub use handshake_warnings::HandshakeWarnings;
 pub use policy::{Policy, Version};
 pub use self_signed::{SelfSigned, self_signed};

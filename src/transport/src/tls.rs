@@ -1,8 +1,7 @@
 //! TLS between members.
 //!
-//! A member shows the same certificate as a server and as a caller. It trusts another member if a
-//! given CA issued the certificate of that member. The certificate of a server must also
-//! contain the name or address in the URL.
+//! A member trusts another member if a given CA issued the certificate of that member. The
+//! certificate of a server must also contain the name or address in the URL.
 
 use std::path::PathBuf;
 
@@ -30,10 +29,12 @@ pub(crate) fn explained(reason: String) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
     /// This member's certificate, followed by the intermediate ones up to the CA. It must be
-    /// valid for servers and for clients.
+    /// valid for servers, and without `client_identity` also for clients.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
+    /// A separate certificate and private key for the connections that this member opens.
+    pub client_identity: Option<(PathBuf, PathBuf)>,
     /// Servers that this member trusts when it calls them. If these are CAs, callers also
     /// need a certificate of one, as in etcd.
     pub trust: Trust,
@@ -76,7 +77,10 @@ impl Tls {
 
     pub(crate) fn connector(&self) -> Result<Connector, TlsError> {
         Connector::new(Client {
-            identity: Some((self.cert.clone(), self.key.clone())),
+            identity: self
+                .client_identity
+                .clone()
+                .or_else(|| Some((self.cert.clone(), self.key.clone()))),
             trust: self.trust.clone(),
             policy: self.policy.clone(),
             protocols: PROTOCOLS,

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use testkit::{Ca, self_signed};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::SanType;
+use testkit::{Ca, Validity, self_signed};
 
 use super::http::exchange;
 use super::members::Cluster;
@@ -179,4 +181,28 @@ async fn a_member_names_each_peer_that_it_cannot_reach() {
         })
         .await;
     assert_eq!(member.has_logged("ready to serve client requests"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_with_separate_server_and_client_certificates_form_a_cluster() {
+    if Program::chosen() == Program::Etcd {
+        return; // etcd 3.4 lacks the flags.
+    }
+    let ca = Ca::generate();
+    for (name, serial, usage) in [("server", 1, ServerAuth), ("client", 2, ClientAuth)] {
+        ca.sign_with(name, serial, Validity::Now, |params| {
+            params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
+            params.extended_key_usages = vec![usage];
+        });
+    }
+    let file = |flag: &str, name: &str| format!("--peer-{flag}-file={}", ca.path(name).display());
+    let flags = [
+        file("cert", "server.pem"),
+        file("key", "server.key"),
+        file("client-cert", "client.pem"),
+        file("client-key", "client.key"),
+        file("trusted-ca", "ca.pem"),
+    ];
+    let cluster = Cluster::start(3, 0, &flags.each_ref().map(String::as_str)).await;
+    cluster.agree().await;
 }

@@ -324,12 +324,10 @@ impl Peer for Connection {
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
-        let may_double = match call {
-            PeerCall::TransferLeader(_) | PeerCall::Propose(_) | PeerCall::ChangeMembers(_) => {
-                false
-            }
-            _ => true,
-        };
+        let may_double = !matches!(
+            call,
+            PeerCall::TransferLeader(_) | PeerCall::Propose(_) | PeerCall::ChangeMembers(_)
+        );
         let serve = |peer: &dyn Peer, call, timeout| peer.call(call, timeout);
         let exchange = Exchange {
             name: call.name(),

@@ -50,6 +50,9 @@ pub(crate) struct Logins(Arc<Shared>);
 struct Shared {
     /// The permits of each address.
     slots: KeyedSemaphore,
+    /// The same for users who have logged in from that address. Behind a proxy, guesses come from
+    /// the address of all clients.
+    known_slots: KeyedSemaphore,
     /// The one permit of each address in the queue of probable guesses.
     permits: KeyedSemaphore,
     /// The permits of each user in the first queue.
@@ -106,6 +109,7 @@ impl Default for Logins {
         let permits = KeyedSemaphore::new(1);
         Self(Arc::new(Shared {
             slots,
+            known_slots: KeyedSemaphore::new(LOGINS_MAX),
             permits,
             user_slots: KeyedSemaphore::new(LOGINS_MAX),
             state: Mutex::default(),
@@ -119,9 +123,12 @@ impl Logins {
     /// wait until their user has a free permit.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into_bytes();
-        let slot = self
-            .0
-            .slots
+        let slots = if self.has_succeeded(address, user) {
+            &self.0.known_slots
+        } else {
+            &self.0.slots
+        };
+        let slot = slots
             .of(&key)
             .acquire_owned()
             .await
@@ -141,6 +148,13 @@ impl Logins {
                 .expect("the semaphore is never closed"),
         );
         login
+    }
+
+    /// Whether the last login of `user` from `address` has succeeded.
+    fn has_succeeded(&self, address: IpAddr, user: &str) -> bool {
+        let state = self.0.state.lock();
+        let both = state.hasher.hash_one((user, network(address)));
+        state.good.contains(&both)
     }
 
     /// Counts a login as failed until it succeeds, and chooses its priority.
@@ -366,6 +380,17 @@ mod tests {
                 .priority(),
             LoginPriority::High
         );
+    }
+
+    #[tokio::test]
+    async fn guesses_do_not_delay_a_known_user_at_the_same_address() {
+        let logins = Logins::default();
+        let begin = |user| Box::pin(logins.begin(from("10.0.0.1"), user));
+        begin("alice").await.succeed();
+        let mut guesses = Box::pin(futures::future::join_all((0..120).map(|_| begin("root"))));
+        assert!((&mut guesses).now_or_never().is_none());
+        let login = begin("alice").now_or_never().expect("no wait");
+        assert_eq!(login.priority(), LoginPriority::High);
     }
 
     #[test]

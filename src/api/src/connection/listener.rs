@@ -12,6 +12,7 @@ use net::socket::Socket;
 use net::tasks::{join_all, log_panic};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use crate::connection::Connections;
 use crate::connection::admission::Admission;
@@ -42,6 +43,8 @@ pub(crate) async fn serve(
                 let activity = admitted.activity.clone();
                 let connection = connections.clone();
                 let served = async move { connection.serve(stream, address, &admitted).await };
+                // Each warning about a request then names its client.
+                let served = served.instrument(tracing::warn_span!("client", %address));
                 activity.is_served_by(tasks.spawn(Queueable::new(served)));
             }
         }

@@ -32,6 +32,7 @@ use tls::{Acceptor, HandshakeWarnings, ServerStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 
 use crate::audit::Audit;
 use crate::auth::caller::Caller;
@@ -267,6 +268,6 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     fn execute(&self, request: F) {
-        self.0.spawn(Queueable::new(request));
+        self.0.spawn(Queueable::new(request.in_current_span()));
     }
 }

@@ -15,6 +15,12 @@ pub(super) struct VersionCollector;
 
 impl Collector for VersionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        labelled(
+            &mut encoder,
+            "quorate_build_info",
+            "The release of Quorate that this member runs.",
+            ("version", env!("CARGO_PKG_VERSION")),
+        )?;
         let label = ("server_version", version::SERVER);
         labelled(
             &mut encoder,

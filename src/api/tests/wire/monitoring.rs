@@ -99,7 +99,9 @@ async fn dashboard_and_alerts_name_what_is_served() {
         AuditScope::Changes,
     )
     .expect("a file");
+    let ca = testkit::Ca::generate();
     let member = Member::start_with(Options {
+        certificates: vec![tls::Expiry::of_ca_bundle(&ca.path("ca.pem")).expect("a CA")],
         audit: Some(audit),
         ..Options::default()
     })

@@ -52,6 +52,12 @@ pub(crate) struct TlsFlags {
     /// Private key of --peer-cert-file, PEM
     #[arg(long, env = "ETCD_PEER_KEY_FILE")]
     peer_key_file: Option<PathBuf>,
+    /// Certificate with which this member connects to its peers, PEM [default: --peer-cert-file]
+    #[arg(long, env = "ETCD_PEER_CLIENT_CERT_FILE")]
+    peer_client_cert_file: Option<PathBuf>,
+    /// Private key of --peer-client-cert-file, PEM
+    #[arg(long, env = "ETCD_PEER_CLIENT_KEY_FILE")]
+    peer_client_key_file: Option<PathBuf>,
     /// CA certificates for peers, PEM. Without this flag, the member accepts every incoming peer,
     /// and verifies outgoing connections with this machine's CAs
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE")]
@@ -180,10 +186,18 @@ impl TlsFlags {
     }
 
     /// Lists the flags about certificates of peers, each with whether it is set.
-    fn certificates_of_peers(&self) -> [(&'static str, bool); 7] {
+    fn certificates_of_peers(&self) -> [(&'static str, bool); 9] {
         [
             ("--peer-cert-file", self.peer_cert_file.is_some()),
             ("--peer-key-file", self.peer_key_file.is_some()),
+            (
+                "--peer-client-cert-file",
+                self.peer_client_cert_file.is_some(),
+            ),
+            (
+                "--peer-client-key-file",
+                self.peer_client_key_file.is_some(),
+            ),
             (
                 "--peer-trusted-ca-file",
                 self.peer_trusted_ca_file.is_some(),
@@ -266,12 +280,18 @@ impl TlsFlags {
                 bail!("--peer-cert-file and --peer-key-file need each other")
             }
         };
+        let client_identity = match (&self.peer_client_cert_file, &self.peer_client_key_file) {
+            (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),
+            (None, None) => None,
+            _ => bail!("--peer-client-cert-file and --peer-client-key-file need each other"),
+        };
         let crl = None;
         let allowed = Vec::new();
         let policy = self.policy()?;
         let tls = PeerTls {
             cert,
             key,
+            client_identity,
             trust,
             crl,
             allowed,

@@ -44,6 +44,8 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
             ("crl-file", "peer-crl-file"),
             ("allowed-hostname", "peer-cert-allowed-hostname"),
             ("allowed-cn", "peer-cert-allowed-cn"),
+            ("client-cert-file", "peer-client-cert-file"),
+            ("client-key-file", "peer-client-key-file"),
         ],
     ),
 ];
@@ -53,6 +55,7 @@ const DURATIONS: &[&str] = &[
     "corrupt-check-time",
     "grpc-keepalive-interval",
     "grpc-keepalive-timeout",
+    "warning-unary-request-duration",
     "watch-progress-notify-interval",
 ];
 
@@ -101,7 +104,7 @@ pub(crate) fn with_file(
 struct Settings {
     /// Values by the names of flags.
     named: BTreeMap<String, String>,
-    /// Unknown names in sections, as `SECTION.NAME`.
+    /// Unknown sections, and unknown names in sections as `SECTION.NAME`.
     unknown: Vec<String>,
 }
 
@@ -113,6 +116,11 @@ fn settings(text: &str) -> Result<Settings> {
     for (name, value) in entries.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == name) {
             Some((section, names)) => add_section(section, names, value, &mut settings)?,
+            None if text_of(&value).is_err()
+                && go_flags::find(&Cli::command(), &name).is_none() =>
+            {
+                settings.unknown.push(name)
+            }
             None => add(name, &value, &mut settings.named)?,
         }
     }
@@ -197,6 +205,7 @@ mod tests {
             peer-transport-security:
               cert-file: p.pem
               ca: unknown
+            vendor: {a: 1}
         ";
         let expected = [
             ("cert-file", "c.pem"),
@@ -215,7 +224,7 @@ mod tests {
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let expected = Settings {
             named: expected.into(),
-            unknown: vec!["peer-transport-security.ca".to_owned()],
+            unknown: vec!["peer-transport-security.ca".to_owned(), "vendor".to_owned()],
         };
         assert_eq!(settings(text).expect("a file"), expected);
         assert_eq!(

@@ -45,11 +45,7 @@ const WITH_VALUE: &[(&str, Effect)] = &[
     ),
     (
         "warning-apply-duration",
-        Effect::None("slow applies are not logged"),
-    ),
-    (
-        "warning-unary-request-duration",
-        Effect::None("slow requests are not logged"),
+        Effect::None("--warning-unary-request-duration also covers slow applies"),
     ),
     (
         "grpc-keepalive-min-time",
@@ -62,14 +58,6 @@ const WITH_VALUE: &[(&str, Effect)] = &[
     (
         "client-key-file",
         Effect::None("the gateway opens no connections"),
-    ),
-    (
-        "peer-client-cert-file",
-        Effect::None("a member also connects with the certificate of --peer-cert-file"),
-    ),
-    (
-        "peer-client-key-file",
-        Effect::None("a member also connects with the certificate of --peer-cert-file"),
     ),
     (
         "bootstrap-defrag-threshold-megabytes",

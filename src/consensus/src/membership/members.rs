@@ -32,6 +32,9 @@ use crate::{Leadership, MemberChange, MembersError};
 /// Time after which a change that met another one is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Timeout of the handover before a removal, and of the notice after it. The removal needs neither.
+const REMOVAL_STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Handle {
     /// All members, as of the newest membership that is known to be committed.
     #[must_use]
@@ -106,6 +109,15 @@ impl Handle {
         deadline: Instant,
     ) -> Result<Vec<Member>, MembersError> {
         let term = self.term();
+        let before = self.effective_membership();
+        // A leader that removes itself leaves the cluster without a leader for a moment. After a
+        // handover the caller retries, and the next leader removes a follower.
+        if *change == MemberChange::Remove(self.config.member)
+            && plan(&before, change, &self.health()).is_ok()
+        {
+            let deadline = deadline.min(Instant::now() + REMOVAL_STEP_TIMEOUT);
+            self.hand_over(|_| true, deadline).await;
+        }
         if let MemberChange::Promote(id) = change {
             self.write(
                 |observed, health| plan_promotion(observed, *id, health),
@@ -134,6 +146,12 @@ impl Handle {
         }
         if changed.is_ok() {
             log(change);
+            if let MemberChange::Remove(id) = change
+                && *id != self.config.member
+                && let Some(info) = before.get_node(&id.get())
+            {
+                self.send_removal_notice(*id, info);
+            }
             if matches!(change, MemberChange::Promote(_)) {
                 self.applied.metrics.promoted();
             }
@@ -152,6 +170,17 @@ impl Handle {
             return Err(MembersError::NoLeader);
         }
         changed
+    }
+
+    /// Tells a member of its removal, so that it stops and its clients fail over. If the notice is
+    /// lost, the member misses the heartbeats and asks some seconds later.
+    fn send_removal_notice(&self, id: MemberId, info: &MemberInfo) {
+        let request = pb::ChangeMembersRequest {
+            header: Some(self.peers.header(id.get())),
+            change: Some(encode(&MemberChange::Confirm(id))),
+        };
+        let peer = self.peers.dialer().dial(&info.peer_urls);
+        tokio::spawn(async move { peer.change_members(request, REMOVAL_STEP_TIMEOUT).await });
     }
 
     /// Whether a majority confirms that this member still leads in `term`.

@@ -58,7 +58,7 @@ pub enum MemberChange {
     /// Makes a learner a voter.
     Promote(MemberId),
     /// Changes nothing. Only a leader confirmed by a majority responds that a member does not
-    /// exist.
+    /// exist. Sent to that member itself, it is a notice of its removal.
     Confirm(MemberId),
     /// Replaces name, client URLs and newest cluster version, which a member announces when it
     /// starts.

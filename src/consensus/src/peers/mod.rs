@@ -2,6 +2,7 @@
 
 pub(crate) mod counted_peer;
 pub(crate) mod frames;
+mod heartbeat_failures;
 pub(crate) mod key_hashes;
 pub(crate) mod metrics;
 pub(crate) mod network;

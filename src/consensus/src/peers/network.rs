@@ -30,6 +30,7 @@ use transport::{CallError, Peer};
 use crate::leader::known_commit::KnownCommit;
 use crate::peers::Peers;
 use crate::peers::frames::{self, Malformed};
+use crate::peers::heartbeat_failures::HeartbeatFailures;
 use crate::peers::read_ahead::read_ahead;
 use crate::snapshot::SnapshotData;
 use crate::snapshot::send::SnapshotSender;
@@ -67,9 +68,9 @@ pub(crate) struct Link {
     first: Arc<dyn Peer>,
     target: u64,
     kind: LinkKind,
-    /// For heartbeats: whether the last one was lost, so that the failure is logged once, not ten
-    /// times a second.
-    is_silent: bool,
+    /// The name of the member, for the log.
+    name: String,
+    heartbeat_failures: HeartbeatFailures,
 }
 
 type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
@@ -82,7 +83,8 @@ impl Network {
             first,
             target,
             kind,
-            is_silent: false,
+            name: info.name.clone(),
+            heartbeat_failures: HeartbeatFailures::default(),
         }
     }
 }
@@ -150,13 +152,15 @@ impl Link {
 
     /// Logs that a member stopped responding, and that it responds again.
     fn record(&mut self, error: Option<&CallError>) {
-        let was_silent = std::mem::replace(&mut self.is_silent, error.is_some());
-        let member = format_args!("{:x}", self.target).to_string();
+        let member = format_args!("{:x}", self.target);
+        let name = &self.name;
         match error {
-            Some(error) if !was_silent => {
-                tracing::warn!(member, %error, "a member does not respond to heartbeats")
+            Some(error) if self.heartbeat_failures.fail() => {
+                tracing::warn!(name, member, %error, "a member does not respond to heartbeats");
             }
-            None if was_silent => tracing::info!(member, "a member responds to heartbeats again"),
+            None if self.heartbeat_failures.end() => {
+                tracing::info!(name, member, "a member responds to heartbeats again");
+            }
             Some(_) | None => {}
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::ClusterVersion;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cluster::{Cluster, id, learner, until, url};
+use super::cluster::{Cluster, id, in_virtual_time, learner, until, url};
 use super::soon;
 use crate::{Error, MemberChange, MembersError};
 
@@ -166,4 +166,25 @@ async fn a_member_joins_as_learner_is_promoted_and_another_is_removed() {
         Error::Removed
     ));
     cluster.shutdown().await;
+}
+
+/// Until it stops, its clients get no responses.
+#[tokio::test(start_paused = true)]
+async fn a_removed_follower_or_leader_stops_at_once() {
+    for is_leader in [false, true] {
+        in_virtual_time(async |execution| {
+            let cluster = Cluster::run_by(execution, &[1, 2, 3], 100).await;
+            let leader = cluster.leader().await;
+            let follower = cluster.follower().await;
+            let removed = if is_leader { leader } else { follower };
+            cluster
+                .change_members(leader, MemberChange::Remove(id(removed)))
+                .await;
+            sleep(Duration::from_millis(50)).await;
+            let faults = cluster.at(removed).faults.clone();
+            assert!(matches!(faults.lock()[..], [Error::Removed]));
+            cluster.shutdown().await;
+        })
+        .await;
+    }
 }

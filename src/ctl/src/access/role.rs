@@ -106,6 +106,10 @@ fn permitted(key: &str, end: &[String], flags: &Permission) -> Result<Range, Exi
         [_] if flags.from_key => Err(Exit::bad_args(
             "unexpected endkey argument with --from-key flag",
         )),
+        // As in etcdctl, the empty key stands for the smallest one.
+        [] | [_] if key.is_empty() && !flags.prefix => {
+            Ok(bounds("\0", end.first(), false, flags.from_key))
+        }
         [] | [_] => Ok(bounds(key, end.first(), flags.prefix, flags.from_key)),
         _ => Err(Exit::bad_args("too many arguments")),
     }

@@ -38,6 +38,7 @@ impl Files {
         Tls {
             cert,
             key,
+            client_identity: None,
             trust: Trust::CaCertificates(trusted_ca),
             crl: None,
             allowed: Vec::new(),

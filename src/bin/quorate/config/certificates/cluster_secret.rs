@@ -41,6 +41,7 @@ impl ServerFlags {
         let tls = PeerTls {
             cert,
             key,
+            client_identity: None,
             trust: Trust::CaCertificates(certificate.ca_certificates()),
             crl: None,
             allowed: Vec::new(),

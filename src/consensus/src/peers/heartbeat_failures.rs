@@ -1,0 +1,50 @@
+//! Decides when failed heartbeats deserve a warning. A single late heartbeat is normal under load.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Time for which all heartbeats must fail before the log warns.
+const WARN_AFTER: Duration = Duration::from_secs(2);
+
+/// The present run of failed heartbeats to one member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HeartbeatFailures {
+    since: Option<Instant>,
+    has_warned: bool,
+}
+
+impl HeartbeatFailures {
+    /// Records a failure. Returns whether to warn, which is once in a run.
+    pub(crate) fn fail(&mut self) -> bool {
+        let since = self.since.get_or_insert_with(Instant::now);
+        since.elapsed() >= WARN_AFTER && !std::mem::replace(&mut self.has_warned, true)
+    }
+
+    /// Ends the run. Returns whether the log has warned about it.
+    pub(crate) fn end(&mut self) -> bool {
+        std::mem::take(self).has_warned
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn late_heartbeats_cause_no_warning_and_an_outage_causes_one() {
+        let mut failures = HeartbeatFailures::default();
+        for _ in 0..10 {
+            assert!(!failures.fail());
+            advance(WARN_AFTER / 2).await;
+            assert!(!failures.fail());
+            assert!(!failures.end());
+        }
+        assert!(!failures.fail());
+        advance(WARN_AFTER).await;
+        assert_eq!([failures.fail(), failures.fail()], [true, false]);
+        assert!(failures.end());
+    }
+}

@@ -1,0 +1,104 @@
+//! What the log and the metrics tell an operator: versions, slow requests, certificate expiry.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use testkit::{Ca, Poller, Validity};
+
+use crate::cluster::http::exchange;
+use crate::server::{Server, fresh, refused};
+
+/// Waits for a log line with this text, and returns it.
+async fn logged(server: &Server, text: &str) -> String {
+    let poller = Poller::start();
+    loop {
+        let log = server.output();
+        if let Some(line) = log.lines().find(|line| line.contains(text)) {
+            return line.to_owned();
+        }
+        poller.wait(&format!("no {text:?} in {log}")).await;
+    }
+}
+
+async fn metric(server: &Server, series: &str) -> u64 {
+    let page = exchange(&server.url, "GET", "/metrics", "", "").await;
+    let page = page.expect("the metrics");
+    let value = page.lines().find_map(|line| line.strip_prefix(series));
+    value.expect(series).trim().parse().expect("a number")
+}
+
+#[tokio::test]
+async fn the_log_and_the_metrics_have_the_version() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let version = format!("version={:?}", env!("CARGO_PKG_VERSION"));
+    assert!(logged(&server, "starting Quorate").await.contains(&version));
+    let series = format!("quorate_build_info{{{version}}}");
+    assert_eq!(metric(&server, &series).await, 1);
+}
+
+#[tokio::test]
+async fn a_slow_request_is_logged_with_its_cause_its_client_and_its_range() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &["--warning-unary-request-duration=1ns"]);
+    let mut kv = server.kv().await;
+    let put = PutRequest {
+        key: "/a/1".into(),
+        value: "confidential".into(),
+        ..PutRequest::default()
+    };
+    let range = RangeRequest {
+        key: "/a/".into(),
+        range_end: "/a0".into(),
+        ..RangeRequest::default()
+    };
+    kv.put(put).await.expect("a put");
+    // A read of the member itself can suppress the line for a second.
+    let poller = Poller::start();
+    while !server.output().contains("[/a/, /a0)") {
+        kv.range(range.clone()).await.expect("a range");
+        poller.wait("a line about the range").await;
+    }
+
+    let line = logged(&server, "[/a/, /a0)").await;
+    for part in ["slow request", "read the store", "address=127.0.0.1:"] {
+        assert!(line.contains(part), "{line}");
+    }
+    logged(&server, "waited for the commit").await;
+    logged(&server, "waited for the leader's read index").await;
+    assert!(!server.output().contains("confidential"));
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_named_and_its_metric_follows_the_renewal() {
+    let ca = Ca::generate();
+    ca.sign("member", 1, Validity::Past);
+    let (_folder, data) = fresh();
+    let cert = ca.path("member.pem").display().to_string();
+    let flags = [
+        "--listen-metrics-urls=https://127.0.0.1:0",
+        &format!("--cert-file={cert}"),
+        &format!("--key-file={}", ca.path("member.key").display()),
+    ];
+    let server = Server::start(&data, &flags);
+    assert!(logged(&server, "has expired").await.contains(&cert));
+
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.expect("a time after 1970").as_secs();
+    let series = format!("quorate_certificate_expiry_timestamp_seconds{{file={cert:?}}}");
+    assert!(metric(&server, &series).await < now);
+    ca.sign("member", 2, Validity::Now);
+    let poller = Poller::start();
+    while metric(&server, &series).await < now {
+        poller.wait("the expiry of the new certificate").await;
+    }
+}
+
+#[test]
+fn two_urls_for_one_port_are_refused_before_the_start() {
+    let (_folder, data) = fresh();
+    let urls = "--listen-client-urls=http://localhost:2379,https://localhost:2379";
+    let (_, output) = refused(&data, &[urls, "--auto-tls"]);
+    assert!(output.contains("needs a port of its own"), "{output}");
+    assert!(!data.exists());
+}
