@@ -87,7 +87,7 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("fjall", &["state"]),
     ("lsm-tree", &["state"]),
     ("axum", &["api", "rest"]),
-    ("opentelemetry", &["api"]),
+    ("opentelemetry", &["api", "client"]),
     (
         "tonic",
         &[

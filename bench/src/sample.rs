@@ -223,6 +223,12 @@ impl From<etcd_client::Error> for Failure {
     }
 }
 
+impl From<client::Error> for Failure {
+    fn from(error: client::Error) -> Self {
+        Self::Broken(error.to_string())
+    }
+}
+
 impl From<hyper::Error> for Failure {
     fn from(error: hyper::Error) -> Self {
         Self::Broken(format!("connection: {error}"))

@@ -54,7 +54,7 @@ async fn a_token_is_accepted_if_only_the_proxy_reaches_its_issuer() {
         "iss": issuer,
         "aud": "quorate",
         "sub": "billing",
-        "scope": "locks:read",
+        "scope": "locks:read locks:acquire",
         "exp": jwt::get_current_timestamp() + 3600,
     });
     let token = jwt::encode(&Header::new(Algorithm::RS256), &claims, &key).unwrap();
@@ -64,6 +64,30 @@ async fn a_token_is_accepted_if_only_the_proxy_reaches_its_issuer() {
         .unwrap();
     assert_eq!(response.status, 200, "{response:?}\n{}", member.output());
     tunnel.await.unwrap().unwrap();
+
+    let lock = |flags: &[&str]| {
+        std::process::Command::new(env!("CARGO_BIN_EXE_quorate"))
+            .env("QUORATE", &member.url)
+            .args([
+                "lock",
+                "--ttl=120",
+                "--command-timeout=60s",
+                "--auth-jwt-token",
+                &token,
+            ])
+            .args(flags)
+            .arg("true")
+            .output()
+            .unwrap()
+    };
+    let by_sdk = lock(&["job"]);
+    assert!(by_sdk.status.success(), "a service's scope: {by_sdk:?}");
+    let raw = lock(&["--raw", "/default/locks/job"]);
+    assert_eq!(
+        raw.status.code(),
+        Some(125),
+        "plain writes need locks:admin"
+    );
 }
 
 fn issuer_tls(ca: &Ca) -> Acceptor {

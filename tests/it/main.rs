@@ -22,6 +22,7 @@ mod library;
 mod memory;
 mod moving_in;
 mod restore;
+mod rust_sdk;
 mod schema_checks;
 mod settings;
 mod stalls;

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use client::{Held, Options, Quorate};
+use client::{Builder, Held, Quorate};
 use etcd_client::{Client, Config, Session};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
@@ -115,14 +115,11 @@ impl Lock {
     async fn take(kind: ServerKind, address: SocketAddr) -> Result<Self, Failure> {
         match kind {
             ServerKind::Quorate => {
-                let endpoints = vec![format!("http://{address}")];
-                let options = Options {
-                    endpoints,
-                    ttl: TTL,
-                    disconnect_grace: Duration::ZERO,
-                    ..Options::default()
-                };
-                let client = Quorate::with(options)?;
+                let client = Builder::default()
+                    .endpoints([address.to_string()])
+                    .ttl(TTL)
+                    .disconnect_grace(Duration::ZERO)
+                    .build()?;
                 let held = client.lock(NAME).await?;
                 Ok(Self::Quorate(client, held))
             }

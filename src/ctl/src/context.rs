@@ -1,7 +1,11 @@
 //! Context of a command: all that it needs besides its flags.
 
+use std::sync::OnceLock;
+
+use client::{Builder, Quorate};
 use etcd_client::Client;
 
+use crate::exit::Exit;
 use crate::flags::ClaimFlags;
 use crate::namespace::Namespace;
 use crate::show::Printer;
@@ -14,4 +18,38 @@ pub(crate) struct Context {
     /// Namespace of locks and elections. None for etcdctl.
     pub(crate) namespace: Option<Namespace>,
     pub(crate) claim_flags: ClaimFlags,
+    /// Only commands for the recipes need it.
+    pub(crate) sdk: OnceLock<Quorate>,
+}
+
+impl Context {
+    /// Returns the client for the recipes.
+    pub(crate) fn sdk(&self) -> Result<&Quorate, Exit> {
+        if let Some(client) = self.sdk.get() {
+            return Ok(client);
+        }
+        let client = self.sdk_builder().build()?;
+        Ok(self.sdk.get_or_init(|| client))
+    }
+
+    /// Returns the settings of the SDK that follow from the global flags.
+    pub(crate) fn sdk_builder(&self) -> Builder {
+        let config = &self.config;
+        let mut builder = Builder::default()
+            .endpoints(&config.endpoints)
+            .timeout(config.request_timeout);
+        if let Some(namespace) = &self.namespace {
+            builder = builder.namespace(namespace.name());
+        }
+        if let Some(token) = &config.token {
+            builder = builder.token(token.clone());
+        }
+        if let Some(user) = &config.user {
+            builder = builder.user(&user.name, &user.password);
+        }
+        if let Some(tls) = &config.tls {
+            builder = builder.tls(tls.clone());
+        }
+        builder
+    }
 }

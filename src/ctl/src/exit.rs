@@ -3,8 +3,8 @@
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-use etcd_client::http::StatusCode;
-use etcd_client::{Error, Problem};
+use client::Problem;
+use etcd_client::Error;
 
 /// Exit code if the subject of a command does not exist.
 const ABSENT: u8 = 7;
@@ -92,16 +92,16 @@ impl Exit {
             .get("errors")
             .map(|errors| format!(": {errors}"))
             .unwrap_or_default();
-        let hint = if problem.code() == "rollout-active" {
+        let hint = if problem.code.as_deref() == Some("rollout-active") {
             "; \"config rollout\" shows it, its action \"promote\" gives that release to all \
              clients, and --abort-rollout withdraws it with its changes"
         } else {
             ""
         };
-        let text = format!("{}{errors}{hint}", problem.detail());
+        let text = format!("{}{errors}{hint}", problem.detail);
         match problem.status {
-            StatusCode::NOT_FOUND => Self::absent(text),
-            StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED => Self::conflict(text),
+            404 => Self::absent(text),
+            409 | 412 => Self::conflict(text),
             _ => Self::failed(text),
         }
     }
@@ -114,6 +114,11 @@ impl Exit {
     /// A lock was not free in time, or no message came in time.
     pub(crate) fn too_late(text: impl Into<String>) -> Self {
         Self::new(TOO_LATE, text)
+    }
+
+    /// A lock or a leadership was not free in time.
+    pub(crate) fn held() -> Self {
+        Self::too_late("another client holds it; \"quorate list\" shows which")
     }
 
     /// Sets this program's exit codes apart from those of a user's program.
@@ -161,7 +166,7 @@ impl From<Error> for Exit {
     fn from(error: Error) -> Self {
         let text = text_of(&error);
         match &error {
-            Error::Problem(problem) => Self::refused(problem),
+            Error::Problem(problem) => Self::failed(problem.detail()),
             // etcdctl logs in while it connects, so a refused login counts as a failed connection.
             Error::Config(_) | Error::LeaseExpired => Self::bad_connection(text),
             Error::Status { .. } if text.starts_with("etcdserver: authentication failed") => {
@@ -172,6 +177,17 @@ impl From<Error> for Exit {
                 ..Self::failed(text)
             },
             _ => Self::failed(text),
+        }
+    }
+}
+
+impl From<client::Error> for Exit {
+    fn from(error: client::Error) -> Self {
+        match &error {
+            client::Error::Problem(problem) => Self::refused(problem),
+            client::Error::LockHeld(_) => Self::held(),
+            client::Error::LockLost(_) => Self::conflict(error.to_string()),
+            _ => Self::failed(error.to_string()),
         }
     }
 }

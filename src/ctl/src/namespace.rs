@@ -3,9 +3,6 @@
 //! exclude each other.
 
 use clap::Arg;
-use etcd_client::pb::PutRequest;
-use etcd_client::request::put;
-use serde_json::json;
 
 use crate::exit::Exit;
 
@@ -61,11 +58,6 @@ impl Namespace {
         &self.0
     }
 
-    /// Returns the path of the namespace in the REST API.
-    pub(crate) fn url(&self) -> String {
-        format!("/v1/ns/{}", self.0)
-    }
-
     /// Returns the name of a lock or an election for etcd's lock API: the prefix of its keys.
     /// `folder` is `locks` or `elections`.
     pub(crate) fn etcd_name(&self, folder: &str, name: &str) -> Result<String, Exit> {
@@ -91,18 +83,5 @@ impl Namespace {
             self.0,
             name.replace('%', "%25").replace('/', "%2F")
         ))
-    }
-
-    /// Returns the write that makes a lease a session of the namespace. `client` is the name that
-    /// others see.
-    pub(crate) fn session_record(&self, lease: i64, client: &str) -> PutRequest {
-        let record = json!({ "name": client });
-        PutRequest {
-            lease,
-            ..put(
-                format!("/{}/_sessions/{lease:x}", self.0),
-                record.to_string(),
-            )
-        }
     }
 }

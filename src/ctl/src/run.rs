@@ -153,6 +153,7 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
                 out,
                 namespace,
                 claim_flags,
+                sdk: Default::default(),
             },
             command,
         )

@@ -1,6 +1,5 @@
-//! Load balancing: chooses the member for each request. By default the members are used
-//! round-robin. A sticky client stays with one member until it fails. Members that have just failed
-//! come last.
+//! Load balancing: chooses the member for each request. The members are used round-robin.
+//! Members that have just failed come last.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,8 +20,6 @@ const AVOIDED_FOR: Duration = Duration::from_secs(1);
 pub(crate) struct Balance {
     members: Vec<Target>,
     next: AtomicUsize,
-    /// Number that each choice adds to `next`. 0 for a sticky client.
-    step: usize,
 }
 
 #[derive(Debug)]
@@ -51,16 +48,9 @@ impl Balance {
             .iter()
             .map(|endpoint| target(endpoint, config))
             .collect::<Result<_, _>>()?;
-        // Sticky clients begin at random members, so that they do not all load the same one.
-        let (next, step) = if config.is_sticky {
-            (random().to_le_bytes()[0].into(), 0)
-        } else {
-            (0, 1)
-        };
         Ok(Self {
             members,
-            next: AtomicUsize::new(next),
-            step,
+            next: AtomicUsize::new(0),
         })
     }
 
@@ -71,7 +61,7 @@ impl Balance {
     /// Chooses the next member that has not failed recently. If all have, chooses the one whose
     /// failure is the oldest.
     pub(crate) fn choose(&self) -> Chosen {
-        let first = self.next.fetch_add(self.step, Ordering::Relaxed);
+        let first = self.next.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
         let order =
             (0..self.members.len()).map(|step| (first.wrapping_add(step)) % self.members.len());
@@ -96,8 +86,7 @@ impl Balance {
 }
 
 /// Returns a random number. Its source are the random keys of the standard library's hash maps.
-#[must_use]
-pub fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(0)
 }
 

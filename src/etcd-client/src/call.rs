@@ -30,8 +30,6 @@ const RENEWALS_MAX: usize = 3;
 pub(crate) enum Replay {
     /// May be repeated: it changes nothing, or its second execution has no further effect.
     Safe,
-    /// May be repeated: it is a write whose attempts together take effect once.
-    Once,
     /// May be repeated only if no member can have received it.
     Unsafe,
 }
@@ -41,8 +39,6 @@ pub(crate) enum Replay {
 pub(crate) enum TimeLimit {
     /// The request timeout of the settings.
     Request,
-    /// None while a member is connected. Else the request timeout of the settings.
-    Connected,
     /// None: the request waits for an event, such as a free lock.
     Endless,
 }
@@ -118,10 +114,10 @@ impl Caller {
         };
         let work = self.attempts(replay, &request, &send, &mut attempt);
         match deadline {
-            Some(deadline) if time_limit == TimeLimit::Request => timeout_at(deadline, work)
+            Some(deadline) => timeout_at(deadline, work)
                 .await
                 .unwrap_or_else(|_elapsed| Err(attempt.late())),
-            Some(_) | None => work.await,
+            None => work.await,
         }
     }
 
@@ -173,10 +169,7 @@ impl Caller {
                 }
                 Failure::NeverSent(_) => {}
                 Failure::Lost(_) | Failure::Status(_)
-                    if replay != Replay::Unsafe && failure.is_transient() =>
-                {
-                    attempt.is_sent |= replay == Replay::Once;
-                }
+                    if replay != Replay::Unsafe && failure.is_transient() => {}
                 Failure::Lost(_) | Failure::Status(_) => return Err(failure.into_error()),
             }
             if number % self.balance.len() == 0 {
@@ -207,7 +200,8 @@ impl Caller {
         }
         let Some(user) = &self.config.user else {
             if let Some(source) = &self.config.token {
-                let token = source.0()
+                let token = source
+                    .fetch()
                     .await
                     .map_err(|error| Error::Config(format!("no access token: {error}")))?;
                 self.token.put(Some(sendable(token)?));

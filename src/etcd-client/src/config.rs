@@ -40,9 +40,6 @@ pub struct Config {
     /// Makes members without a leader refuse watches, so that the client opens them at another
     /// member.
     pub require_leader: bool,
-    /// Sends all requests to one member until it fails, and then to the next. By default, the
-    /// members are used round-robin.
-    pub is_sticky: bool,
 }
 
 /// Name and password of a user of the cluster.
@@ -57,7 +54,7 @@ pub struct Credentials {
 /// Source of the tokens in requests: a fixed text, or an async function. The function is called
 /// again when a member refuses the last token.
 #[derive(Clone)]
-pub struct Token(pub(crate) Arc<dyn Fn() -> NewToken + Send + Sync>);
+pub struct Token(Arc<dyn Fn() -> NewToken + Send + Sync>);
 
 type NewToken = Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>>;
 
@@ -94,7 +91,6 @@ impl Config {
             request_bytes_max: 2 * 1024 * 1024,
             response_bytes_max: i32::MAX as usize,
             require_leader: true,
-            is_sticky: false,
         }
     }
 
@@ -111,6 +107,15 @@ impl Token {
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
         Self(Arc::new(move || Box::pin(source())))
+    }
+
+    /// Gets a token from the source.
+    ///
+    /// # Errors
+    ///
+    /// Those of the source's function.
+    pub async fn fetch(&self) -> Result<String, BoxError> {
+        (self.0)().await
     }
 }
 

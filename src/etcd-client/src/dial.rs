@@ -18,12 +18,12 @@ use crate::url::{Scheme, Url};
 use crate::{Config, Error, Tls};
 
 /// Byte stream of a connection, with or without TLS.
-pub(crate) trait Pipe: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Pipe: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Pipe for T {}
 
 /// Connector for one endpoint. It ignores the address that tonic passes to it.
 #[derive(Clone, Debug)]
-pub(crate) struct Dial {
+pub struct Dial {
     pub(crate) url: Url,
     /// None if the endpoint has no TLS.
     tls: Option<Connector>,
@@ -34,7 +34,11 @@ pub(crate) struct Dial {
 impl Dial {
     /// Prepares connections to `endpoint`. `protocols` are the names of the application protocols
     /// in TLS (ALPN).
-    pub(crate) fn to(
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Config`]: the endpoint or a file for TLS is invalid.
+    pub fn to(
         endpoint: &str,
         config: &Config,
         protocols: &'static [&'static str],
@@ -60,7 +64,11 @@ impl Dial {
 
     /// Connects within the timeout. tonic's own connect timeout is not used, because its error
     /// looks like the loss of an open connection.
-    pub(crate) async fn connect(self) -> io::Result<Box<dyn Pipe>> {
+    ///
+    /// # Errors
+    ///
+    /// The endpoint is unreachable, or TLS refuses it ([`io::ErrorKind::InvalidData`]).
+    pub async fn connect(self) -> io::Result<Box<dyn Pipe>> {
         let waited = self.timeout;
         let late = || {
             io::Error::new(

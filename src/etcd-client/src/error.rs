@@ -56,22 +56,6 @@ pub enum Error {
     /// A member refused a request of the REST API.
     #[error("{}", .0.detail())]
     Problem(Problem),
-    /// Another client holds the lock or leads the election.
-    #[error("{name} is held by {}", holder.as_deref().unwrap_or("another client"))]
-    LockHeld {
-        /// Path of the lock or the election, such as `locks/nightly`.
-        name: String,
-        /// Name of the holder, or the id of its session if it has no name. None if the holder is
-        /// unknown, for example because it has just released the lock.
-        holder: Option<String>,
-    },
-    /// This client no longer holds this lock or this election, such as `locks/nightly`.
-    #[error("{0} is lost")]
-    LockLost(String),
-    /// The first release of a configuration does not have the form that the client expects, or the
-    /// client refused it.
-    #[error("{0}")]
-    NotApplied(String),
 }
 
 /// Reason why a member refused a request. The page `/problems/CODE` of any member explains it.
@@ -125,18 +109,8 @@ impl Error {
             | Self::WatchCanceled(_)
             | Self::LeaseExpired
             | Self::ClaimLost
-            | Self::Problem(_)
-            | Self::LockHeld { .. }
-            | Self::LockLost(_)
-            | Self::NotApplied(_) => false,
+            | Self::Problem(_) => false,
         }
-    }
-
-    /// Whether a member refused a request of the REST API with this code, such as
-    /// `config-not-found`.
-    #[must_use]
-    pub fn is_problem(&self, code: &str) -> bool {
-        matches!(self, Self::Problem(problem) if problem.code() == code)
     }
 
     /// Returns the gRPC status code, if a member has responded.

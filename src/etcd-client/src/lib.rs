@@ -51,16 +51,16 @@ mod watch;
 
 pub mod request;
 
-pub use balance::random;
 pub use client::Client;
 pub use config::{BoxError, Config, Credentials, Tls, Token};
+pub use dial::{Dial, Pipe};
 pub use error::{Error, Problem};
 pub use http;
 pub use lease::KeepAlive;
 pub use lock::{Claim, Session};
 pub use machine::{host_name, uptime};
 pub use maintenance::Snapshot;
-pub use rest::{Lines, escaped, seconds};
+pub use rest::{escaped, seconds};
 pub use tonic::Code;
 pub use watch::Watcher;
 

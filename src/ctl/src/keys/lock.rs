@@ -1,8 +1,5 @@
-//! Commands `lock` and `elect`. Both write claims in etcd's key layout, so they also exclude
-//! clients of etcd's lock API.
-//!
-//! `namespace.rs` maps the name of a lock or an election to the prefix of its keys. For etcdctl and
-//! with `--raw`, the name itself is the prefix.
+//! Commands `lock` and `elect` on etcd's API, for etcdctl and `--raw`. The name is the prefix of
+//! the keys. In a namespace, they check the arguments and continue in `recipes/lock.rs`.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
@@ -11,7 +8,7 @@ use etcd_client::pb::event::EventType;
 use etcd_client::pb::range_request::{SortOrder, SortTarget};
 use etcd_client::pb::{KeyValue, RangeRequest, RangeResponse};
 use etcd_client::request::{get, get_prefix, watch_prefix};
-use etcd_client::{Claim, Code, Error, Session, host_name};
+use etcd_client::{Claim, Code, Error, Session};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,6 +18,7 @@ use crate::exit::Exit;
 use crate::flags::{Elect, Lock};
 use crate::interrupts::Interrupts;
 use crate::namespace::Namespace;
+use crate::recipes;
 
 /// TTL of a candidacy in seconds. If its process is killed, the candidacy ends after this time.
 const ELECTION_TTL_SECS: i64 = 60;
@@ -41,6 +39,9 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
         explain_list(context, "locks", name);
     }
     let prefix = etcd_name(context, "locks", name)?;
+    if namespace(context).is_some() {
+        return recipes::lock::lock(context, name, flags.ttl, &flags.exec).await;
+    }
     let mut interrupts = Interrupts::watch()?;
     let (mut session, claim) = join(context, flags.ttl, "locks", &prefix, "").await?;
     let held = match flags.exec.split_first() {
@@ -88,8 +89,7 @@ fn etcd_name(context: &Context, folder: &str, name: &str) -> Result<String, Exit
     }
 }
 
-/// Opens a session, and joins the queue for a lock or an election. In a namespace, this also writes
-/// the session's record, so that the REST API shows the holder.
+/// Opens a session, and joins the queue for a lock or an election.
 async fn join(
     context: &Context,
     ttl_secs: i64,
@@ -98,22 +98,6 @@ async fn join(
     value: &str,
 ) -> Result<(Session, Claim), Exit> {
     let session = Session::new(&context.client, ttl_secs).await?;
-    if let Some(namespace) = namespace(context) {
-        let client = context.claim_flags.client.clone().unwrap_or_else(host_name);
-        match context
-            .client
-            .put(namespace.session_record(session.lease(), &client))
-            .await
-        {
-            // A user without permission for the record can still hold the lock, without a name.
-            Ok(_)
-            | Err(Error::Status {
-                code: Code::PermissionDenied,
-                ..
-            }) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
     match session.claim(prefix.as_bytes(), value.to_owned()).await {
         Ok(claim) => Ok((session, claim)),
         Err(error) => Err(refused(
@@ -148,8 +132,7 @@ async fn wait(context: &Context, claim: &Claim, interrupts: &mut Interrupts) -> 
     tokio::select! {
         header = claim.wait() => Ok(header?.revision),
         _ = interrupts.next() => Err(Exit::failed("context canceled")),
-        () = sleep(longest) =>
-            Err(Exit::too_late("another client holds it; \"quorate list\" shows which")),
+        () = sleep(longest) => Err(Exit::held()),
     }
 }
 
@@ -239,14 +222,23 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     let prefix = etcd_name(context, "elections", name)?;
     let mut interrupts = Interrupts::watch()?;
     if flags.listen {
+        let listen = async {
+            match namespace(context) {
+                Some(_) => recipes::lock::observe(context, name, &prefix).await,
+                None => observe(context, &prefix).await,
+            }
+        };
         return tokio::select! {
-            result = observe(context, &prefix) => result,
+            result = listen => result,
             _ = interrupts.next() => Ok(()),
         };
     }
     let Some(proposal) = proposal else {
         return Err(Exit::bad_args("no election proposal given but -l not set"));
     };
+    if namespace(context).is_some() {
+        return recipes::lock::campaign(context, name, ELECTION_TTL_SECS, proposal).await;
+    }
     let (mut session, claim) =
         join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;
     let led = hold(context, &claim, &mut session, &mut interrupts, "no leader").await;

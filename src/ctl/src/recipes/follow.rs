@@ -5,10 +5,9 @@ use std::io::{Write, stderr};
 use std::process::Stdio;
 use std::time::Duration;
 
-use client::{Options, Quorate};
-use etcd_client::http::header::{ETAG, IF_NONE_MATCH};
-use etcd_client::http::{Method, StatusCode};
-use etcd_client::{BoxError, Error, escaped};
+use client::{BoxError, Error, Method};
+use etcd_client::http::StatusCode;
+use etcd_client::{escaped, host_name};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
@@ -36,35 +35,24 @@ const TAIL_LINES_MAX: usize = 5;
 /// Maximum time to wait for the end of a command's standard error after the command has ended.
 const TAIL_WAIT: Duration = Duration::from_millis(200);
 
+/// Time of a long poll for a release.
+const POLL: Duration = Duration::from_secs(5);
+
 pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
     if flags.exec.is_empty() {
         wait_for_release(context, &flags.set, "").await?;
         return print_each(context, &flags.set).await;
     }
-    let default = Options::default();
-    let config = &context.config;
-    let options = Options {
-        endpoints: config.endpoints.clone(),
-        namespace: context
-            .namespace
-            .as_ref()
-            .map(|namespace| namespace.name().to_owned()),
-        token: config.token.clone(),
-        user: config.user.clone(),
-        tls: config.tls.clone(),
-        name: flags.client.clone().unwrap_or(default.name),
-        labels: flags.label.iter().cloned().collect(),
-        ..default
-    };
+    let name = flags.client.clone().unwrap_or_else(host_name);
     // A rollout of the first release selects clients by these.
-    let labels: Vec<_> = options
-        .labels
+    let labels: Vec<_> = flags
+        .label
         .iter()
         .map(|(name, value)| format!("{name}:{value}"))
         .collect();
     let client = format!(
         "&client={}&client_labels={}",
-        escaped(&options.name),
+        escaped(&name),
         escaped(&labels.join(","))
     );
     wait_for_release(context, &flags.set, &client).await?;
@@ -80,9 +68,13 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
         .with_writer(stderr);
     let _ = warnings.try_init();
     let mut interrupts = Interrupts::watch()?;
-    let quorate = Quorate::with(options)?;
+    let quorate = context.sdk_builder().name(&name).build()?;
     let follow = async {
-        let _settings = quorate.config(&flags.set, apply).await?;
+        let _settings = quorate
+            .config(&flags.set)
+            .client_labels(flags.label.clone())
+            .apply(apply)
+            .await?;
         pending().await
     };
     select! {
@@ -96,19 +88,17 @@ pub(crate) async fn run(context: &Context, flags: &Follow) -> Result<(), Exit> {
 
 /// Waits until there is a release for a client. `client` has the parameters that identify it.
 async fn wait_for_release(context: &Context, set: &str, client: &str) -> Result<(), Exit> {
-    let mut wait = "0s";
+    let mut wait = Duration::ZERO;
     loop {
-        let next = request(
-            context,
-            Method::GET,
-            &format!("configs/{set}?view=values&wait={wait}{client}"),
-            "",
-        )?;
-        match context.client.rest_wait(next).await {
-            Err(Error::Problem(problem)) if problem.code() == "config-not-found" => {
-                eprintln!("waiting for the first release of {set}");
-                wait = "10m";
+        let path = format!("configs/{set}?view=values&wait={}s{client}", wait.as_secs());
+        match request(context, Method::GET, &path)?.long_poll(wait).await {
+            Err(error) if error.code() == Some("config-not-found") => {
+                if wait.is_zero() {
+                    eprintln!("waiting for the first release of {set}");
+                }
+                wait = POLL;
             }
+            Err(error @ Error::Unavailable { .. }) => eprintln!("{error}"),
             response => return response.map(drop).map_err(Exit::from),
         }
     }
@@ -116,24 +106,25 @@ async fn wait_for_release(context: &Context, set: &str, client: &str) -> Result<
 
 /// Prints the values now, and again after each new release.
 async fn print_each(context: &Context, set: &str) -> Result<(), Exit> {
-    let mut known = None;
+    let path = format!("configs/{set}?view=values&wait={}s", POLL.as_secs());
+    let mut known: Option<String> = None;
     loop {
-        let mut next = request(
-            context,
-            Method::GET,
-            &format!("configs/{set}?view=values&wait=10m"),
-            "",
-        )?;
-        if let Some(tag) = known.clone() {
-            next.headers_mut().insert(IF_NONE_MATCH, tag);
+        let mut next = request(context, Method::GET, &path)?.long_poll(POLL);
+        if let Some(tag) = &known {
+            next = next.header("if-none-match", tag);
         }
-        let response = context.client.rest_wait(next).await?;
-        if response.status() != StatusCode::NOT_MODIFIED {
-            known = response.headers().get(ETAG).cloned();
-            context.out.show(&Document {
-                json: response.into_body(),
-                lines: items,
-            })?;
+        match next.await {
+            Ok(response) if response.status == StatusCode::NOT_MODIFIED => {}
+            Ok(response) => {
+                let tag = response.headers.get("etag");
+                known = tag.and_then(|tag| tag.to_str().ok()).map(str::to_owned);
+                context.out.show(&Document {
+                    json: response.json()?,
+                    lines: items,
+                })?;
+            }
+            Err(error @ Error::Unavailable { .. }) => eprintln!("{error}"),
+            Err(error) => return Err(error.into()),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::child_process::ChildProcess;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Queue, Take};
-use crate::recipes::rest::{Document, call, list, plain, request};
+use crate::recipes::rest::{Document, call, list, plain, request, send};
 
 /// Backoff before a failed keepalive is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -42,17 +42,9 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
                 .map(|delay| format!("?delay={delay}"))
                 .unwrap_or_default();
             let path = format!("queues/{}/messages{delay}", escaped(queue));
-            let sent = context
-                .client
-                .rest(request(
-                    context,
-                    Method::POST,
-                    &path,
-                    content(message.as_deref())?,
-                )?)
-                .await?;
+            let request = request(context, Method::POST, &path)?.body(content(message.as_deref())?);
             context.out.show(&Document {
-                json: sent.into_body(),
+                json: send(request).await?,
                 lines: |sent| plain(&sent["message"]) + "\n",
             })
         }
@@ -81,12 +73,9 @@ fn content(word: Option<&str>) -> Result<Vec<u8>, Exit> {
 
 async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     let path = format!("queues/{}/claims", escaped(&flags.queue));
-    let body = json!({ "ttl": flags.ttl, "wait": flags.wait }).to_string();
-    let delivery = context
-        .client
-        .rest_wait(request(context, Method::POST, &path, body)?)
-        .await?
-        .into_body();
+    let body = json!({ "ttl": flags.ttl, "wait": flags.wait });
+    let request = request(context, Method::POST, &path)?.json(&body);
+    let delivery = send(request.long_poll(seconds(&body["wait"]))).await?;
     if delivery["claim"].is_null() {
         return Err(Exit::too_late(format!(
             "{} has no message that can be taken",

@@ -2,7 +2,6 @@
 
 use etcd_client::escaped;
 use etcd_client::http::Method;
-use etcd_client::http::header::{HeaderValue, IF_MATCH};
 use serde_json::Value;
 
 use crate::context::Context;
@@ -37,14 +36,11 @@ pub(crate) async fn unlock(
         "{lock}/claims/{}?force=true{reason}",
         escaped(&plain(&holder["session"]))
     );
-    let mut request = request(context, Method::DELETE, &claim, "")?;
     // Otherwise this could break a later claim of the same session.
-    let token = HeaderValue::try_from(format!("\"{}\"", holder["token"]));
-    request.headers_mut().insert(
-        IF_MATCH,
-        token.map_err(|error| Exit::failed(error.to_string()))?,
-    );
-    context.client.rest(request).await?;
+    let token = format!("\"{}\"", holder["token"]);
+    request(context, Method::DELETE, &claim)?
+        .header("if-match", &token)
+        .await?;
     context.out.show(&Document {
         json: holder,
         lines: |holder| format!("the holder was: {}\n", summary(holder)),

@@ -2,9 +2,7 @@
 
 use std::slice::from_ref;
 
-use bytes::Bytes;
-use etcd_client::http::header::CONTENT_TYPE;
-use etcd_client::http::{Method, Request};
+use client::{Method, RawRequest};
 use serde_json::{Map, Value};
 
 use crate::context::Context;
@@ -109,12 +107,24 @@ pub(crate) async fn call(
     path: &str,
     body: Option<&Value>,
 ) -> Result<Value, Exit> {
-    let body = body.map(Value::to_string).unwrap_or_default();
-    Ok(context
-        .client
-        .rest(request(context, method, path, body)?)
-        .await?
-        .into_body())
+    let request = request(context, method, path)?;
+    match body {
+        Some(body) => send(request.json(body)).await,
+        None => send(request).await,
+    }
+}
+
+/// Returns the document of the response, or its text if it is not JSON.
+pub(crate) async fn send(request: RawRequest) -> Result<Value, Exit> {
+    let response = request.await?;
+    let kind = response
+        .headers
+        .get("content-type")
+        .and_then(|kind| kind.to_str().ok());
+    Ok(match response.json() {
+        Ok(json) if kind.is_some_and(|kind| kind.contains("json")) => json,
+        _ => String::from_utf8_lossy(&response.body).into(),
+    })
 }
 
 /// Reads all pages of the list at a path, and returns their items. The path ends with a query or
@@ -139,21 +149,11 @@ pub(crate) async fn list(context: &Context, path: &str) -> Result<Value, Exit> {
 }
 
 /// Makes a request for a path in the namespace.
-pub(crate) fn request(
-    context: &Context,
-    method: Method,
-    path: &str,
-    body: impl Into<Bytes>,
-) -> Result<Request<Bytes>, Exit> {
-    let base = context
-        .namespace
-        .as_ref()
-        .map_or_else(|| "/v1".to_owned(), |namespace| namespace.url());
-    let request = Request::builder()
-        .method(method)
-        .uri(format!("{base}/{path}"));
-    let request = request
-        .header(CONTENT_TYPE, "application/json")
-        .body(body.into());
-    request.map_err(|error| Exit::bad_args(error.to_string()))
+pub(crate) fn request(context: &Context, method: Method, path: &str) -> Result<RawRequest, Exit> {
+    let request = context.sdk()?.request(method.clone(), path);
+    if method == Method::GET {
+        return Ok(request);
+    }
+    // The retry of a slow write would report the effect of its first attempt as a conflict.
+    Ok(request.attempt_timeout(context.config.request_timeout))
 }

@@ -1,0 +1,376 @@
+//! The call of the SDK for each command.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use parking_lot::Mutex;
+use quorate_client::{
+    Acquire, BoxError, Change, Error, Grant, Held, Holder, Message, Quorate, Result, Updates,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::command::{Command, data};
+
+/// The locks and terms, by the ids of their commands.
+pub(crate) type Grants = Arc<Mutex<HashMap<String, Grant>>>;
+
+pub(crate) struct Call {
+    /// The verbs of later commands with the same id.
+    pub(crate) follow_ups: mpsc::Receiver<String>,
+    pub(crate) grants: Grants,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Model {
+    #[serde(rename(serialize = "pool.size"))]
+    pool_size: i64,
+}
+
+impl Call {
+    pub(crate) async fn run(mut self, q: Quorate, command: Command) {
+        if let Err(error) = self.dispatch(&q, &command).await {
+            command.fail(&error);
+        }
+    }
+
+    async fn dispatch(&mut self, q: &Quorate, c: &Command) -> Result<()> {
+        let name = c.text("name");
+        match c.text("do") {
+            "lock" => self.acquire(c, q.lock(name)).await?,
+            "locks" => self.acquire(c, q.locks(c.texts("names"))).await?,
+            "rw_lock" if c.text("mode") == "read" => {
+                self.acquire(c, q.rw_lock(name).read()).await?
+            }
+            "rw_lock" => self.acquire(c, q.rw_lock(name).write()).await?,
+            "semaphore" => {
+                self.acquire(
+                    c,
+                    q.semaphore(name, c.count("limit"))
+                        .acquire(c.count("permits")),
+                )
+                .await?
+            }
+            "elect" => {
+                self.acquire(c, q.election(name).campaign(c.text("value")))
+                    .await?
+            }
+            "try_lock" => match q.try_lock(name).await? {
+                Some(held) => self.hold(c, held).await?,
+                None => c.say("busy"),
+            },
+            "join" => {
+                let membership = q.group(name).join(c.text("value")).await?;
+                c.say("joined");
+                self.follow_ups.recv().await;
+                membership.leave().await;
+                c.say("released");
+            }
+            "enter" => {
+                let party = q
+                    .double_barrier(name, c.count("parties"))
+                    .enter()
+                    .at_most(c.duration("wait"))
+                    .await?;
+                c.say("entered");
+                self.follow_ups.recv().await;
+                party.leave().await?;
+                c.say("left");
+            }
+            "work" | "every" => self.work(q, c).await?,
+            "config" if c.0["model"] == true => self.config::<Model>(q, c).await?,
+            "config" => self.config::<Value>(q, c).await?,
+            "run_election" => {
+                let c = c.clone();
+                q.election(name)
+                    .run(c.text("value").to_owned(), move |term| {
+                        let c = c.clone();
+                        async move {
+                            c.emit("leading", json!({ "token": term.token() }));
+                            term.ended().await;
+                            c.say("deposed");
+                            Ok(())
+                        }
+                    })?;
+            }
+            "observe" => follow(c, "leader", q.election(name).observe(), leader).await?,
+            "events" => {
+                follow(
+                    c,
+                    "event",
+                    q.events(c.text("path")),
+                    |event| json!({ "event": event.name, "body": event.data }),
+                )
+                .await?
+            }
+            "kv_watch" => follow(c, "change", q.kv().watch(c.text("prefix")), change).await?,
+            "kv_put" => {
+                let mut put = q.kv().put(c.text("key"), c.data());
+                if let Some(revision) = c.get("if_revision") {
+                    put = put.if_revision(revision);
+                }
+                if let Some(grant) = self.grants.lock().get(c.text("fence")) {
+                    put = put.fence(grant);
+                }
+                c.emit("written", json!({ "revision": put.await? }));
+            }
+            _ => single(q, c).await?,
+        }
+        Ok(())
+    }
+
+    async fn acquire(&mut self, c: &Command, mut call: Acquire) -> Result<()> {
+        for field in c.fields() {
+            call = match field {
+                "wait" => call.wait(c.duration(field)),
+                "hold_at_most" => call.hold_at_most(c.duration(field)),
+                "meta" => call.meta(c.0[field].clone()),
+                _ => call,
+            };
+        }
+        self.hold(c, call.await?).await
+    }
+
+    async fn hold(&mut self, c: &Command, held: Held) -> Result<()> {
+        self.grants
+            .lock()
+            .insert(c.text("id").to_owned(), held.grant());
+        c.emit("held", json!({ "token": held.token() }));
+        let mut is_lost = false;
+        let mut is_requested = false;
+        loop {
+            tokio::select! {
+                _ = held.lost(), if !is_lost => {
+                    is_lost = true;
+                    c.say("lost");
+                }
+                reason = held.release_requested(), if !is_requested => {
+                    is_requested = true;
+                    c.emit("release_requested", json!({ "reason": reason }));
+                }
+                verb = self.follow_ups.recv() => match (verb.as_deref(), held.check()) {
+                    (Some("check"), Ok(())) => c.say("holds"),
+                    (Some("check"), Err(error)) => c.fail(&error),
+                    (Some(_), _) => break,
+                    (None, _) => return Ok(()),
+                },
+            }
+        }
+        held.release().await.map(|()| c.say("released"))
+    }
+
+    async fn work(&mut self, q: &Quorate, c: &Command) -> Result<()> {
+        let gate = CancellationToken::new();
+        let handler = {
+            let c = c.clone();
+            let gate = gate.clone();
+            move |message| handle(c.clone(), gate.clone(), message)
+        };
+        let on_error = {
+            let c = c.clone();
+            move |error: &Error| c.emit("on_error", json!({ "message": error.to_string() }))
+        };
+        let worker = if c.text("do") == "work" {
+            let mut work = q
+                .queue(c.text("queue"))
+                .work(handler)
+                .workers(c.count("workers") as usize);
+            if let Some(count) = c.get("max_attempts") {
+                work = work.max_attempts(count);
+            }
+            work.timeout(c.duration("timeout"))
+                .on_error(on_error)
+                .await?
+        } else {
+            let mut every = q.every(c.text("name"), c.text("cron"), handler);
+            for field in c.fields() {
+                every = match field {
+                    "max_attempts" => every.max_attempts(c.count(field)),
+                    "time_zone" => every.time_zone(c.text(field)),
+                    _ => every,
+                };
+            }
+            every
+                .timeout(c.duration("timeout"))
+                .on_error(on_error)
+                .await?
+        };
+        c.say("working");
+        let mut worker = Some(worker);
+        while let Some(verb) = self.follow_ups.recv().await {
+            if verb == "finish" {
+                gate.cancel();
+            } else if let Some(worker) = worker.take() {
+                let c = c.clone();
+                tokio::spawn(async move {
+                    worker.stop().await;
+                    c.say("stopped");
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn config<T>(&mut self, q: &Quorate, c: &Command) -> Result<()>
+    where
+        T: DeserializeOwned + Serialize + Send + Sync + 'static,
+    {
+        let command = c.clone();
+        let mut call = q.config(c.text("set")).apply(move |values: &T| {
+            if json!(values)["refuse"] == true {
+                return Err("refused".into());
+            }
+            command.emit("applied", json!({ "values": values }));
+            Ok(())
+        });
+        if let Some(file) = c.get::<String>("cache") {
+            call = call.cache(file);
+        }
+        let settings = call.secrets(c.0["secrets"] == true).await?;
+        let current = || json!({ "version": settings.version(), "values": *settings.values() });
+        c.emit("ready", current());
+        while self.follow_ups.recv().await.is_some() {
+            c.emit("settings", current());
+        }
+        Ok(())
+    }
+}
+
+/// Runs a command that has one event.
+async fn single(q: &Quorate, c: &Command) -> Result<()> {
+    let name = c.text("name");
+    let wait = c.duration("wait");
+    let done = |()| c.say("done");
+    let passed = |()| c.say("passed");
+    let counter = |value| c.emit("counter", json!({ "value": value }));
+    match c.text("do") {
+        "close" => {
+            match c.0["drain"] {
+                Value::Null => q.close().await,
+                _ => q.close_within(c.duration("drain")).await,
+            }
+            c.say("closed");
+        }
+        "request" => {
+            let mut request =
+                q.request(c.text("method").parse().expect("a method"), c.text("path"));
+            if let Some(body) = c.get("body") {
+                request = request.json(&body);
+            }
+            let response = request.await?;
+            let body: Option<Value> = response.json().ok();
+            c.emit(
+                "response",
+                json!({ "status": response.status.as_u16(), "body": body }),
+            );
+        }
+        "leader" => c.emit("leader", leader(q.election(name).leader().await?)),
+        "members" => {
+            let values: Vec<_> = q.group(name).members().await?.iter().map(value).collect();
+            c.emit("members", json!({ "values": values }));
+        }
+        "barrier_hold" => q.barrier(name).hold().await.map(done)?,
+        "barrier_release" => q.barrier(name).release().await.map(done)?,
+        "barrier_wait" => q.barrier(name).wait().at_most(wait).await.map(passed)?,
+        "arrive" => q
+            .cyclic_barrier(name, c.count("parties"))
+            .wait()
+            .at_most(wait)
+            .await
+            .map(passed)?,
+        "count_down" => q
+            .latch(name, c.count("count"))
+            .count_down()
+            .await
+            .map(done)?,
+        "latch_wait" => q
+            .latch(name, c.count("count"))
+            .wait()
+            .at_most(wait)
+            .await
+            .map(passed)?,
+        "counter_add" => counter(q.counter(name).add(c.get("by").expect("by")).await?),
+        "counter_get" => counter(q.counter(name).get().await?),
+        "send" => {
+            let mut send = q.queue(c.text("queue")).send(c.data());
+            for field in c.fields() {
+                send = match field {
+                    "delay" => send.delay(c.duration(field)),
+                    "idempotency_key" => send.idempotency_key(c.text(field)),
+                    _ => send,
+                };
+            }
+            send.await?;
+            c.say("sent");
+        }
+        "publish" => {
+            let version = q.publish(c.text("set"), c.0["values"].clone()).await?;
+            c.emit("published", json!({ "version": version }));
+        }
+        "kv_get" => match q.kv().get(c.text("key")).await? {
+            Some(entry) => c.emit(
+                "entry",
+                json!({ "data": data(&entry.value), "revision": entry.revision }),
+            ),
+            None => c.emit("entry", json!({ "data": null })),
+        },
+        "kv_delete" => q.kv().delete(c.text("key")).await.map(done)?,
+        verb => return Err(Error::Invalid(format!("unknown command {verb}"))),
+    }
+    Ok(())
+}
+
+async fn handle(c: Command, gate: CancellationToken, message: Message) -> Result<(), BoxError> {
+    let Message { attempt, token, .. } = message;
+    c.emit(
+        "message",
+        json!({ "data": data(&message.value), "attempt": attempt, "token": token }),
+    );
+    match (c.text("mode"), attempt) {
+        ("fail", _) | ("fail-first", 1) => Err("refused".into()),
+        ("gate", _) => {
+            // The SDK cancels by a drop, which a task survives.
+            let task = tokio::spawn(async move {
+                if gate.run_until_cancelled(message.lost()).await.is_some() {
+                    c.say("aborted");
+                }
+            });
+            Ok(task.await?)
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn follow<T>(
+    c: &Command,
+    event: &str,
+    mut items: Updates<T>,
+    fields: fn(T) -> Value,
+) -> Result<()> {
+    while let Some(item) = items.try_next().await? {
+        c.emit(event, fields(item));
+    }
+    Ok(())
+}
+
+fn leader(leader: Option<Holder>) -> Value {
+    match leader {
+        Some(it) => json!({ "value": value(&it), "name": it.name, "token": it.token }),
+        None => json!({ "value": null }),
+    }
+}
+
+fn value(holder: &Holder) -> String {
+    String::from_utf8_lossy(holder.value()).into_owned()
+}
+
+fn change(change: Change) -> Value {
+    match change {
+        Change::Put(entry) => json!({ "key": entry.key, "data": data(&entry.value) }),
+        Change::Delete(key) => json!({ "key": key, "data": null }),
+    }
+}

@@ -1,0 +1,157 @@
+//! The client and its builder.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcd_client::{Credentials, Tls, Token};
+
+use crate::error::{Error, Result};
+use crate::protocol::context::Context;
+use crate::protocol::diagnostics::State;
+use crate::protocol::options::Options;
+
+pub(crate) const DRAIN: Duration = Duration::from_secs(30);
+
+/// A client. Its clones share connections and sessions. Its calls need a tokio runtime.
+#[derive(Clone, Debug)]
+pub struct Quorate {
+    pub(crate) context: Arc<Context>,
+}
+
+impl Quorate {
+    /// Makes a client with the defaults of [`Self::builder`].
+    ///
+    /// # Errors
+    /// Those of [`Builder::build`].
+    pub fn new() -> Result<Self> {
+        Self::builder().build()
+    }
+
+    /// Begins with the variables `QUORATE`, `QUORATE_NAMESPACE`, `QUORATE_TOKEN` and
+    /// `QUORATE_CA_FILE`.
+    pub fn builder() -> Builder {
+        Builder(Options::new(|name| {
+            std::env::var(name).ok().filter(|value| !value.is_empty())
+        }))
+    }
+
+    /// The same as [`Self::close_within`] 30 seconds.
+    pub async fn close(&self) {
+        self.close_within(DRAIN).await;
+    }
+
+    /// Shuts down this client and its clones.
+    ///
+    /// It takes no more messages, ends waits with [`Error::Closed`], and asks leaders to stop. It
+    /// waits up to `drain` for handlers, leaders and held locks. Then it releases the rest, which
+    /// takes up to 10 more seconds in an outage.
+    pub async fn close_within(&self, drain: Duration) {
+        self.context.close(drain).await;
+    }
+}
+
+/// The settings of a new client. [`Builder::default`] reads no environment variables.
+#[must_use]
+pub struct Builder(Options);
+
+impl Default for Builder {
+    fn default() -> Self {
+        Self(Options::new(|_| None))
+    }
+}
+
+impl Builder {
+    /// Sets the members, such as `n1:2379` or `https://example.com/quorate`. The default is
+    /// `127.0.0.1:2379`.
+    pub fn endpoints(mut self, endpoints: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.0.connection.endpoints = endpoints.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the namespace. Without one, the access token decides.
+    pub fn namespace(mut self, namespace: &str) -> Self {
+        self.0.namespace = Some(namespace.to_owned());
+        self
+    }
+
+    /// Sets the access token: a `String`, or a function that renews it ([`Token::new`]).
+    pub fn token(mut self, token: impl Into<Token>) -> Self {
+        self.0.connection.token = Some(token.into());
+        self
+    }
+
+    /// Logs in as a user of the cluster, instead of with a token.
+    pub fn user(mut self, name: &str, password: &str) -> Self {
+        self.0.connection.user = Some(Credentials {
+            name: name.to_owned(),
+            password: password.to_owned(),
+        });
+        self
+    }
+
+    /// Trusts the CA certificates in this PEM file. Endpoints without a scheme then use TLS.
+    pub fn ca_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.0.connection.tls.get_or_insert_default().trusted_ca = Some(file.into());
+        self
+    }
+
+    /// Replaces all settings of TLS, such as for mTLS.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.0.connection.tls = Some(tls);
+        self
+    }
+
+    /// Sets the name that others see. The default is the host name.
+    pub fn name(mut self, name: &str) -> Self {
+        self.0.name = name.to_owned();
+        self
+    }
+
+    /// Sets how long a dead machine keeps its locks. The default is 10 seconds.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.0.ttl = ttl;
+        self
+    }
+
+    /// Sets how long a dead process keeps its locks, in whole seconds up to the TTL. The default is
+    /// 5 seconds. With `None`, only the TTL counts.
+    pub fn disconnect_grace(mut self, grace: impl Into<Option<Duration>>) -> Self {
+        self.0.disconnect_grace = grace.into();
+        self
+    }
+
+    /// Limits calls that do not wait for other clients, with all retries. The default is 30
+    /// seconds.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.0.timeout = timeout;
+        self
+    }
+
+    /// Calls `hook` after each change of the connection's state. It must not block.
+    pub fn on_state(mut self, hook: impl Fn(State) + Send + Sync + 'static) -> Self {
+        self.0.diagnostics.on_state = Some(Box::new(hook));
+        self
+    }
+
+    /// Calls `hook` with each error of background work, which the client also logs and retries.
+    pub fn on_error(mut self, hook: impl Fn(&Error) + Send + Sync + 'static) -> Self {
+        self.0.diagnostics.on_error = Some(Arc::new(hook));
+        self
+    }
+
+    /// Makes the client. It connects at its first call.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a wrong endpoint or TLS file, and for a TTL below one second.
+    pub fn build(self) -> Result<Quorate> {
+        let mut options = self.0;
+        if options.ttl < Duration::from_secs(1) {
+            return Err(Error::invalid("the TTL is at least one second"));
+        }
+        options.disconnect_grace = options.disconnect_grace.map(|grace| grace.min(options.ttl));
+        Ok(Quorate {
+            context: Arc::new(Context::new(options)?),
+        })
+    }
+}

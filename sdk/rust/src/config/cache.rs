@@ -1,0 +1,69 @@
+//! Keeps a release in a file. It logs its faults, and never returns them.
+
+use std::fs;
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+use tokio::task::spawn_blocking;
+
+use super::release::Release;
+
+#[derive(Clone)]
+pub(super) struct Cache {
+    pub(super) file: PathBuf,
+    /// Identifies the namespace, the configuration and the selection.
+    pub(super) source: String,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Document {
+    source: String,
+    #[serde(flatten)]
+    release: Release,
+}
+
+impl Cache {
+    pub(super) async fn load(self) -> Option<Release> {
+        let load = move || match self.read() {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                tracing::warn!(file = ?self.file, %error, "cache ignored");
+                None
+            }
+            result => result.ok(),
+        };
+        spawn_blocking(load).await.ok()?
+    }
+
+    pub(super) async fn store(self, release: Release) {
+        let store = move || {
+            if let Err(error) = self.write(release) {
+                tracing::warn!(file = ?self.file, %error, "cache not written");
+            }
+        };
+        let _ = spawn_blocking(store).await;
+    }
+
+    fn read(&self) -> io::Result<Release> {
+        let document: Document = serde_json::from_slice(&fs::read(&self.file)?)?;
+        if document.source != self.source {
+            return Err(io::Error::other("it is of another configuration"));
+        }
+        Ok(document.release)
+    }
+
+    /// Renames a unique file with mode 600, so that other processes see a whole release.
+    fn write(&self, release: Release) -> io::Result<()> {
+        let document = Document {
+            source: self.source.clone(),
+            release: release.without_secrets(),
+        };
+        let folder = self.file.parent().unwrap_or(Path::new("."));
+        fs::create_dir_all(folder)?;
+        let mut temporary = NamedTempFile::new_in(folder)?;
+        temporary.write_all(&serde_json::to_vec(&document)?)?;
+        temporary.persist(&self.file)?;
+        Ok(())
+    }
+}

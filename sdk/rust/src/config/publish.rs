@@ -1,0 +1,62 @@
+//! Publishes releases.
+
+use futures::future::BoxFuture;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::release::path_of;
+use crate::client::Quorate;
+use crate::error::{Error, Result};
+use crate::protocol::request::Request;
+
+impl Quorate {
+    /// Releases the live configuration with the changes in a JSON object, and returns the new
+    /// version. A null deletes its item. A release that breaks the schema is an [`Error::Problem`].
+    pub fn publish(&self, name: &str, changes: Value) -> Publish {
+        Publish {
+            client: self.clone(),
+            name: name.to_owned(),
+            body: json!({ "changes": changes }),
+        }
+    }
+}
+
+/// A call of [`Quorate::publish`].
+#[derive(Debug)]
+#[must_use = "a call does nothing until you await it"]
+pub struct Publish {
+    client: Quorate,
+    name: String,
+    body: Value,
+}
+
+impl Publish {
+    /// Describes the release for people.
+    pub fn message(mut self, text: &str) -> Self {
+        self.body["message"] = text.into();
+        self
+    }
+
+    /// Publishes in steps, with a plan such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
+    pub fn rollout(mut self, plan: Value) -> Self {
+        self.body["rollout"] = plan;
+        self
+    }
+}
+
+impl IntoFuture for Publish {
+    type Output = Result<u64>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            // Without changes, the members would publish the draft.
+            if !self.body["changes"].is_object() {
+                return Err(Error::invalid("the changes are not a JSON object"));
+            }
+            let request =
+                Request::new(Method::POST, path_of(&self.name)? + "/releases").json(&self.body);
+            self.client.context.call(request).await?.field("version")
+        })
+    }
+}

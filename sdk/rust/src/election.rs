@@ -1,0 +1,147 @@
+//! Leader election.
+
+use std::ops::Deref;
+
+use etcd_client::BoxError;
+use http::Method;
+use tokio_util::sync::CancellationToken;
+
+use crate::client::Quorate;
+use crate::error::{Error, Result};
+use crate::held::Grant;
+use crate::holder::Holder;
+use crate::lock::Acquire;
+use crate::protocol::encoding::value_body;
+use crate::protocol::request::{Resource, parse};
+use crate::protocol::stream::Updates;
+use crate::protocol::time::Backoff;
+use crate::worker::{Handler, Signals, Worker};
+
+impl Quorate {
+    /// Returns the election of this name.
+    pub fn election(&self, name: &str) -> Election {
+        Election {
+            client: self.clone(),
+            resource: Resource::new("elections", name),
+        }
+    }
+}
+
+/// An election has one leader, which all clients can find.
+#[derive(Clone, Debug)]
+pub struct Election {
+    client: Quorate,
+    resource: Resource,
+}
+
+/// A leadership in [`Election::run`].
+#[derive(Clone, Debug)]
+pub struct Term {
+    grant: Grant,
+    stop: CancellationToken,
+}
+
+impl Term {
+    /// Waits until the leader must stop: after a loss, a stop of the worker, or a shutdown.
+    pub async fn ended(&self) {
+        self.stop.run_until_cancelled(self.grant.lost()).await;
+    }
+}
+
+impl Deref for Term {
+    type Target = Grant;
+
+    fn deref(&self) -> &Grant {
+        &self.grant
+    }
+}
+
+impl Election {
+    /// Waits until this client leads, for one term. Others see the value, such as an address. The
+    /// release resigns.
+    pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire {
+        Acquire::new(
+            &self.client,
+            &self.resource,
+            value_body(value.as_ref()),
+            vec![self.resource.clone()],
+        )
+    }
+
+    /// Campaigns in the background, and calls `lead` in each term. That function must return after
+    /// [`Term::ended`]. When it has returned, the client resigns and campaigns again.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an empty name, and [`Error::Closed`]. The worker reports and retries
+    /// all later errors.
+    pub fn run<F>(
+        &self,
+        value: impl Into<Vec<u8>>,
+        lead: impl Fn(Term) -> F + Send + Sync + 'static,
+    ) -> Result<Worker>
+    where
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
+    {
+        self.resource.validate()?;
+        Worker::spawn(&self.client, |signals| {
+            self.clone()
+                .run_terms(value.into(), Handler::new(lead), signals)
+        })
+    }
+
+    async fn run_terms(self, value: Vec<u8>, lead: Handler<Term>, signals: Signals) {
+        let mut backoff = Backoff::background();
+        while !signals.stop.is_cancelled() {
+            match self.run_term(&value, &lead, &signals).await {
+                Ok(()) | Err(Error::Closed) => backoff.reset(),
+                Err(error) => self.client.context.report(&self.resource, &error),
+            }
+            signals.stop.run_until_cancelled(backoff.wait()).await;
+        }
+    }
+
+    async fn run_term(&self, value: &[u8], lead: &Handler<Term>, signals: &Signals) -> Result<()> {
+        let campaign = self.campaign(value).into_future();
+        let held = signals
+            .stop
+            .run_until_cancelled(campaign)
+            .await
+            .ok_or(Error::Closed)??;
+        let term = Term {
+            grant: held.grant(),
+            stop: signals.stop.clone(),
+        };
+        let outcome = signals.abort.run_until_cancelled(lead.call(term)).await;
+        // The client has logged a loss, which needs no backoff.
+        let _ = held.release().await;
+        outcome.ok_or(Error::Closed)?
+    }
+
+    /// Returns the current leader.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn leader(&self) -> Result<Option<Holder>> {
+        self.client
+            .context
+            .call(self.resource.request(Method::GET, ""))
+            .await?
+            .field("leader")
+    }
+
+    /// Yields the leader, now and after each change.
+    pub fn observe(&self) -> Updates<Option<Holder>> {
+        self.client
+            .context
+            .follow(self.resource.request(Method::GET, "/events"), |events| {
+                events
+                    .iter()
+                    .filter_map(|event| match event.name.as_str() {
+                        "no-leader" => Some(Ok(None)),
+                        "leader" | "proclaimed" => Some(parse(&event.data)),
+                        _ => None,
+                    })
+                    .collect()
+            })
+    }
+}

@@ -1,0 +1,124 @@
+//! Group membership.
+
+use http::Method;
+use serde_json::Value;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::client::Quorate;
+use crate::error::Result;
+use crate::holder::Holder;
+use crate::protocol::encoding::value_body;
+use crate::protocol::request::{Resource, parse};
+use crate::protocol::session::SessionUse;
+use crate::protocol::stream::Updates;
+use crate::protocol::time::Backoff;
+
+impl Quorate {
+    /// Returns the group of this name.
+    pub fn group(&self, name: &str) -> Group {
+        Group {
+            client: self.clone(),
+            resource: Resource::new("groups", name),
+        }
+    }
+}
+
+/// A list of the clients that are running.
+#[derive(Clone, Debug)]
+pub struct Group {
+    client: Quorate,
+    resource: Resource,
+}
+
+/// Keeps a client in a [`Group`].
+#[derive(Debug)]
+#[must_use = "a drop leaves the group"]
+pub struct Membership {
+    stop: DropGuard,
+    task: JoinHandle<()>,
+}
+
+impl Membership {
+    /// Leaves. Waits up to a second for a member, and then continues in the background.
+    pub async fn leave(self) {
+        drop(self.stop);
+        let _ = self.task.await;
+    }
+}
+
+impl Group {
+    /// Adds this client with a value, such as its address, until it leaves or its shutdown begins.
+    /// It joins again after a lost session.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn join(&self, value: impl AsRef<[u8]>) -> Result<Membership> {
+        let body = value_body(value.as_ref());
+        let session = self.register(&body).await?;
+        let stop = self.client.context.intake.child_token();
+        let task = tokio::spawn(self.clone().stay(session, body, stop.clone()));
+        Ok(Membership {
+            stop: stop.drop_guard(),
+            task,
+        })
+    }
+
+    /// Returns the current members.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn members(&self) -> Result<Vec<Holder>> {
+        self.client
+            .context
+            .call(self.resource.request(Method::GET, ""))
+            .await?
+            .field("members")
+    }
+
+    /// Yields all members, now and after each change.
+    pub fn observe(&self) -> Updates<Vec<Holder>> {
+        self.client
+            .context
+            .follow(self.resource.request(Method::GET, "/events"), |events| {
+                events
+                    .iter()
+                    .filter(|event| event.name == "members")
+                    .map(|event| parse(&event.data["members"]))
+                    .collect()
+            })
+    }
+
+    async fn register(&self, body: &Value) -> Result<SessionUse> {
+        let context = &self.client.context;
+        context.check_open()?;
+        let session = context.dedicated_session();
+        let request = self
+            .resource
+            .request(Method::PUT, &format!("/members/{}", session.id))
+            .json(body);
+        context
+            .within(context.options().timeout, Box::pin(session.send(request)))
+            .await?;
+        Ok(session)
+    }
+
+    async fn stay(self, mut session: SessionUse, body: Value, stop: CancellationToken) {
+        let mut backoff = Backoff::background();
+        let rejoin = async {
+            loop {
+                session.ending.wait().await;
+                backoff.wait().await;
+                match self.register(&body).await {
+                    Ok(next) => {
+                        session = next;
+                        backoff.reset();
+                    }
+                    Err(error) => self.client.context.report(&self.resource, &error),
+                }
+            }
+        };
+        stop.run_until_cancelled(rejoin).await;
+        session.discard().await;
+    }
+}

@@ -1,0 +1,240 @@
+//! Keys and their changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::Method;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::client::Quorate;
+use crate::error::{Error, Result};
+use crate::held::Grant;
+use crate::protocol::encoding::{Encoded, decode, millis};
+use crate::protocol::request::{Request, Resource, Response, parse, unexpected};
+use crate::protocol::stream::{Event, Updates};
+
+impl Quorate {
+    /// Returns the access to keys.
+    pub fn kv(&self) -> Kv {
+        Kv {
+            client: self.clone(),
+        }
+    }
+}
+
+/// Reads and writes keys. They belong to the whole store, not to the client's namespace.
+#[derive(Clone, Debug)]
+pub struct Kv {
+    client: Quorate,
+}
+
+/// A key with its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The key, with replacements for bytes that are not UTF-8.
+    pub key: String,
+    /// The value.
+    pub value: Vec<u8>,
+    /// The revision of the last change. See [`Write::if_revision`].
+    pub revision: u64,
+}
+
+/// The change of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The key has this value.
+    Put(Entry),
+    /// This key is deleted.
+    Delete(String),
+}
+
+impl Kv {
+    /// Returns a key, if it exists.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
+        let request = Resource::new("kv", key)
+            .request(Method::GET, "?encoding=base64")
+            .header("accept", "application/json");
+        match self.client.context.call(request).await {
+            Err(error) if error.code() == Some("key-not-found") => Ok(None),
+            response => entry(&response?.json()?).map(Some),
+        }
+    }
+
+    /// Writes a key, and returns the revision of the change.
+    pub fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> Write<u64> {
+        Write {
+            client: self.client.clone(),
+            request: Resource::new("kv", key)
+                .request(Method::PUT, "")
+                .body(value.into()),
+            output: |response| response.field("mod_revision"),
+        }
+    }
+
+    /// Removes a key, if it exists.
+    pub fn delete(&self, key: &str) -> Write<()> {
+        Write {
+            client: self.client.clone(),
+            request: Resource::new("kv", key).request(Method::DELETE, ""),
+            output: |_| Ok(()),
+        }
+    }
+
+    /// Returns the keys with a prefix in byte order, all from one revision.
+    ///
+    /// # Errors
+    /// The [errors of each request](crate::Error#request-errors).
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Entry>> {
+        let first = Request::new(Method::GET, "kv?encoding=base64").query("prefix", prefix);
+        let mut next = Some(first.clone());
+        let mut entries = Vec::new();
+        while let Some(request) = next {
+            let page: Value = self.client.context.call(request).await?.json()?;
+            for item in items(&page) {
+                entries.push(entry(item)?);
+            }
+            next = page["next_page_token"]
+                .as_str()
+                .map(|token| first.clone().query("page_token", token));
+        }
+        Ok(entries)
+    }
+
+    /// Yields each key with a prefix, and then each change, in order. If the members have compacted
+    /// the history during an outage, it yields all keys again, and the missed deletions. So a copy
+    /// that follows the changes stays right.
+    pub fn watch(&self, prefix: &str) -> Updates<Change> {
+        let request = Request::new(Method::GET, "watch?encoding=base64").query("prefix", prefix);
+        let mut known = BTreeSet::new();
+        self.client
+            .context
+            .follow(request, move |events| changes(&events, &mut known))
+    }
+}
+
+/// A call of [`Kv::put`] or [`Kv::delete`].
+#[derive(Debug)]
+#[must_use = "a call does nothing until you await it"]
+pub struct Write<T> {
+    client: Quorate,
+    request: Request,
+    output: fn(&Response) -> Result<T>,
+}
+
+impl<T> Write<T> {
+    /// Writes only if the key's last change has this revision. For a put, 0 means that the key must
+    /// not exist. Otherwise the code is `version-conflict`. After a lost response, the call's own
+    /// first attempt can cause that: read the key to find out.
+    pub fn if_revision(mut self, revision: u64) -> Self {
+        self.request = match revision {
+            0 => self.request.header("if-none-match", "*"),
+            _ => self.request.if_match(revision),
+        };
+        self
+    }
+
+    /// Writes only while a lock, a lock set or a leadership is held. Otherwise the code is
+    /// `fencing-token-stale`. Members accept up to 16 locks, with names in ASCII.
+    pub fn fence(mut self, held: &Grant) -> Self {
+        match held.fence() {
+            Some(fence) => self.request = self.request.header("if-lock", &fence),
+            None => {
+                self.request.validity = Err(Error::invalid(
+                    "only a lock or a leadership can fence a write",
+                ))
+            }
+        }
+        self
+    }
+}
+
+impl Write<u64> {
+    /// Lets the members delete the key after this time, rounded up to seconds.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.request = self.request.query("ttl", &millis(ttl));
+        self
+    }
+}
+
+impl<T: 'static> IntoFuture for Write<T> {
+    type Output = Result<T>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { (self.output)(&self.client.context.call(self.request).await?) })
+    }
+}
+
+fn items(document: &Value) -> impl Iterator<Item = &Value> {
+    let list = document["items"]
+        .as_array()
+        .or(document["changes"].as_array());
+    list.into_iter().flatten()
+}
+
+fn entry(document: &Value) -> Result<Entry> {
+    #[derive(Deserialize)]
+    struct Fields {
+        key: String,
+        key_encoding: Option<String>,
+        #[serde(default)]
+        mod_revision: u64,
+        #[serde(flatten)]
+        value: Encoded,
+    }
+    let fields: Fields = parse(document)?;
+    let key = decode(fields.key, fields.key_encoding.as_deref()).map_err(unexpected)?;
+    Ok(Entry {
+        key: String::from_utf8_lossy(&key).into_owned(),
+        value: fields.value.0,
+        revision: fields.mod_revision,
+    })
+}
+
+/// Decodes an event with its parts. `known` has the keys that exist for the consumer.
+fn changes(events: &[Event], known: &mut BTreeSet<String>) -> Result<Vec<Change>> {
+    let is_reset = events.iter().any(|event| event.name == "reset");
+    let before_reset = if is_reset {
+        std::mem::take(known)
+    } else {
+        BTreeSet::new()
+    };
+    let mut changes = Vec::new();
+    for item in events.iter().flat_map(|event| items(&event.data)) {
+        let entry = entry(item)?;
+        if item["type"] == "delete" {
+            known.remove(&entry.key);
+            changes.push(Change::Delete(entry.key));
+        } else {
+            known.insert(entry.key.clone());
+            changes.push(Change::Put(entry));
+        }
+    }
+    changes.extend(before_reset.difference(known).cloned().map(Change::Delete));
+    Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_reset_deletes_the_keys_that_no_part_has() {
+        let events: Vec<Event> = parse(&json!([
+            { "event": "part", "data": { "items": [{ "key": "a" }] } },
+            { "event": "reset", "data": { "items": [{ "key": "c" }] } },
+        ]))
+        .unwrap();
+        let mut known = ["a", "b", "c"].map(String::from).into();
+        let changes = changes(&events, &mut known).unwrap();
+        assert_eq!(changes[2..], [Change::Delete("b".to_owned())]);
+    }
+}

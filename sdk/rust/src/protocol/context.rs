@@ -1,0 +1,228 @@
+//! What all calls of a client share: deadlines, sessions, and the phases of the shutdown.
+
+use std::fmt::{self, Debug, Display};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{iter, try_unfold};
+use futures::{StreamExt, TryStreamExt};
+use http::Method;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::gates::Gates;
+use super::ledger::Ledger;
+use super::options::Options;
+use super::request::{Request, Response};
+use super::session::{Session, SessionUse};
+use super::stream::{Event, Subscription, Updates};
+use super::time::Limit;
+use super::transport::{SILENT, Transport};
+use crate::error::{Error, Result};
+
+/// How long a shutdown tries to delete the sessions. Otherwise they expire.
+const CLEANUP_MAX: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    /// Marks handlers and leaders. A shutdown waits for them, so it must not end their waits.
+    pub(crate) static DRAINED: ();
+}
+
+pub(crate) struct Context {
+    pub(crate) transport: Arc<Transport>,
+    /// Cancelled when the shutdown begins.
+    pub(crate) intake: CancellationToken,
+    /// Cancelled when the drain is over.
+    pub(crate) life: CancellationToken,
+    /// What the drain waits for.
+    pub(crate) work: TaskTracker,
+    pub(super) gates: Gates,
+    shared_sessions: Mutex<Vec<Arc<Session>>>,
+    dedicated_sessions: Mutex<Vec<Arc<Session>>>,
+    session_tasks: TaskTracker,
+    cleanup: CancellationToken,
+}
+
+impl Context {
+    pub(crate) fn new(options: Options) -> Result<Self> {
+        Ok(Self {
+            transport: Arc::new(Transport::new(options)?),
+            intake: CancellationToken::new(),
+            life: CancellationToken::new(),
+            work: TaskTracker::new(),
+            gates: Gates::default(),
+            shared_sessions: Mutex::default(),
+            dedicated_sessions: Mutex::default(),
+            session_tasks: TaskTracker::new(),
+            cleanup: CancellationToken::new(),
+        })
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.transport.options
+    }
+
+    pub(crate) fn report(&self, task: &dyn Display, error: &Error) {
+        self.options().diagnostics.report(task, error);
+    }
+
+    pub(crate) fn check_open(&self) -> Result<()> {
+        if self.intake.is_cancelled() {
+            Err(Error::Closed)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Sends a request within the client's timeout.
+    pub(crate) async fn call(&self, request: Request) -> Result<Response> {
+        let is_write = request.method != Method::GET;
+        let time = self.options().timeout.saturating_add(request.poll);
+        let mut result = self.within(time, self.transport.send(request)).await;
+        if let Err(Error::Unavailable {
+            outcome_unknown, ..
+        }) = &mut result
+        {
+            *outcome_unknown = is_write;
+        }
+        result
+    }
+
+    /// Runs all steps of a call under one deadline.
+    pub(crate) async fn within<T>(
+        &self,
+        time: Duration,
+        steps: BoxFuture<'_, Result<T>>,
+    ) -> Result<T> {
+        let route = self.transport.endpoints.current();
+        tokio::select! {
+            biased;
+            () = self.life.cancelled() => return Err(Error::Closed),
+            result = steps => return result,
+            () = sleep(time) => {}
+        }
+        // Otherwise callers with short deadlines would stay at a paused member.
+        self.transport.fail(&route, SILENT);
+        Err(Error::Unavailable {
+            reason: self.transport.endpoints.current().last_failure.clone(),
+            outcome_unknown: true,
+        })
+    }
+
+    /// Runs a call that waits for other clients.
+    pub(crate) async fn waiting<T>(
+        &self,
+        limit: Limit,
+        steps: BoxFuture<'_, Result<T>>,
+    ) -> Result<T> {
+        let call = self.within(limit.call_time(), steps);
+        self.end_of_waits()
+            .run_until_cancelled(call)
+            .await
+            .ok_or(Error::Closed)?
+    }
+
+    fn end_of_waits(&self) -> &CancellationToken {
+        DRAINED.try_with(|()| &self.life).unwrap_or(&self.intake)
+    }
+
+    /// Follows a stream. `decode` gets each event together with its parts.
+    pub(crate) fn follow<T: Send + 'static>(
+        self: &Arc<Self>,
+        request: Request,
+        mut decode: impl FnMut(Vec<Event>) -> Result<Vec<T>> + Send + 'static,
+    ) -> Updates<T> {
+        self.subscribe(request)
+            .map(move |events| decode(events?))
+            .map_ok(|items| iter(items).map(Ok))
+            .try_flatten()
+            .boxed()
+    }
+
+    fn subscribe(self: &Arc<Self>, request: Request) -> Updates<Vec<Event>> {
+        let start = (self.clone(), Subscription::new(request));
+        Box::pin(try_unfold(
+            start,
+            |(context, mut subscription)| async move {
+                let next = Box::pin(subscription.next(&context.transport));
+                let events = context
+                    .end_of_waits()
+                    .run_until_cancelled(next)
+                    .await
+                    .ok_or(Error::Closed)??;
+                Ok(Some((events, (context, subscription))))
+            },
+        ))
+    }
+
+    pub(crate) fn shared_session(&self) -> SessionUse {
+        self.select_session(|_| true)
+    }
+
+    /// Returns the first session in which `reserve` succeeds, or a new one.
+    pub(super) fn select_session(&self, reserve: impl Fn(&mut Ledger) -> bool) -> SessionUse {
+        let mut sessions = self.shared_sessions.lock();
+        sessions.retain(|session| session.ending.check().is_ok());
+        for session in sessions.iter() {
+            let mut ledger = session.ledger.lock();
+            // An unused session ends under this lock.
+            if session.ending.check().is_ok() && reserve(&mut ledger) {
+                return SessionUse::new(session, &mut ledger);
+            }
+        }
+        let session = self.open_session();
+        reserve(&mut session.ledger.lock());
+        sessions.push(Arc::clone(&session));
+        session
+    }
+
+    /// Returns a session whose end withdraws its only user, which no late request undoes.
+    pub(crate) fn dedicated_session(&self) -> SessionUse {
+        let mut session = self.open_session();
+        session.is_dedicated = true;
+        let mut sessions = self.dedicated_sessions.lock();
+        sessions.retain(|session| !session.closed.is_cancelled());
+        sessions.push(Arc::clone(&session));
+        session
+    }
+
+    /// Waits until the dedicated sessions that have ended are deleted.
+    pub(crate) async fn finish_withdrawals(&self) {
+        let sessions = self.dedicated_sessions.lock().clone();
+        for session in sessions {
+            if session.ending.check().is_err() {
+                session.closed.cancelled().await;
+            }
+        }
+    }
+
+    fn open_session(&self) -> SessionUse {
+        let session = Session::new(self.transport.clone());
+        let first_use = SessionUse::new(&session, &mut session.ledger.lock());
+        let task = session.run(self.life.clone());
+        self.session_tasks
+            .spawn(self.cleanup.clone().run_until_cancelled_owned(task));
+        first_use
+    }
+
+    pub(crate) async fn close(&self, drain: Duration) {
+        self.intake.cancel();
+        self.work.close();
+        let _ = timeout(drain, self.work.wait()).await;
+        self.life.cancel();
+        self.session_tasks.close();
+        let _ = timeout(CLEANUP_MAX, self.session_tasks.wait()).await;
+        self.cleanup.cancel();
+    }
+}
+
+impl Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("endpoints", &self.options().connection.endpoints)
+            .finish_non_exhaustive()
+    }
+}

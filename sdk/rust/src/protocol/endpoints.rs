@@ -1,0 +1,145 @@
+//! The endpoints, their connections, and the choice of the current one.
+//!
+//! Connections speak HTTP/1.1. With HTTP/2, one hanging connection would stop all requests.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use etcd_client::{Config, Dial};
+use http::{HeaderValue, Uri};
+use http_body_util::Full;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use crate::error::{Error, Result};
+
+pub(super) const SHORT_REQUESTS_MAX: usize = 64;
+/// Firewalls silently drop connections that are idle for long.
+const IDLE_MAX: Duration = Duration::from_secs(50);
+
+pub(super) type Connection = http1::SendRequest<Full<Bytes>>;
+
+pub(super) struct Endpoint {
+    pub(super) url: String,
+    pub(super) host: HeaderValue,
+    pub(super) prefix: String,
+    dial: Dial,
+}
+
+impl Endpoint {
+    fn parse(text: &str, config: &Config) -> Result<Self> {
+        let default = if config.tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        let (scheme, rest) = text.split_once("://").unwrap_or((default, text));
+        let wrong = || Error::Invalid(format!("{text:?} is not like http://HOST:PORT"));
+        let is_socket = matches!(scheme, "unix" | "unixs");
+        let location = if is_socket { "localhost" } else { rest };
+        let uri: Uri = format!("http://{location}").parse().map_err(|_| wrong())?;
+        let host = uri.authority().ok_or_else(wrong)?;
+        let url = match (scheme, host.port()) {
+            _ if is_socket => text.to_owned(),
+            ("https", None) => format!("https://{host}:443"),
+            ("http", None) => format!("http://{host}:80"),
+            _ => format!("{scheme}://{host}"),
+        };
+        Ok(Self {
+            dial: Dial::to(&url, config, &["http/1.1"]).map_err(Error::invalid)?,
+            url,
+            host: host.as_str().parse().map_err(|_| wrong())?,
+            prefix: uri.path().trim_end_matches('/').to_owned(),
+        })
+    }
+}
+
+/// The use of an endpoint until the next failover, which also drops its idle connections.
+pub(super) struct Route {
+    index: usize,
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) left: CancellationToken,
+    /// Why the client left the route before this one.
+    pub(super) last_failure: String,
+    idle: Mutex<Vec<(Connection, Instant)>>,
+}
+
+impl Route {
+    fn new(all: &[Arc<Endpoint>], index: usize, last_failure: String) -> Arc<Self> {
+        Arc::new(Self {
+            index,
+            endpoint: all[index].clone(),
+            left: CancellationToken::new(),
+            last_failure,
+            idle: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn connect(&self) -> io::Result<Connection> {
+        let take_idle = || self.idle.lock().pop();
+        while let Some((mut connection, since)) = take_idle() {
+            if since.elapsed() < IDLE_MAX && connection.ready().await.is_ok() {
+                return Ok(connection);
+            }
+        }
+        let stream = Box::pin(self.endpoint.dial.clone().connect()).await?;
+        let (connection, driver) = http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(io::Error::other)?;
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+
+    pub(super) fn keep(&self, connection: Connection) {
+        let mut idle = self.idle.lock();
+        if idle.len() < SHORT_REQUESTS_MAX {
+            idle.push((connection, Instant::now()));
+        }
+    }
+}
+
+pub(super) struct Endpoints {
+    all: Vec<Arc<Endpoint>>,
+    current: Mutex<Arc<Route>>,
+}
+
+impl Endpoints {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let all: Vec<_> = config
+            .endpoints
+            .iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+            .filter(|text| !text.is_empty())
+            .map(|text| Endpoint::parse(text, config).map(Arc::new))
+            .collect::<Result<_>>()?;
+        if all.is_empty() {
+            return Err(Error::invalid("no endpoints are given"));
+        }
+        let first = Route::new(&all, rand::random_range(0..all.len()), String::new());
+        Ok(Self {
+            all,
+            current: Mutex::new(first),
+        })
+    }
+
+    pub(super) fn current(&self) -> Arc<Route> {
+        self.current.lock().clone()
+    }
+
+    /// Moves to the next endpoint. Returns false if another attempt has done so.
+    pub(super) fn leave(&self, route: &Route, reason: &str) -> bool {
+        let mut current = self.current.lock();
+        if route.left.is_cancelled() {
+            return false;
+        }
+        let failure = format!("{}: {reason}", route.endpoint.url);
+        *current = Route::new(&self.all, (route.index + 1) % self.all.len(), failure);
+        route.left.cancel();
+        true
+    }
+}

@@ -1,0 +1,18 @@
+//! The protocol below the recipes. `sdk/README.md` describes its algorithms.
+
+pub(crate) mod claim;
+pub(crate) mod context;
+pub(crate) mod diagnostics;
+pub(crate) mod encoding;
+mod endpoints;
+mod gates;
+mod keepalive;
+mod lease;
+pub(crate) mod ledger;
+pub(crate) mod options;
+mod reconcile;
+pub(crate) mod request;
+pub(crate) mod session;
+pub(crate) mod stream;
+pub(crate) mod time;
+mod transport;

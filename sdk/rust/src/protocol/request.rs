@@ -1,0 +1,210 @@
+//! Requests, their responses, and the names of resources.
+
+use std::fmt::{self, Display};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::encoding::{escape, millis, random_id};
+use crate::error::{Error, Result};
+
+/// The time for the first attempt of a request. It doubles after each timeout.
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The paths below `/v1` that belong to no namespace.
+const GLOBAL: [&str; 7] = [
+    "ns",
+    "kv",
+    "watch",
+    "cluster",
+    "me",
+    "namespaces",
+    "stream-tickets",
+];
+
+/// A lock, a queue or another named thing in the client's namespace.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Hash)]
+#[serde(from = "String")]
+pub(crate) struct Resource {
+    /// The collection in the REST API, such as `locks`.
+    pub(crate) kind: String,
+    pub(crate) name: String,
+}
+
+impl Resource {
+    pub(crate) fn new(kind: &str, name: &str) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    pub(crate) fn is_election(&self) -> bool {
+        self.kind == "elections"
+    }
+
+    pub(crate) fn validate(&self) -> Result<()> {
+        if self.name.is_empty() {
+            return Err(Error::Invalid(format!("an empty name in {}", self.kind)));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn request(&self, method: Method, suffix: &str) -> Request {
+        Request {
+            validity: self.validate(),
+            ..Request::new(
+                method,
+                format!("{}/{}{suffix}", self.kind, escape(&self.name)),
+            )
+        }
+    }
+}
+
+impl From<String> for Resource {
+    /// Reads a path such as `/v1/ns/shop/locks/stock`.
+    fn from(path: String) -> Self {
+        let mut segments = path.rsplit('/');
+        let name = percent_decode_str(segments.next().unwrap_or_default());
+        Self::new(
+            segments.next().unwrap_or_default(),
+            &name.decode_utf8_lossy(),
+        )
+    }
+}
+
+impl Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind, self.name)
+    }
+}
+
+/// What all attempts of a request share.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// The transport returns this error of an argument.
+    pub(crate) validity: Result<()>,
+    /// How long the member may wait.
+    pub(crate) poll: Duration,
+    pub(crate) attempt_timeout: Duration,
+    /// A burst of other requests must not delay this one.
+    pub(crate) is_urgent: bool,
+}
+
+impl Request {
+    pub(crate) fn new(method: Method, path: impl Into<String>) -> Self {
+        let request = Self {
+            method,
+            path: path.into(),
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+            validity: Ok(()),
+            poll: Duration::ZERO,
+            attempt_timeout: ATTEMPT_TIMEOUT,
+            is_urgent: false,
+        };
+        if request.method == Method::POST {
+            request.header("idempotency-key", &random_id())
+        } else {
+            request
+        }
+    }
+
+    pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+            self.headers.insert(name, value);
+        } else {
+            self.validity = Err(Error::Invalid(format!("the header {name} is invalid")));
+        }
+        self
+    }
+
+    pub(crate) fn if_match(self, number: u64) -> Self {
+        self.header("if-match", &format!("\"{number}\""))
+    }
+
+    pub(crate) fn query(mut self, name: &str, value: &str) -> Self {
+        let separator = if self.path.contains('?') { '&' } else { '?' };
+        self.path += &format!("{separator}{name}={}", escape(value));
+        self
+    }
+
+    pub(crate) fn body(mut self, body: Vec<u8>) -> Self {
+        self.body = body.into();
+        self
+    }
+
+    pub(crate) fn json(self, body: &Value) -> Self {
+        self.header("content-type", "application/json")
+            .body(body.to_string().into())
+    }
+
+    pub(crate) fn polling(mut self, wait: Duration) -> Self {
+        self.poll = wait;
+        self
+    }
+
+    /// Makes a long poll whose wait is in the query.
+    pub(crate) fn waiting(self, wait: Duration) -> Self {
+        self.query("wait", &millis(wait)).polling(wait)
+    }
+
+    /// Puts the path into the namespace, unless it belongs to none.
+    pub(crate) fn absolute_path(&self, namespace: Option<&str>) -> String {
+        let path = self.path.strip_prefix("/v1/").unwrap_or(&self.path);
+        let collection = path.split(['/', '?']).next().unwrap_or_default();
+        match namespace {
+            _ if path.starts_with('/') => path.to_owned(),
+            Some(namespace) if !GLOBAL.contains(&collection) => {
+                format!("/v1/ns/{}/{path}", escape(namespace))
+            }
+            _ => format!("/v1/{path}"),
+        }
+    }
+}
+
+/// A successful response.
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// The status: 2xx or 304.
+    pub status: StatusCode,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body, as the member sent it.
+    pub body: Bytes,
+    /// The uptime at which the successful attempt began.
+    pub(crate) sent_at: Duration,
+    /// An earlier attempt may still reach a member.
+    pub(crate) is_retried: bool,
+}
+
+impl Response {
+    /// Reads the body as JSON.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if it does not fit the type.
+    pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_slice(&self.body).map_err(unexpected)
+    }
+
+    pub(crate) fn field<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+        parse(&self.json::<Value>()?[name])
+    }
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(document: &Value) -> Result<T> {
+    T::deserialize(document).map_err(unexpected)
+}
+
+pub(crate) fn unexpected(error: impl Display) -> Error {
+    Error::Invalid(format!("unexpected response: {error}"))
+}

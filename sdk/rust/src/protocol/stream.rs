@@ -1,0 +1,181 @@
+//! Streams of events: one connection, and a subscription across connections.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::BoxStream;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::endpoints::Route;
+use super::request::Request;
+use super::time::Backoff;
+use super::transport::{Failure, SILENT, Transport};
+use crate::error::Result;
+
+/// Members send a line every ten seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// A stream that resumes after failures. It yields an error and ends if the client closes, or if a
+/// member refuses to begin it. The client reports and retries later refusals.
+pub type Updates<T> = BoxStream<'static, Result<T>>;
+
+/// An item of a stream of the REST API.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Event {
+    /// The type, such as `leader`.
+    #[serde(rename = "event")]
+    pub name: String,
+    /// The cursor, if the event has one.
+    pub id: Option<String>,
+    /// The content.
+    pub data: Value,
+}
+
+impl Event {
+    /// Whether the member ends the stream in order, and expects a new one.
+    pub(super) fn is_farewell(&self) -> bool {
+        matches!(self.name.as_str(), "goaway" | "auth-expired")
+    }
+}
+
+/// The lines of one response.
+pub(super) struct Lines {
+    route: Arc<Route>,
+    body: Incoming,
+    buffer: Vec<u8>,
+    silence_max: Duration,
+}
+
+impl Lines {
+    /// Opens a stream. Calls `on_connect` before a member can see the request.
+    pub(super) async fn open(
+        transport: &Transport,
+        request: Request,
+        silence_max: Duration,
+        on_connect: impl FnOnce(),
+    ) -> Result<Self, Failure> {
+        request.validity.clone()?;
+        let request = request.header("accept", "application/x-ndjson");
+        let route = transport.endpoints.current();
+        let open = Box::pin(async {
+            let mut connection = transport.connect(&route).await?;
+            on_connect();
+            transport.open(&route, &mut connection, &request).await
+        });
+        let response = timeout(silence_max, open)
+            .await
+            .map_err(|_| transport.fail(&route, SILENT))??;
+        Ok(Self {
+            route,
+            body: response.into_body(),
+            buffer: Vec::new(),
+            silence_max,
+        })
+    }
+
+    /// Returns the next line. A heartbeat is an event without a name.
+    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Event, Failure> {
+        loop {
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line = self.buffer.drain(..=end);
+                return match line.as_slice().trim_ascii() {
+                    [] => Ok(Event::default()),
+                    line => serde_json::from_slice(line)
+                        .map_err(|error| transport.fail(&self.route, error)),
+                };
+            }
+            let frame = timeout(self.silence_max, self.body.frame())
+                .await
+                .map_err(|_| transport.fail(&self.route, SILENT))?
+                .ok_or(Failure::Transient(Duration::ZERO))?
+                .map_err(|error| transport.fail(&self.route, error))?;
+            self.buffer
+                .extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+    }
+}
+
+/// A stream across connections.
+pub(super) struct Subscription {
+    request: Request,
+    lines: Option<Lines>,
+    has_begun: bool,
+}
+
+impl Subscription {
+    pub(super) fn new(request: Request) -> Self {
+        Self {
+            request,
+            lines: None,
+            has_begun: false,
+        }
+    }
+
+    /// Returns the next event, after the events named `part` that belong to it.
+    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Vec<Event>> {
+        let mut backoff = Backoff::background();
+        let mut has_new_token = false;
+        loop {
+            let route = self.lines.as_ref().map_or_else(
+                || transport.endpoints.current(),
+                |lines| lines.route.clone(),
+            );
+            match route
+                .left
+                .run_until_cancelled(self.read(transport, &mut backoff))
+                .await
+            {
+                Some(Ok(events)) => return Ok(events),
+                Some(Err(Failure::Final(error)))
+                    if error.is_unauthenticated() && !has_new_token =>
+                {
+                    has_new_token = true
+                }
+                Some(Err(Failure::Final(error))) if !self.has_begun => return Err(error),
+                Some(Err(Failure::Final(error))) => transport
+                    .options
+                    .diagnostics
+                    .report(&self.request.path, &error),
+                Some(Err(Failure::Transient(_))) | None => {}
+            }
+            self.lines = None;
+            backoff.wait().await;
+        }
+    }
+
+    async fn read(
+        &mut self,
+        transport: &Transport,
+        backoff: &mut Backoff,
+    ) -> Result<Vec<Event>, Failure> {
+        let mut lines = match take(&mut self.lines) {
+            Some(lines) => lines,
+            None => Lines::open(transport, self.request.clone(), SILENCE_MAX, || ()).await?,
+        };
+        self.has_begun = true;
+        let mut events = Vec::new();
+        loop {
+            let event = lines.next(transport).await?;
+            match event.name.as_str() {
+                _ if event.is_farewell() => {}
+                "" => backoff.reset(),
+                "part" => events.push(event),
+                _ => {
+                    if let Some(cursor) = &event.id {
+                        self.request = self.request.clone().header("last-event-id", cursor);
+                    }
+                    events.push(event);
+                    self.lines = Some(lines);
+                    return Ok(events);
+                }
+            }
+        }
+    }
+}

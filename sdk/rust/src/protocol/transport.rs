@@ -1,0 +1,292 @@
+//! Sends requests, and retries them at all endpoints until the caller drops the future.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::Bytes;
+use etcd_client::{Credentials, seconds, uptime};
+use futures::future::BoxFuture;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use http::{HeaderValue, Method, StatusCode};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use opentelemetry::trace::{Status, TraceContextExt};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::diagnostics::{State, start_span};
+use super::endpoints::{Connection, Endpoints, Route, SHORT_REQUESTS_MAX};
+use super::options::Options;
+use super::request::{Request, Response, parse, unexpected};
+use super::time::Backoff;
+use crate::error::{Error, Problem, Result};
+
+pub(super) const SILENT: &str = "the endpoint did not respond in time";
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Why an attempt failed.
+pub(super) enum Failure {
+    /// A retry can succeed, after this time.
+    Transient(Duration),
+    Final(Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Final(error)
+    }
+}
+
+pub(crate) struct Transport {
+    pub(crate) options: Options,
+    pub(super) endpoints: Endpoints,
+    short_requests: Semaphore,
+    /// The access token, until a member refuses it. It is empty without credentials.
+    token: Mutex<Option<String>>,
+    /// Has one permit, so that a burst of requests logs in once.
+    login: Semaphore,
+}
+
+impl Transport {
+    pub(super) fn new(options: Options) -> Result<Self> {
+        Ok(Self {
+            endpoints: Endpoints::new(&options.connection)?,
+            options,
+            short_requests: Semaphore::new(SHORT_REQUESTS_MAX),
+            token: Mutex::default(),
+            login: Semaphore::new(1),
+        })
+    }
+
+    pub(crate) fn send(&self, request: Request) -> BoxFuture<'_, Result<Response>> {
+        Box::pin(async move {
+            request.validity.clone()?;
+            let (request, trace) = start_span(request);
+            let result = self.retry(request).await;
+            if let (Some(trace), Err(error)) = (trace, &result) {
+                trace.span().set_status(Status::error(error.to_string()));
+            }
+            result
+        })
+    }
+
+    async fn retry(&self, mut request: Request) -> Result<Response> {
+        let mut backoff = Backoff::up_to(BACKOFF_MAX);
+        let mut has_new_token = false;
+        let mut is_retried = false;
+        loop {
+            match self.attempt(&mut request).await {
+                Ok(response) => {
+                    return Ok(Response {
+                        is_retried,
+                        ..response
+                    });
+                }
+                Err(Failure::Transient(retry_after)) => {
+                    is_retried = true;
+                    tokio::join!(backoff.wait(), sleep(retry_after));
+                }
+                Err(Failure::Final(error)) if error.is_unauthenticated() && !has_new_token => {
+                    has_new_token = true
+                }
+                Err(Failure::Final(error)) => return Err(error),
+            }
+        }
+    }
+
+    async fn attempt(&self, request: &mut Request) -> Result<Response, Failure> {
+        let is_poll = !request.poll.is_zero();
+        let _permit = if is_poll || request.is_urgent {
+            None
+        } else {
+            self.short_requests.acquire().await.ok()
+        };
+        let route = self.endpoints.current();
+        let limit = request.attempt_timeout.saturating_add(request.poll);
+        let result = tokio::select! {
+            result = timeout(limit, self.exchange(&route, request)) => result,
+            () = route.left.cancelled(), if is_poll => Ok(Err(Failure::Transient(Duration::ZERO))),
+        };
+        result.unwrap_or_else(|_elapsed| {
+            request.attempt_timeout = (request.attempt_timeout * 2).min(ATTEMPT_TIMEOUT_MAX);
+            Err(self.fail(&route, SILENT))
+        })
+    }
+
+    async fn exchange(&self, route: &Route, request: &Request) -> Result<Response, Failure> {
+        let sent_at = uptime();
+        let mut connection = self.connect(route).await?;
+        let (head, body) = self
+            .open(route, &mut connection, request)
+            .await?
+            .into_parts();
+        let body = self.read(route, body).await?;
+        route.keep(connection);
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body,
+            sent_at,
+            is_retried: false,
+        })
+    }
+
+    pub(super) async fn connect(&self, route: &Route) -> Result<Connection, Failure> {
+        route.connect().await.map_err(|error| {
+            let failure = self.fail(route, &error);
+            // TLS reports a certificate that does not verify in this way.
+            if error.kind() == ErrorKind::InvalidData {
+                return Error::Invalid(format!("{}: {error}", route.endpoint.url)).into();
+            }
+            failure
+        })
+    }
+
+    /// Sends a request once. Returns only a successful response, whose body is unread.
+    pub(super) async fn open(
+        &self,
+        route: &Route,
+        connection: &mut Connection,
+        request: &Request,
+    ) -> Result<http::Response<Incoming>, Failure> {
+        let known = self.token.lock().clone();
+        let token = match known {
+            Some(token) => token,
+            None => Box::pin(self.renew_token(route)).await?,
+        };
+        let result = self.open_as(&token, route, connection, request).await;
+        if matches!(&result, Err(Failure::Final(error)) if error.is_unauthenticated()) {
+            self.token.lock().take_if(|current| *current == token);
+        }
+        result
+    }
+
+    async fn open_as(
+        &self,
+        token: &str,
+        route: &Route,
+        connection: &mut Connection,
+        request: &Request,
+    ) -> Result<http::Response<Incoming>, Failure> {
+        let path = request.absolute_path(self.options.namespace.as_deref());
+        let mut outgoing = http::Request::builder()
+            .method(&request.method)
+            .uri(route.endpoint.prefix.clone() + &path)
+            .body(Full::new(request.body.clone()))
+            .map_err(Error::invalid)?;
+        let headers = outgoing.headers_mut();
+        headers.clone_from(&request.headers);
+        headers.insert(HOST, route.endpoint.host.clone());
+        if !token.is_empty() {
+            let bearer = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+            headers.insert(AUTHORIZATION, bearer.map_err(Error::invalid)?);
+        }
+        let response = connection
+            .send_request(outgoing)
+            .await
+            .map_err(|error| self.fail(route, error))?;
+        if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
+            self.options.diagnostics.set_state(State::Connected);
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        Err(self.refusal(route, &head, &self.read(route, body).await?))
+    }
+
+    async fn read(&self, route: &Route, body: Incoming) -> Result<Bytes, Failure> {
+        let body = body
+            .collect()
+            .await
+            .map_err(|error| self.fail(route, error))?;
+        Ok(body.to_bytes())
+    }
+
+    fn refusal(&self, route: &Route, head: &http::response::Parts, body: &[u8]) -> Failure {
+        let status = head.status.as_u16();
+        let is_problem = head
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/problem+json"));
+        let document: Value = serde_json::from_slice(body).unwrap_or_default();
+        let Some(code) = document["code"].as_str().filter(|_| is_problem) else {
+            let detail = format!("{:.200}", String::from_utf8_lossy(body));
+            let problem = Problem {
+                status,
+                code: None,
+                detail,
+                document,
+            };
+            return match status {
+                408 | 429 | 500.. => self.fail(route, problem),
+                _ => Error::Problem(problem).into(),
+            };
+        };
+        let detail = document["detail"].as_str().unwrap_or(code).to_owned();
+        let problem = Problem {
+            status,
+            code: Some(code.to_owned()),
+            detail,
+            document: document.clone(),
+        };
+        if document["retryable"] == true {
+            if head.status.is_server_error() {
+                self.fail(route, problem);
+            }
+            return Failure::Transient(seconds(&document["retry_after"]));
+        }
+        self.options.diagnostics.set_state(State::Connected);
+        match code {
+            "lock-held" => Error::LockHeld(parse(&document["holder"]).ok()).into(),
+            _ => Error::Problem(problem).into(),
+        }
+    }
+
+    /// Leaves the endpoint of a failed attempt.
+    pub(super) fn fail(&self, route: &Route, reason: impl ToString) -> Failure {
+        let reason = reason.to_string();
+        if self.endpoints.leave(route, &reason) {
+            tracing::warn!(from = route.endpoint.url, reason, "failover");
+            self.options.diagnostics.set_state(State::Suspended);
+        }
+        Failure::Transient(Duration::ZERO)
+    }
+
+    async fn renew_token(&self, route: &Route) -> Result<String, Failure> {
+        let _permit = self.login.acquire().await;
+        if let Some(token) = self.token.lock().clone() {
+            return Ok(token);
+        }
+        let config = &self.options.connection;
+        let token = match (&config.user, &config.token) {
+            (Some(user), _) => self.log_in(route, user).await?,
+            (None, Some(source)) => source
+                .fetch()
+                .await
+                .map_err(|error| Error::Invalid(format!("no access token: {error}")))?,
+            (None, None) => String::new(),
+        };
+        *self.token.lock() = Some(token.clone());
+        Ok(token)
+    }
+
+    async fn log_in(&self, route: &Route, user: &Credentials) -> Result<String, Failure> {
+        let request = Request::new(Method::POST, "/v3/auth/authenticate")
+            .json(&json!({ "name": user.name, "password": user.password }));
+        let mut connection = self.connect(route).await?;
+        let response = match self.open_as("", route, &mut connection, &request).await {
+            // Clients get their passwords before the cluster requires them.
+            Err(Failure::Final(Error::Problem(problem)))
+                if problem.detail.contains("authentication is not enabled") =>
+            {
+                return Ok(String::new());
+            }
+            response => response?,
+        };
+        let body = self.read(route, response.into_body()).await?;
+        let document: Value = serde_json::from_slice(&body).map_err(unexpected)?;
+        Ok(parse(&document["token"])?)
+    }
+}

@@ -1,0 +1,98 @@
+//! Work queues.
+
+use std::time::Duration;
+
+use etcd_client::BoxError;
+use futures::future::BoxFuture;
+use http::Method;
+
+use crate::client::Quorate;
+use crate::consumer::{Message, Work};
+use crate::error::Result;
+use crate::protocol::encoding::millis;
+use crate::protocol::request::{Request, Resource};
+use crate::worker::Handler;
+
+impl Quorate {
+    /// Returns the queue of this name.
+    pub fn queue(&self, name: &str) -> Queue {
+        Queue {
+            client: self.clone(),
+            resource: Resource::new("queues", name),
+        }
+    }
+}
+
+/// A queue gives each message to one worker at a time, until a worker has handled it.
+#[derive(Clone, Debug)]
+pub struct Queue {
+    client: Quorate,
+    resource: Resource,
+}
+
+impl Queue {
+    /// Adds a message, and returns its id. The client's retries add it once.
+    pub fn send(&self, value: impl Into<Vec<u8>>) -> Enqueue {
+        Enqueue {
+            client: self.client.clone(),
+            request: self
+                .resource
+                .request(Method::POST, "/messages")
+                .body(value.into()),
+        }
+    }
+
+    /// Handles messages in the background. The worker reports and retries each error, so it can
+    /// start in an outage.
+    ///
+    /// After an error or a panic of the handler, the message comes again after 1 second, then 2,
+    /// and up to 5 minutes. If the session is lost, the client drops the handler's future before
+    /// another worker can get the message.
+    pub fn work<F>(&self, handler: impl Fn(Message) -> F + Send + Sync + 'static) -> Work
+    where
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
+    {
+        Work::new(
+            self.client.clone(),
+            self.resource.clone(),
+            Handler::new(handler),
+        )
+    }
+}
+
+/// A call of [`Queue::send`].
+#[derive(Debug)]
+#[must_use = "a call does nothing until you await it"]
+pub struct Enqueue {
+    client: Quorate,
+    request: Request,
+}
+
+impl Enqueue {
+    /// Postpones the first delivery, by 1 second to 7 days.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.request = self.request.query("delay", &millis(delay));
+        self
+    }
+
+    /// Makes all sends with this key count as one, while the members remember it.
+    pub fn idempotency_key(mut self, key: &str) -> Self {
+        self.request = self.request.header("idempotency-key", key);
+        self
+    }
+}
+
+impl IntoFuture for Enqueue {
+    type Output = Result<String>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            self.client
+                .context
+                .call(self.request)
+                .await?
+                .field("message")
+        })
+    }
+}

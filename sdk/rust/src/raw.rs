@@ -1,0 +1,78 @@
+//! Any request and any stream of the REST API.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::Method;
+use serde_json::Value;
+
+use crate::client::Quorate;
+use crate::error::Result;
+use crate::protocol::request::{Request, Response};
+use crate::protocol::stream::{Event, Updates};
+
+impl Quorate {
+    /// Sends any request. A path such as `counters/hits` or `/v1/counters/hits` is in the client's
+    /// namespace. A `POST` takes effect once, also if the client retries it.
+    pub fn request(&self, method: Method, path: &str) -> RawRequest {
+        RawRequest {
+            client: self.clone(),
+            request: Request::new(method, path),
+        }
+    }
+
+    /// Follows any stream. The path is as for [`Self::request`].
+    pub fn events(&self, path: &str) -> Updates<Event> {
+        self.context.follow(Request::new(Method::GET, path), Ok)
+    }
+}
+
+/// A call of [`Quorate::request`].
+#[derive(Debug)]
+#[must_use = "a call does nothing until you await it"]
+pub struct RawRequest {
+    client: Quorate,
+    request: Request,
+}
+
+impl RawRequest {
+    /// Sets a header.
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.request = self.request.header(name, value);
+        self
+    }
+
+    /// Sends these bytes.
+    pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
+        self.request = self.request.body(body.into());
+        self
+    }
+
+    /// Sends this document.
+    pub fn json(mut self, body: &Value) -> Self {
+        self.request = self.request.json(body);
+        self
+    }
+
+    /// Sets the time after which the client first retries at another endpoint. The default is 3
+    /// seconds.
+    pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
+        self.request.attempt_timeout = timeout;
+        self
+    }
+
+    /// Extends the timeouts by the `wait` that the query or the body asks for.
+    pub fn long_poll(mut self, wait: Duration) -> Self {
+        self.request = self.request.polling(wait);
+        self
+    }
+}
+
+impl IntoFuture for RawRequest {
+    type Output = Result<Response>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.client.context.call(self.request).await })
+    }
+}
