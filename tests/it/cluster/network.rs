@@ -10,6 +10,7 @@
 //! The network has its own thread, so that the tests do not delay heartbeats.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -171,10 +172,11 @@ impl Shared {
 /// Returns the inode of the socket that is bound to `port` and connected to `peer`, both on this
 /// machine.
 fn inode(port: u16, peer: u16) -> Option<u64> {
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
+    // The kernel takes long to render all sockets, so the read ends at the match.
+    let table = BufReader::new(fs::File::open("/proc/net/tcp").ok()?);
     let local = format!(":{port:04X}");
     let remote = format!(":{peer:04X}");
-    table.lines().find_map(|line| {
+    table.lines().map_while(Result::ok).find_map(|line| {
         let mut fields = line.split_whitespace();
         let here = fields.nth(1)?;
         let there = fields.next()?;

@@ -55,6 +55,7 @@ const DISASTERS: &[Disaster] = &[
     Disaster::Slip(Slip::FlagOnAll),
     Disaster::Slip(Slip::FlagBesideSuccessor),
     Disaster::Slip(Slip::TwoSuccessors),
+    Disaster::Slip(Slip::FlagOnStaleMember),
     Disaster::Slip(Slip::OtherBump),
     Disaster::Slip(Slip::RestoreTwice),
     Disaster::Slip(Slip::RestoreWithoutList),

@@ -26,7 +26,7 @@ pub struct Context {
 pub struct Resolution {
     /// `None` if the default in the client's code applies.
     pub value: Option<Value>,
-    /// The variant that has this value. A plain boolean has none.
+    /// The variant that has this value. That of a plain boolean is `true` or `false`.
     pub variant: Option<String>,
     /// Why the flag has this value.
     pub reason: Reason,
@@ -80,8 +80,9 @@ pub fn evaluate(
     let json = flag_json(item).ok_or(EvaluationError::NotAFlag)?;
     if json.is_boolean() {
         return Ok(Resolution {
+            // OpenFeature's provider for Python fails without a variant.
+            variant: Some(json.to_string()),
             value: Some(json),
-            variant: None,
             reason: Reason::Static,
             metadata: Map::new(),
         });

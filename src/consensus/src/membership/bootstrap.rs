@@ -178,10 +178,6 @@ pub(crate) async fn call_voters(handle: Handle) {
     let interval = handle.config.heartbeat;
     loop {
         sleep(interval).await;
-        #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("spare that stays silent") {
-            continue;
-        }
         if handle.has_vote() || handle.leader_lease.last_heartbeat.is_within(2 * interval) {
             continue;
         }
@@ -285,6 +281,12 @@ impl Peer for Waiting {
 
     /// Notes the call: only members of a cluster send one.
     fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("empty member that ignores a spare")
+            && !matches!(call, PeerCall::Heartbeat(_) | PeerCall::PreVote(_))
+        {
+            return Absent.call(call, timeout);
+        }
         self.calls.record(call.header().copied());
         Absent.call(call, timeout)
     }

@@ -77,6 +77,7 @@ pub fn yield_to_rivals<'a>(
             PROBE_TIMEOUT
         };
         let throttle = LogThrottle::default();
+        let mut successor = None;
         loop {
             // A sole voter needs nobody to serve. It shows itself before it looks, so of two that
             // start together at least one sees the other. The jitter then separates them.
@@ -84,16 +85,28 @@ pub fn yield_to_rivals<'a>(
                 serve(Arc::new(Starting(own.clone())));
             }
             let mut has_waited = false;
-            while let Some(name) =
-                rival_of(&own, last, responses_of(&peers, timeout).await, dialer).await?
-            {
+            loop {
+                let mut responses = responses_of(&peers, timeout).await;
+                #[cfg(feature = "seeded-bugs")]
+                if model::seeded_bug("silent successor that is forgotten") {
+                    successor = None;
+                }
+                // A silent successor may only be restarting. It counts until this member restarts.
+                responses.extend(successor.take());
+                successor = responses
+                    .iter()
+                    .find(|reply| successions(reply).any(|past| past.cluster == identity.cluster))
+                    .cloned();
+                let Some(name) = rival_of(&own, last, responses, dialer).await? else {
+                    break;
+                };
                 serve(Arc::new(Absent));
                 if has_waited && throttle.is_due() {
                     tracing::warn!(
                         "{name} serves another history of this cluster's data, which lacks entries \
                          of this member. This member waits. To give them up and join {name}, move \
                          the data directory away and start again. To keep them, stop the cluster \
-                         of {name}"
+                         of {name}, and restart this member"
                     );
                 }
                 has_waited = true;

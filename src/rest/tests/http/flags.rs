@@ -75,7 +75,7 @@ async fn a_bulk_evaluation_has_booleans_and_failed_flags() {
     let dark = client.post(&format!("{flags}/dark"), "").await.expect(200);
     assert_eq!(
         dark,
-        json!({"key": "dark", "value": false, "reason": "STATIC"})
+        json!({"key": "dark", "value": false, "variant": "false", "reason": "STATIC"})
     );
     let failing = client
         .post(&format!("{flags}/failing"), "")

@@ -28,6 +28,8 @@ pub(super) enum Slip {
     FlagBesideSuccessor,
     /// Two members continue alone, each while the other is stopped or paused.
     TwoSuccessors,
+    /// A member with an old log gets the flag. The others return and wait, and then it pauses.
+    FlagOnStaleMember,
     /// One member is restored with another `--bump-revision`.
     OtherBump,
     /// A restore is repeated, but not on one member.
@@ -75,6 +77,16 @@ pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &
                 sleep(Duration::from_secs(8)).await;
             }
         }
+        Slip::FlagOnStaleMember => {
+            nodes[1..].iter().for_each(|node| cluster.start(*node));
+            tokens.take(cluster, second).await;
+            kill_all(cluster);
+            force(cluster, first).await;
+            tokens.take(cluster, first).await;
+            start_all(rng, cluster).await;
+            sleep(Duration::from_secs(5)).await;
+            cluster.pause(first, Duration::from_secs(12));
+        }
         Slip::OtherBump => {
             for node in &nodes {
                 let revision = (*node != first).then_some(Revision::new(2_000_000_000));
@@ -89,7 +101,10 @@ pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &
             sleep(Duration::from_millis(rng.between(0, 500))).await;
             cluster.kill(second, ExitCause::PowerCut(SurvivingWrites::Nothing));
             cluster.start(second);
-            tokens.take(cluster, first).await;
+            // More revisions than the expiry of the backup's leases adds after the next restore.
+            for _ in 0..20 {
+                tokens.take(cluster, first).await;
+            }
             kill_all(cluster);
             for node in &nodes[1..] {
                 cluster.restore(*node, &backup, &all, None);
