@@ -107,8 +107,12 @@ pack_clients() {
     npm pack --silent --pack-destination dist "$work/sdk/typescript" >/dev/null
     mvn --quiet --file "$work/sdk/java" --activate-profiles release -Dmaven.test.skip \
         -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" clean package
-    cp "$work/sdk/java/target/quorate-client-$version"*.jar dist
-    cp "$work/sdk/java/pom.xml" "dist/quorate-client-$version.pom"
+    cp "$work/sdk/java/pom.xml" "dist/quorate-parent-$version.pom"
+    local module
+    for module in client shedlock spring-boot-starter testing; do
+        cp "$work/sdk/java/$module/target/quorate-$module-$version"*.jar dist
+        cp "$work/sdk/java/$module/pom.xml" "dist/quorate-$module-$version.pom"
+    done
 }
 
 # Writes the list of the crates in the program. The list for x86-64 also contains all crates for

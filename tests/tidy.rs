@@ -471,8 +471,8 @@ fn client_packages_have_the_version_of_the_server() {
             format!("\n  <version>{version}</version>\n"),
         ),
         (
-            "sdk/java/shedlock/pom.xml",
-            format!("\n  <version>{version}</version>\n"),
+            "examples/java/pom.xml",
+            format!("\n      <version>{version}</version>\n"),
         ),
     ] {
         let text =

@@ -1,13 +1,11 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
-         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-
   <groupId>quorate</groupId>
-  <artifactId>quorate-client</artifactId>
+  <artifactId>quorate-parent</artifactId>
   <version>0.1.0</version>
-  <name>Quorate client</name>
-  <description>Locks, elections, configurations, queues and schedules of a Quorate cluster</description>
+  <packaging>pom</packaging>
+  <name>Quorate for Java</name>
   <licenses>
     <license>
       <name>Apache-2.0</name>
@@ -15,24 +13,22 @@
     </license>
   </licenses>
 
+  <modules>
+    <module>client</module>
+    <module>shedlock</module>
+    <module>spring-boot-starter</module>
+    <module>testing</module>
+  </modules>
+
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <junit.version>6.1.3</junit.version>
+    <opentelemetry.version>1.55.0</opentelemetry.version>
+    <shedlock.version>7.7.0</shedlock.version>
+    <slf4j.version>2.0.17</slf4j.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
-
-  <dependencies>
-    <dependency>
-      <groupId>com.google.code.gson</groupId>
-      <artifactId>gson</artifactId>
-      <version>2.13.2</version>
-    </dependency>
-    <dependency>
-      <groupId>org.junit.jupiter</groupId>
-      <artifactId>junit-jupiter</artifactId>
-      <version>6.1.3</version>
-      <scope>test</scope>
-    </dependency>
-  </dependencies>
 
   <build>
     <plugins>
@@ -40,8 +36,10 @@
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.14.1</version>
         <configuration>
+          <parameters>true</parameters>
           <compilerArgs>
-            <arg>-Xdoclint:all,-missing</arg>
+            <!-- Dependencies name annotations that are not on the class path. -->
+            <arg>-Xlint:all,-classfile</arg>
           </compilerArgs>
         </configuration>
       </plugin>
@@ -58,27 +56,53 @@
         <version>3.3.1</version>
         <executions>
           <execution>
-            <goals><goal>jar-no-fork</goal></goals>
+            <goals>
+              <goal>jar-no-fork</goal>
+            </goals>
           </execution>
         </executions>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
+        <version>3.12.0</version>
+        <configuration>
+          <doclint>all,-missing</doclint>
+          <excludePackageNames>quorate.internal</excludePackageNames>
+          <detectOfflineLinks>false</detectOfflineLinks>
+        </configuration>
       </plugin>
     </plugins>
   </build>
 
   <profiles>
     <profile>
+      <!-- For maintainers: the tests need the program quorate. -->
+      <id>check</id>
+      <modules>
+        <module>tests</module>
+        <module>../../examples/java</module>
+      </modules>
+      <properties>
+        <maven.compiler.failOnWarning>true</maven.compiler.failOnWarning>
+      </properties>
+    </profile>
+    <profile>
+      <id>bench</id>
+      <modules>
+        <module>../../bench/sdk/java</module>
+      </modules>
+    </profile>
+    <profile>
       <id>release</id>
       <build>
         <plugins>
           <plugin>
             <artifactId>maven-javadoc-plugin</artifactId>
-            <version>3.12.0</version>
-            <configuration>
-              <doclint>all,-missing</doclint>
-            </configuration>
             <executions>
               <execution>
-                <goals><goal>jar</goal></goals>
+                <goals>
+                  <goal>jar</goal>
+                </goals>
               </execution>
             </executions>
           </plugin>

@@ -1,74 +1,94 @@
 package quorate.shedlock;
 
-import com.google.gson.JsonObject;
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.net.URLEncoder;
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.*;
-import net.javacrumbs.shedlock.core.*;
+import java.util.Map;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.Utils;
-import quorate.*;
+import quorate.LockHeldException;
+import quorate.ProblemException;
+import quorate.Quorate;
 
 /**
- * ShedLock's locks in a Quorate cluster. Each has a session of its own without keepalives, which lives for {@code lockAtMostFor}: that is
- * what ShedLock promises. The cluster rounds durations up to whole seconds, and to the least TTL of a session.
+ * ShedLock's locks, in the namespace of a client.
+ *
+ * <p>ShedLock promises that a lock outlives its process until {@code lockAtMostFor}. So each lock
+ * has a session of its own, without keepalives. The cluster rounds durations up to whole seconds,
+ * and to its shortest TTL.
+ *
+ * <pre>{@code
+ * LockProvider locks = new QuorateLockProvider(quorate);
+ * }</pre>
  */
 public final class QuorateLockProvider implements ExtensibleLockProvider {
-    private final Quorate client;
-    private final String base;
+  private final Quorate client;
 
-    /** Takes locks of the namespace {@code default}, or of that of the client's access token. */
-    public QuorateLockProvider(Quorate client) { this(client, null); }
+  /** Creates a provider. Its calls throw the exceptions of the client. */
+  public QuorateLockProvider(Quorate client) {
+    this.client = client;
+  }
 
-    /** Takes locks of a namespace. */
-    public QuorateLockProvider(Quorate client, String namespace) {
-        this.client = client;
-        base = namespace == null ? "/v1" : "/v1/ns/" + encode(namespace);
+  @Override
+  public Optional<SimpleLock> lock(LockConfiguration job) {
+    String claims =
+        "locks/" + URLEncoder.encode(job.getName(), UTF_8).replace("+", "%20") + "/claims";
+    var body = Map.of("ttl", ttl(job.getLockAtMostFor()), "name", Utils.getHostname());
+    try {
+      return Optional.of(
+          new Lock(job, "sessions/" + client.request("POST", claims, body).json().get("session")));
+    } catch (LockHeldException e) {
+      return Optional.empty();
+    }
+  }
+
+  private static String ttl(Duration duration) {
+    return Math.max(duration.toMillis(), 1) + "ms";
+  }
+
+  private final class Lock extends AbstractSimpleLock {
+    private final String sessionPath;
+
+    Lock(LockConfiguration job, String sessionPath) {
+      super(job);
+      this.sessionPath = sessionPath;
     }
 
-    @Override public Optional<SimpleLock> lock(LockConfiguration job) {
-        String claims = base + "/locks/" + encode(job.getName()) + "/claims";
-        try {
-            var request = Map.of("ttl", seconds(job.getLockAtMostFor()), "name", Utils.getHostname());
-            JsonObject claim = client.request("POST", claims, request).body().getAsJsonObject();
-            return Optional.of(new Lock(job, claims, claim.get("session").getAsString()));
-        } catch (LockHeld e) {
-            return Optional.empty();
-        }
+    @Override
+    protected void doUnlock() {
+      Duration rest =
+          Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
+      if (rest.toMillis() > 0) {
+        keepFor(rest);
+      } else {
+        client.request("DELETE", sessionPath, null);
+      }
     }
 
-    private static String encode(String name) { return URLEncoder.encode(name, StandardCharsets.UTF_8).replace("+", "%20"); }
-
-    private static double seconds(Duration duration) { return Math.max(duration.toMillis(), 1) / 1e3; }
-
-    private final class Lock extends AbstractSimpleLock {
-        private final String claims, session;
-
-        Lock(LockConfiguration job, String claims, String session) {
-            super(job);
-            this.claims = claims;
-            this.session = session;
-        }
-
-        @Override protected void doUnlock() {
-            Duration rest = Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
-            if (rest.toMillis() > 0) keepFor(rest);
-            else client.request("DELETE", claims + "/" + session, null);
-        }
-
-        @Override protected Optional<SimpleLock> doExtend(LockConfiguration job) {
-            return keepFor(job.getLockAtMostFor()) ? Optional.of(new Lock(job, claims, session)) : Optional.empty();
-        }
-
-        /** Lets the lock end so long after now. False: it has ended already. */
-        private boolean keepFor(Duration duration) {
-            try {
-                client.request("POST", base + "/sessions/" + session + "/keepalive", Map.of("ttl", seconds(duration)));
-                return true;
-            } catch (Problem e) {
-                if (!e.code().equals("session-not-found")) throw e;
-                return false;
-            }
-        }
+    @Override
+    protected Optional<SimpleLock> doExtend(LockConfiguration job) {
+      return keepFor(job.getLockAtMostFor())
+          ? Optional.of(new Lock(job, sessionPath))
+          : Optional.empty();
     }
+
+    /** Lets the lock end so long from now. Returns false if it has ended already. */
+    private boolean keepFor(Duration duration) {
+      try {
+        client.request("POST", sessionPath + "/keepalive", Map.of("ttl", ttl(duration)));
+        return true;
+      } catch (ProblemException e) {
+        if (!e.code().equals("session-not-found")) {
+          throw e;
+        }
+        return false;
+      }
+    }
+  }
 }

@@ -1,0 +1,16 @@
+package shop;
+
+import java.util.Map;
+import java.util.TreeMap;
+import tools.jackson.databind.json.JsonMapper;
+
+/** Prints what the shop does, as lines of JSON. */
+final class Events {
+  private Events() {}
+
+  static void print(String event, Map<String, ?> fields) {
+    Map<String, Object> line = new TreeMap<>(fields);
+    line.put("event", event);
+    System.out.print(JsonMapper.shared().writeValueAsString(line) + "\n");
+  }
+}

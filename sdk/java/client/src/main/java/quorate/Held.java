@@ -1,0 +1,31 @@
+package quorate;
+
+import java.util.function.Consumer;
+
+/** A lock, permit or leadership that this client holds. Any thread can release it. */
+public interface Held extends Ownership, AutoCloseable {
+  /**
+   * Calls a listener with the reason when another client asks for a release, or has asked already.
+   */
+  void onReleaseRequest(Consumer<String> listener);
+
+  /**
+   * Returns a value for the header {@code If-Lock}, with which Quorate refuses a write after a
+   * loss.
+   *
+   * @throws UnsupportedOperationException for a semaphore, a read-write lock, or a name that is not
+   *     printable ASCII
+   * @see WriteOptions#withFence
+   */
+  String fence();
+
+  /**
+   * Releases this. It waits for a member for a second at most, and then continues in the
+   * background. A second call does nothing.
+   *
+   * @throws LockLostException if this was lost before, so the work may have overlapped with another
+   *     holder's
+   */
+  @Override
+  void close();
+}

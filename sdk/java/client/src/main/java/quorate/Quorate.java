@@ -1,0 +1,331 @@
+package quorate;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.Collection;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
+import quorate.internal.DefaultBuilder;
+
+/**
+ * A client of a Quorate cluster. All threads of a program can share one. Its own threads do not
+ * keep the JVM alive.
+ *
+ * <pre>{@code
+ * try (Quorate quorate = Quorate.builder().build();
+ *     Held held = quorate.lock("nightly")) {
+ *   payInvoices(held.token());
+ * }
+ * }</pre>
+ *
+ * <p>A call retries at all endpoints until its deadline: the client's {@linkplain Builder#timeout
+ * timeout}, or one second after the call's own maximum wait (3 s at least). A call that waits
+ * without a limit also waits through an outage.
+ *
+ * <p>Each call that needs the cluster can throw:
+ *
+ * <ul>
+ *   <li>{@link UnavailableException}: no member responded before the deadline. Try again later.
+ *   <li>{@link ProblemException}: a member refused the request. Its code says why.
+ *   <li>{@link ClosedException}: the client is closed.
+ *   <li>{@link IllegalArgumentException}: a name is empty, a number is out of range, or a member's
+ *       certificate does not verify.
+ *   <li>{@link java.util.concurrent.CancellationException}: the thread was interrupted, and stays
+ *       so. The client withdraws what the call waited for.
+ * </ul>
+ */
+public interface Quorate extends AutoCloseable {
+  /** How long {@link #close()} and {@link Worker#close()} wait for running work. */
+  Duration DEFAULT_DRAIN = Duration.ofSeconds(30);
+
+  /** Returns a builder whose defaults come from the environment. */
+  static Builder builder() {
+    return new DefaultBuilder();
+  }
+
+  /** Takes a lock, and waits without a limit. See {@link #lock(String, LockOptions)}. */
+  default Held lock(String name) {
+    return lock(name, LockOptions.DEFAULT);
+  }
+
+  /**
+   * Takes a lock. See {@link #lock(String, LockOptions)}.
+   *
+   * @throws LockHeldException if the lock was not free within {@code maxWait}
+   */
+  default Held lock(String name, Duration maxWait) {
+    return lock(name, LockOptions.DEFAULT.withMaxWait(maxWait));
+  }
+
+  /**
+   * Takes a lock. Threads of one client exclude each other, too.
+   *
+   * <pre>{@code
+   * var options = LockOptions.DEFAULT.withHoldAtMost(Duration.ofMinutes(10));
+   * try (Held held = quorate.lock("nightly", options)) {
+   *   payInvoices(held.token());
+   * }
+   * }</pre>
+   *
+   * @throws LockHeldException if the lock was not free within the maximum wait
+   * @throws IllegalStateException if this thread would wait for a lock that it has taken itself
+   */
+  Held lock(String name, LockOptions options);
+
+  /** Takes a lock if it is free now. Otherwise the result is empty. */
+  default Optional<Held> tryLock(String name) {
+    try {
+      return Optional.of(lock(name, Duration.ZERO));
+    } catch (LockHeldException e) {
+      return Optional.empty();
+    }
+  }
+
+  /**
+   * Takes several locks, and waits without a limit. See {@link #locks(Collection, LockOptions)}.
+   */
+  default Held locks(Collection<String> names) {
+    return locks(names, LockOptions.DEFAULT);
+  }
+
+  /**
+   * Takes several locks at once, under one token. Overlapping sets cannot deadlock.
+   *
+   * @param names 1 to 64 locks, in any order
+   * @throws LockHeldException if the locks were not free within the maximum wait
+   * @throws IllegalStateException if this thread would wait for a lock that it has taken itself
+   */
+  Held locks(Collection<String> names, LockOptions options);
+
+  /** Returns a handle for a read-write lock. */
+  ReadWriteLock rwLock(String name);
+
+  /**
+   * Returns a handle for a semaphore. Its first use sets the number of permits to {@code limit}.
+   */
+  Semaphore semaphore(String name, int limit);
+
+  /** Returns a handle for an election. */
+  Election election(String name);
+
+  /** Returns a handle for a barrier. */
+  Barrier barrier(String name);
+
+  /** Returns a handle for a double barrier. All parties must name the same number. */
+  DoubleBarrier doubleBarrier(String name, int parties);
+
+  /** Returns a handle for a cyclic barrier. All parties must name the same number, up to 4,000. */
+  CyclicBarrier cyclicBarrier(String name, int parties);
+
+  /** Returns a handle for a latch. Its first use creates the latch with a count of 1 to 65,536. */
+  Latch latch(String name, int count);
+
+  /** Returns a handle for a counter. */
+  Counter counter(String name);
+
+  /** Returns a handle for a group. */
+  Group group(String name);
+
+  /** Returns a handle for a queue. */
+  Queue queue(String name);
+
+  /**
+   * Runs a job on a schedule in UTC. See {@link #every(String, String, Handler, ZoneId,
+   * WorkOptions)}.
+   */
+  default Worker every(String name, String cron, Handler<Message> handler) {
+    return every(name, cron, handler, ZoneId.of("UTC"), WorkOptions.DEFAULT);
+  }
+
+  /**
+   * Runs a job on a schedule, once for all clients that use this name. In an outage, the call
+   * returns, and the worker keeps trying.
+   *
+   * <pre>{@code
+   * quorate.every("invoices", "0 3 * * *", tick -> sendInvoices());
+   * }</pre>
+   *
+   * @param cron the five fields of crontab, six with seconds first, or a name such as
+   *     {@code @daily}
+   * @param handler gets a message whose text is the time at which the job was due
+   * @param options a tick gets 3 attempts unless they name another number
+   * @throws ProblemException if the expression or the zone is invalid
+   */
+  Worker every(
+      String name, String cron, Handler<Message> handler, ZoneId zone, WorkOptions options);
+
+  /** Follows a configuration. See {@link #config(String, Class, Handler, ConfigOptions)}. */
+  default <T extends Record> Settings<T> config(String name, Class<T> model) {
+    return config(name, model, values -> {}, ConfigOptions.DEFAULT);
+  }
+
+  /**
+   * Reads a configuration into a record, and follows its releases.
+   *
+   * <pre>{@code
+   * record Shop(int poolSize, Optional<String> banner) {}
+   *
+   * quorate.config("shop/prod", Shop.class, s -> pool.resize(s.poolSize()), ConfigOptions.DEFAULT);
+   * }</pre>
+   *
+   * <p>A component gets the item with the same letters and digits, ignoring case: {@code pool.size}
+   * is {@code poolSize}. Its type can be {@code String}, {@code boolean}, {@code int}, {@code
+   * long}, {@code double}, their wrappers, {@code Duration} (ISO 8601), an enum, a record, {@code
+   * Object}, or a {@code List}, {@code Map} or {@code Optional} of these. Only an {@code Optional}
+   * may be missing.
+   *
+   * @param name the application and the environment, such as {@code shop/prod}
+   * @param apply gets each release, the first before this call returns. If it throws, the previous
+   *     values stay, and the client reports the failure to the rollout
+   * @throws ConfigException if the model or {@code apply} refuses the first release, and no cache
+   *     helps
+   * @throws ProblemException with the code {@code config-not-found} before the first release
+   */
+  <T extends Record> Settings<T> config(
+      String name, Class<T> model, Handler<T> apply, ConfigOptions options);
+
+  /**
+   * Follows a configuration without a model. The map has items as {@link Response#json()} does. See
+   * {@link #config(String, Class, Handler, ConfigOptions)}.
+   */
+  Settings<Map<String, Object>> config(
+      String name, Handler<Map<String, Object>> apply, ConfigOptions options);
+
+  /**
+   * Publishes a release to all clients at once. See {@link #publish(String, Map, String, Rollout)}.
+   */
+  default long publish(String name, Map<String, ?> changes) {
+    return publish(name, changes, "", null);
+  }
+
+  /**
+   * Publishes the live release of a configuration with some changes.
+   *
+   * <pre>{@code
+   * var rollout = Rollout.of(Rollout.Step.ofPercent(10), Rollout.Step.ofPercent(100));
+   * quorate.publish("shop/prod", Map.of("pool.size", 50), "larger pool", rollout);
+   * }</pre>
+   *
+   * @param changes new values by item. A null value deletes the item
+   * @param message a description for people
+   * @param rollout the steps, or null for all clients at once
+   * @return the version of the new release
+   * @throws ProblemException with a code such as {@code schema-violation} or {@code rollout-active}
+   */
+  long publish(String name, Map<String, ?> changes, String message, Rollout rollout);
+
+  /** Returns a handle for the keys of the store. */
+  KeyValueStore kv();
+
+  /** Sends a request without further headers. See {@link #request(String, String, Object, Map)}. */
+  default Response request(String method, String path, Object body) {
+    return request(method, path, body, Map.of());
+  }
+
+  /**
+   * Sends any request of the REST API. All attempts of a POST have one idempotency key. To wait for
+   * a change, use {@link #events}: the client takes a long poll for a member that hangs.
+   *
+   * <pre>{@code
+   * Object waiting = quorate.request("GET", "locks/nightly", null).json().get("waiting");
+   * }</pre>
+   *
+   * @param path percent-encoded. Both {@code locks/a} and {@code /v1/locks/a} are in the client's
+   *     namespace
+   * @param body bytes, a string for UTF-8, another object for JSON, or null
+   */
+  Response request(String method, String path, Object body, Map<String, String> headers);
+
+  /**
+   * Follows any event stream of the REST API.
+   *
+   * @param path as for {@link #request(String, String, Object, Map)}, such as {@code
+   *     locks/a/events}
+   */
+  Subscription<Event> events(String path);
+
+  /**
+   * Shuts the client down. First it stops workers, campaigns and subscriptions, and fails waiting
+   * calls. Then it waits for running handlers, and for locks that other threads hold. They can
+   * still use the client. At last it signals the loss of what is left, and ends its sessions.
+   *
+   * @param drain the longest wait for running work
+   * @throws IllegalStateException if a handler of this client calls it, since it would wait for
+   *     itself
+   */
+  void close(Duration drain);
+
+  /** Calls {@link #close(Duration)} with {@link #DEFAULT_DRAIN}. */
+  @Override
+  default void close() {
+    close(DEFAULT_DRAIN);
+  }
+
+  /** The options of a client. Each has a default. */
+  interface Builder {
+    /**
+     * Sets the members: URLs or {@code host:port}, also separated by commas. A path is a prefix of
+     * all requests. Default: the variable {@code QUORATE}, else {@code http://127.0.0.1:2379}.
+     */
+    Builder endpoints(String... endpoints);
+
+    /**
+     * Sets the namespace. Default: {@code QUORATE_NAMESPACE}, else that of the access token, else
+     * {@code default}.
+     */
+    Builder namespace(String namespace);
+
+    /**
+     * Sets the source of access tokens. The client asks it again after a 401. Default: {@code
+     * QUORATE_TOKEN}.
+     */
+    Builder token(Supplier<String> token);
+
+    /** Logs in as a user of the cluster, in place of an access token. */
+    Builder password(String user, String password);
+
+    /**
+     * Trusts only the CAs of a PEM file. Default: {@code QUORATE_CA_FILE}, else the JVM's trust
+     * store.
+     */
+    Builder caFile(Path file);
+
+    /** Sets the TLS context, such as for mTLS. It takes precedence over a CA file. */
+    Builder sslContext(SSLContext context);
+
+    /** Names this client as a holder and in rollouts. Default: the host name. */
+    Builder name(String name);
+
+    /** Sets how long claims outlive a client whose machine or network fails. Default: 10 s. */
+    Builder ttl(Duration ttl);
+
+    /**
+     * Sets how long claims outlive a client whose process dies, up to the TTL. Default: 5 s. With
+     * zero, the next holder can begin up to a second before this client notices its loss.
+     */
+    Builder disconnectGrace(Duration grace);
+
+    /** Sets the deadline of calls that have no maximum wait. Default: 30 s. */
+    Builder timeout(Duration timeout);
+
+    /**
+     * Sets a listener for changes of the connection. It gets them in order, in a thread of the
+     * client.
+     */
+    Builder onState(Consumer<ConnectionState> listener);
+
+    /** Sets a listener for errors of background work. The client also logs them, and retries. */
+    Builder onError(Consumer<Throwable> listener);
+
+    /**
+     * Creates the client, which connects on first use.
+     *
+     * @throws IllegalArgumentException if an endpoint or the CA file is invalid
+     */
+    Quorate build();
+  }
+}

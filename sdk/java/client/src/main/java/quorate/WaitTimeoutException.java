@@ -1,0 +1,11 @@
+package quorate;
+
+/** A barrier or a latch did not open within the maximum wait. */
+public class WaitTimeoutException extends QuorateException {
+  private static final long serialVersionUID = 1;
+
+  /** Creates the exception. */
+  public WaitTimeoutException(String message) {
+    super(message, null);
+  }
+}

@@ -1,0 +1,20 @@
+package quorate;
+
+import java.time.Duration;
+
+/** Background work on a queue, a schedule or an election. It retries after each error. */
+public interface Worker extends AutoCloseable {
+  /**
+   * Takes no new work, and waits for running handlers. If one of them calls this, it does not wait.
+   *
+   * @param drain after this time, the client interrupts the handlers and returns their work
+   * @return whether the worker had ended by then
+   */
+  boolean stop(Duration drain);
+
+  /** Calls {@link #stop} with {@link Quorate#DEFAULT_DRAIN}. */
+  @Override
+  default void close() {
+    stop(Quorate.DEFAULT_DRAIN);
+  }
+}

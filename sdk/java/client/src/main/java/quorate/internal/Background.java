@@ -1,0 +1,131 @@
+package quorate.internal;
+
+import java.time.Duration;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import quorate.ClosedException;
+import quorate.ConnectionState;
+
+/** The threads of a client, and its reports to the program. Idle threads end by themselves. */
+final class Background implements Executor {
+  /** The resolution of timeouts and aborts. */
+  private static final long TICK_MS = 50;
+
+  private static final long BACKOFF_MAX_MS = 5000;
+  private static final long IDLE_SECONDS = 10;
+  private static final Logger LOG = LoggerFactory.getLogger(Background.class);
+
+  private final AtomicInteger threadCount = new AtomicInteger();
+  private final Executor threads = Executors.newCachedThreadPool(this::newThread);
+  private final Executor stateThread =
+      new ThreadPoolExecutor(
+          0, 1, IDLE_SECONDS, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), this::newThread);
+  private final ScheduledThreadPoolExecutor timer =
+      new ScheduledThreadPoolExecutor(1, this::newThread);
+  private final Consumer<ConnectionState> onState;
+  private final Consumer<Throwable> onError;
+  private ConnectionState state;
+
+  Background(Consumer<ConnectionState> onState, Consumer<Throwable> onError) {
+    this.onState = onState;
+    this.onError = onError;
+    timer.setRemoveOnCancelPolicy(true);
+    timer.setKeepAliveTime(IDLE_SECONDS, TimeUnit.SECONDS);
+    timer.allowCoreThreadTimeOut(true);
+  }
+
+  @Override
+  public void execute(Runnable task) {
+    threads.execute(() -> runLogged(task));
+  }
+
+  /** Runs a task in another thread. The future completes when the task has ended in any way. */
+  CompletableFuture<Void> start(Runnable task) {
+    return CompletableFuture.runAsync(() -> runLogged(task), threads);
+  }
+
+  /** Runs a task after a delay, unless {@code done} completes first. */
+  void after(Duration delay, CompletableFuture<?> done, Runnable task) {
+    Future<?> timeout =
+        timer.schedule(() -> execute(task), delay.toMillis(), TimeUnit.MILLISECONDS);
+    done.thenRun(() -> timeout.cancel(false));
+  }
+
+  /** Runs a task at each tick, until a signal. The task must not block. */
+  void eachTick(Signal stop, Runnable task) {
+    Future<?> ticks =
+        timer.scheduleWithFixedDelay(
+            () -> runLogged(task), TICK_MS, TICK_MS, TimeUnit.MILLISECONDS);
+    stop.listen(() -> ticks.cancel(false));
+  }
+
+  /** Repeats a step in this thread until a signal. It reports each error, and backs off. */
+  void repeat(Signal stop, Consumer<Throwable> reporter, Runnable step) {
+    while (!stop.isFired()) {
+      retry(stop, reporter, step);
+    }
+  }
+
+  /** Repeats a step in this thread until its first success, or until a signal. */
+  void retry(Signal stop, Consumer<Throwable> reporter, Runnable step) {
+    Backoff backoff = new Backoff(BACKOFF_MAX_MS);
+    for (long delayMs = 0; !stop.isFired(); delayMs = backoff.nextMs()) {
+      // The program's code may have left an interrupt behind.
+      Thread.interrupted();
+      try {
+        Call.until(stop).sleep(delayMs);
+        step.run();
+        return;
+      } catch (RuntimeException | Error e) {
+        if (!(e instanceof ClosedException && stop.isFired())) {
+          reporter.accept(e);
+        }
+      }
+    }
+  }
+
+  /** Returns a function that logs errors of an activity, and tells the client's listener. */
+  Consumer<Throwable> reporter(String activity) {
+    return reporter(activity, null);
+  }
+
+  /** Returns a function that logs errors, and tells a listener. Null is the client's listener. */
+  Consumer<Throwable> reporter(String activity, Consumer<Throwable> listener) {
+    return error -> {
+      LOG.warn("{} failed", activity, error);
+      execute(() -> Objects.requireNonNullElse(listener, onError).accept(error));
+    };
+  }
+
+  synchronized void setState(ConnectionState next) {
+    if (state != next) {
+      state = next;
+      stateThread.execute(() -> runLogged(() -> onState.accept(next)));
+    }
+  }
+
+  private static void runLogged(Runnable task) {
+    try {
+      task.run();
+    } catch (RuntimeException | Error e) {
+      LOG.warn("A listener or a background task failed", e);
+    }
+  }
+
+  private Thread newThread(Runnable task) {
+    Thread thread = new Thread(task, "quorate-" + threadCount.incrementAndGet());
+    thread.setDaemon(true);
+    return thread;
+  }
+}

@@ -1,0 +1,95 @@
+package quorate.internal;
+
+import java.time.Duration;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import quorate.ClosedException;
+
+/**
+ * The limits of one operation, which all its requests and waits share.
+ *
+ * @param waitEnd when it stops waiting for other clients
+ * @param deadline when it stops waiting for a member
+ * @param stop ends it with a {@code ClosedException}
+ */
+record Call(long waitEnd, long deadline, Signal stop) {
+  /** The shortest deadline that survives an election of the cluster. */
+  static final long BRIEF_MS = 3000;
+
+  /** How long a caller waits for a release before that continues in the background. */
+  static final long RELEASE_MS = 1000;
+
+  private static final long RESPONSE_MS = 1000;
+
+  static Call within(long timeoutMs, Signal stop) {
+    long deadline = Clock.now() + timeoutMs;
+    return new Call(deadline, deadline, stop);
+  }
+
+  static Call until(Signal stop) {
+    return new Call(Clock.NEVER, Clock.NEVER, stop);
+  }
+
+  static Call waiting(Duration maxWait, Signal stop) {
+    long waitEnd = Clock.after(maxWait);
+    return new Call(waitEnd, Math.max(waitEnd + RESPONSE_MS, Clock.now() + BRIEF_MS), stop);
+  }
+
+  /** Restores the thread's interrupt, and returns the exception that reports it. */
+  static CancellationException interrupted() {
+    Thread.currentThread().interrupt();
+    return new CancellationException("the thread was interrupted");
+  }
+
+  /** Waits for cleanup, and returns whether it is done. An interrupt only ends the wait. */
+  static boolean awaitCleanup(CompletableFuture<?> cleanup, long end) {
+    try {
+      return until(new Signal()).await(cleanup, end);
+    } catch (CancellationException e) {
+      return false;
+    }
+  }
+
+  long remainingMs() {
+    return deadline - Clock.now();
+  }
+
+  boolean mayWait() {
+    return Clock.now() < waitEnd;
+  }
+
+  /** Throws if the operation was stopped or interrupted. */
+  void check() {
+    if (stop.isFired()) {
+      throw new ClosedException();
+    }
+    if (Thread.currentThread().isInterrupted()) {
+      throw interrupted();
+    }
+  }
+
+  /** Waits for a future until {@code end}, and returns whether it is done. */
+  boolean await(CompletableFuture<?> future, long end) {
+    if (future.isDone()) {
+      return true;
+    }
+    CountDownLatch wakeUp = new CountDownLatch(1);
+    future.whenComplete((value, error) -> wakeUp.countDown());
+    Runnable removeListener = stop.listen(wakeUp::countDown);
+    try {
+      wakeUp.await(end - Clock.now(), TimeUnit.MILLISECONDS);
+    } catch (InterruptedException e) {
+      throw interrupted();
+    } finally {
+      removeListener.run();
+    }
+    check();
+    return future.isDone();
+  }
+
+  void sleep(long millis) {
+    await(new CompletableFuture<>(), Math.min(Clock.now() + millis, deadline));
+  }
+}

@@ -1,0 +1,66 @@
+package quorate.internal;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.NoSuchFileException;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Optional;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/**
+ * A file with the last accepted release, without its secrets. Its faults are only logged.
+ *
+ * @param source identifies the namespace, name, label, cluster and layers
+ */
+record ConfigCache(Path file, String source) {
+  private static final Logger LOG = LoggerFactory.getLogger(ConfigCache.class);
+
+  Optional<Release> read() {
+    try {
+      Json document = Json.parse(Files.readString(file));
+      if (document.text("source").equals(source)) {
+        return Optional.of(Release.of(document));
+      }
+      LOG.warn("Ignoring the cache {}: it is not that of {}", file, source);
+    } catch (NoSuchFileException e) {
+      LOG.debug("The cache {} does not exist yet", file);
+    } catch (IOException | RuntimeException e) {
+      LOG.warn("Ignoring the cache {}: {}", file, e.toString());
+    }
+    return Optional.empty();
+  }
+
+  void write(Release release) {
+    Map<String, Object> values = new LinkedHashMap<>(release.values());
+    values.keySet().removeAll(release.secrets());
+    Json document =
+        new Json()
+            .put("source", source)
+            .put("version", release.version())
+            .put("values", values)
+            .put("secrets", release.secrets());
+    try {
+      replaceFile(Json.encode(document));
+    } catch (IOException | RuntimeException e) {
+      LOG.warn("Cannot write the cache {}: {}", file, e.toString());
+    }
+  }
+
+  private void replaceFile(byte[] content) throws IOException {
+    Path folder = file.toAbsolutePath().getParent();
+    if (!Files.isDirectory(folder)) {
+      Files.createDirectories(folder);
+    }
+    // A temporary file has a unique name and mode 600.
+    Path temporary = Files.createTempFile(folder, ".quorate", null);
+    try {
+      Files.move(Files.write(temporary, content), file, StandardCopyOption.ATOMIC_MOVE);
+    } finally {
+      Files.deleteIfExists(temporary);
+    }
+  }
+}

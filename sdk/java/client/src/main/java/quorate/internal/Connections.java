@@ -1,0 +1,53 @@
+package quorate.internal;
+
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import javax.net.ssl.SSLContext;
+import org.apache.hc.client5.http.impl.classic.CloseableHttpClient;
+import org.apache.hc.client5.http.impl.classic.HttpClients;
+import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManager;
+import org.apache.hc.client5.http.impl.io.PoolingHttpClientConnectionManagerBuilder;
+import org.apache.hc.client5.http.ssl.DefaultClientTlsStrategy;
+import org.apache.hc.client5.http.ssl.HostnameVerificationPolicy;
+import org.apache.hc.client5.http.ssl.HttpsSupport;
+import org.apache.hc.core5.io.CloseMode;
+import org.apache.hc.core5.util.TimeValue;
+
+/**
+ * The connection pool, and the exchanges that are open.
+ *
+ * <p>A request runs in its caller's thread, on a blocking socket: that takes less than half the CPU
+ * time of the JDK's client. Such a socket ignores interrupts and deadlines, so a timer aborts it.
+ */
+final class Connections {
+  private static final TimeValue IDLE_MAX = TimeValue.ofSeconds(30);
+
+  final CloseableHttpClient http;
+  final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
+
+  Connections(SSLContext tls, Background background, Signal closed) {
+    // The transport limits short requests. A limit here would make keepalives wait for long polls.
+    PoolingHttpClientConnectionManager pool =
+        PoolingHttpClientConnectionManagerBuilder.create()
+            .setMaxConnPerRoute(Integer.MAX_VALUE)
+            .setMaxConnTotal(Integer.MAX_VALUE)
+            .setTlsSocketStrategy(
+                new DefaultClientTlsStrategy(
+                    tls,
+                    HostnameVerificationPolicy.BOTH,
+                    HttpsSupport.getDefaultHostnameVerifier()))
+            .build();
+    http = HttpClients.createMinimal(pool);
+    background.eachTick(
+        closed,
+        () -> {
+          exchanges.forEach(Exchange::abortIfDue);
+          pool.closeIdle(IDLE_MAX);
+        });
+    closed.listen(
+        () -> {
+          exchanges.forEach(Exchange::close);
+          http.close(CloseMode.IMMEDIATE);
+        });
+  }
+}

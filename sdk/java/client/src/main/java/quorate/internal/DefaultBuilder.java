@@ -1,0 +1,140 @@
+package quorate.internal;
+
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
+import org.apache.hc.core5.ssl.SSLContexts;
+import quorate.ConnectionState;
+import quorate.Quorate;
+
+/** Collects the options of a client. Programs get it from {@link Quorate#builder()}. */
+public final class DefaultBuilder implements Quorate.Builder {
+  private String endpoints = variable("QUORATE").orElse("http://127.0.0.1:2379");
+  private String namespace = variable("QUORATE_NAMESPACE").orElse(null);
+  private Credentials.Source tokens = (transport, call) -> variable("QUORATE_TOKEN").orElse(null);
+  private Path caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
+  private SSLContext sslContext;
+  private String name;
+  private Duration ttl = Duration.ofSeconds(10);
+  private Duration disconnectGrace = Duration.ofSeconds(5);
+  private Duration timeout = Duration.ofSeconds(30);
+  private Consumer<ConnectionState> onState = state -> {};
+  private Consumer<Throwable> onError = error -> {};
+
+  @Override
+  public Quorate.Builder endpoints(String... endpoints) {
+    this.endpoints = String.join(",", endpoints);
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder namespace(String namespace) {
+    this.namespace = namespace;
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder token(Supplier<String> token) {
+    Objects.requireNonNull(token);
+    tokens = (transport, call) -> token.get();
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder password(String user, String password) {
+    tokens = Credentials.login(user, password);
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder caFile(Path file) {
+    caFile = file;
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder sslContext(SSLContext context) {
+    sslContext = context;
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder name(String name) {
+    Arguments.require(!name.isEmpty(), "a name must not be empty");
+    this.name = name;
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder ttl(Duration ttl) {
+    this.ttl = Arguments.positive(ttl, "ttl");
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder disconnectGrace(Duration grace) {
+    Arguments.require(!grace.isNegative(), "disconnectGrace must not be negative");
+    disconnectGrace = grace;
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder timeout(Duration timeout) {
+    this.timeout = Arguments.positive(timeout, "timeout");
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder onState(Consumer<ConnectionState> listener) {
+    onState = Objects.requireNonNull(listener);
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder onError(Consumer<Throwable> listener) {
+    onError = Objects.requireNonNull(listener);
+    return this;
+  }
+
+  @Override
+  public Quorate build() {
+    var options =
+        new Core.Options(
+            Objects.requireNonNullElseGet(name, DefaultBuilder::hostName),
+            ttl,
+            disconnectGrace,
+            timeout);
+    return new DefaultQuorate(
+        new Core(
+            options,
+            new Endpoints(endpoints, namespace),
+            tls(),
+            new Credentials(tokens),
+            new Background(onState, onError)));
+  }
+
+  private SSLContext tls() {
+    if (sslContext != null) {
+      return sslContext;
+    }
+    return caFile == null ? SSLContexts.createSystemDefault() : Tls.trusting(caFile);
+  }
+
+  private static Optional<String> variable(String name) {
+    return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
+  }
+
+  private static String hostName() {
+    try {
+      return InetAddress.getLocalHost().getHostName();
+    } catch (UnknownHostException e) {
+      return variable("HOSTNAME").orElse("unknown");
+    }
+  }
+}

@@ -1,0 +1,23 @@
+package quorate.internal;
+
+import java.util.Map;
+import quorate.Counter;
+
+/** A counter. */
+record DefaultCounter(Core core, Resource resource) implements Counter {
+  @Override
+  public long add(long by) {
+    return core.send(new Request("POST", resource.path() + "/increments").body(Map.of("by", by)))
+        .number("value");
+  }
+
+  @Override
+  public long get() {
+    return core.send(new Request("GET", resource.path())).number("value");
+  }
+
+  @Override
+  public void set(long value) {
+    core.send(new Request("PUT", resource.path()).body(Map.of("value", value)));
+  }
+}

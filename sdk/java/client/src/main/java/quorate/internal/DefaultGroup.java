@@ -1,0 +1,77 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import quorate.Group;
+import quorate.Subscription;
+
+/** A group. Each member has a private session, whose end removes it. */
+record DefaultGroup(Core core, Resource resource) implements Group {
+  @Override
+  public Membership join(String value) {
+    Map<String, String> body = Map.of("value", value);
+    Signal leaving = core.newIntake();
+    Session first;
+    try {
+      first = enter(body, core.call());
+    } catch (RuntimeException e) {
+      leaving.fire();
+      throw e;
+    }
+    CompletableFuture<Void> left =
+        core.background.start(
+            () -> {
+              stay(first, leaving);
+              core.background.repeat(
+                  leaving,
+                  core.background.reporter("Joining " + resource),
+                  () -> stay(enter(body, Call.until(leaving)), leaving));
+            });
+    return () -> {
+      leaving.fire();
+      Call.awaitCleanup(left, Clock.now() + Call.RELEASE_MS);
+    };
+  }
+
+  @Override
+  public List<Member> members() {
+    return membersOf(core.send(new Request("GET", resource.path())));
+  }
+
+  @Override
+  public Subscription<List<Member>> observe() {
+    return EventStream.of(core, resource, Set.of("members"), DefaultGroup::membersOf);
+  }
+
+  private Session enter(Map<String, String> body, Call call) {
+    while (true) {
+      Session session = core.sessions.openPrivate(call);
+      Request request = new Request("PUT", resource.path() + "/members/" + session.id).body(body);
+      try {
+        if (session.send(request, call).isPresent()) {
+          return session;
+        }
+      } catch (RuntimeException e) {
+        session.end("the member did not join");
+        throw e;
+      }
+    }
+  }
+
+  /** Returns when the session is gone, through a loss or because the member leaves. */
+  private static void stay(Session session, Signal leaving) {
+    Runnable removeListener = leaving.listen(() -> session.end("the member has left"));
+    session.deleted.join();
+    removeListener.run();
+  }
+
+  private static List<Member> membersOf(Json group) {
+    return group.objects("members").stream()
+        .map(member -> new Member(new String(member.value(), UTF_8), member.text("name")))
+        .toList();
+  }
+}

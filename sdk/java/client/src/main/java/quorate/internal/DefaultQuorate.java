@@ -1,0 +1,151 @@
+package quorate.internal;
+
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.Collection;
+import java.util.Locale;
+import java.util.Map;
+import java.util.function.Function;
+import quorate.Barrier;
+import quorate.ConfigOptions;
+import quorate.Counter;
+import quorate.CyclicBarrier;
+import quorate.DoubleBarrier;
+import quorate.Election;
+import quorate.Event;
+import quorate.Group;
+import quorate.Handler;
+import quorate.Held;
+import quorate.KeyValueStore;
+import quorate.Latch;
+import quorate.LockOptions;
+import quorate.Message;
+import quorate.Queue;
+import quorate.Quorate;
+import quorate.ReadWriteLock;
+import quorate.Response;
+import quorate.Rollout;
+import quorate.Semaphore;
+import quorate.Settings;
+import quorate.Subscription;
+import quorate.WorkOptions;
+import quorate.Worker;
+
+/** The client, which passes each call to its recipe. */
+record DefaultQuorate(Core core) implements Quorate {
+  @Override
+  public Held lock(String name, LockOptions options) {
+    return core.locks.acquire(Target.lock(name), options);
+  }
+
+  @Override
+  public Held locks(Collection<String> names, LockOptions options) {
+    return core.locks.acquire(Target.lockSet(names), options);
+  }
+
+  @Override
+  public ReadWriteLock rwLock(String name) {
+    return new DefaultReadWriteLock(core, new Resource("rw-locks", name));
+  }
+
+  @Override
+  public Semaphore semaphore(String name, int limit) {
+    return new DefaultSemaphore(core, new Resource("semaphores", name), limit);
+  }
+
+  @Override
+  public Election election(String name) {
+    return new DefaultElection(core, new Resource("elections", name));
+  }
+
+  @Override
+  public Barrier barrier(String name) {
+    return new DefaultBarrier(core, new Resource("barriers", name));
+  }
+
+  @Override
+  public DoubleBarrier doubleBarrier(String name, int parties) {
+    return new PartyBarrier(core, new Resource("double-barriers", name), parties);
+  }
+
+  @Override
+  public CyclicBarrier cyclicBarrier(String name, int parties) {
+    return new PartyBarrier(core, new Resource("cyclic-barriers", name), parties);
+  }
+
+  @Override
+  public Latch latch(String name, int count) {
+    return new DefaultLatch(core, new Resource("latches", name), count);
+  }
+
+  @Override
+  public Counter counter(String name) {
+    return new DefaultCounter(core, new Resource("counters", name));
+  }
+
+  @Override
+  public Group group(String name) {
+    return new DefaultGroup(core, new Resource("groups", name));
+  }
+
+  @Override
+  public Queue queue(String name) {
+    return new DefaultQueue(core, new Resource("queues", name));
+  }
+
+  @Override
+  public Worker every(
+      String name, String cron, Handler<Message> handler, ZoneId zone, WorkOptions options) {
+    return new Schedule(core, new Resource("schedules", name), cron, zone).start(handler, options);
+  }
+
+  @Override
+  public <T extends Record> Settings<T> config(
+      String name, Class<T> model, Handler<T> apply, ConfigOptions options) {
+    return new DefaultSettings<>(
+            core, Configuration.named(name), release -> Binder.bind(release, model), apply, options)
+        .start();
+  }
+
+  @Override
+  public Settings<Map<String, Object>> config(
+      String name, Handler<Map<String, Object>> apply, ConfigOptions options) {
+    Function<Release, Map<String, Object>> binder =
+        options.secrets() ? Release::valuesWithSecrets : Release::values;
+    return new DefaultSettings<>(core, Configuration.named(name), binder, apply, options).start();
+  }
+
+  @Override
+  public long publish(String name, Map<String, ?> changes, String message, Rollout rollout) {
+    return core.send(Configuration.named(name).publish(changes, message, rollout))
+        .number("version");
+  }
+
+  @Override
+  public KeyValueStore kv() {
+    return new DefaultKeyValueStore(core);
+  }
+
+  @Override
+  public Response request(String method, String path, Object body, Map<String, String> headers) {
+    Request request = new Request(method.toUpperCase(Locale.ROOT), path).body(body);
+    headers.forEach(request::header);
+    return core.transport.send(request, core.call());
+  }
+
+  @Override
+  public Subscription<Event> events(String path) {
+    return new EventStream<>(
+        core,
+        new Request("GET", path),
+        events ->
+            events.stream()
+                .map(event -> new Event(event.text("event"), event.object("data").toMap()))
+                .toList());
+  }
+
+  @Override
+  public void close(Duration drain) {
+    core.close(drain);
+  }
+}

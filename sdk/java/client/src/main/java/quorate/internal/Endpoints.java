@@ -1,0 +1,62 @@
+package quorate.internal;
+
+import java.net.URI;
+import java.util.List;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/** The members that a client knows, the current one, and the paths of its namespace. */
+final class Endpoints {
+  /** Paths that belong to no namespace, or name their own. */
+  private static final Pattern GLOBAL =
+      Pattern.compile("/(?!v1/)|/v1/(ns|kv|watch|cluster|me|namespaces|stream-tickets)($|[/?])");
+
+  private final List<URI> urls;
+  private final String base;
+  private final AtomicInteger current;
+
+  Endpoints(String list, String namespace) {
+    urls =
+        Stream.of(list.split(","))
+            .map(String::strip)
+            .filter(text -> !text.isEmpty())
+            .map(Endpoints::parse)
+            .toList();
+    Arguments.require(!urls.isEmpty(), "the client needs an endpoint");
+    base = namespace == null ? "/v1/" : "/v1/" + new Resource("ns", namespace).path() + "/";
+    current = new AtomicInteger(ThreadLocalRandom.current().nextInt(urls.size()));
+  }
+
+  /** Returns the number of the current choice, which rises with each failover. */
+  int current() {
+    return current.get();
+  }
+
+  URI url(int choice) {
+    return urls.get(Math.floorMod(choice, urls.size()));
+  }
+
+  /** Moves on from a choice that has failed. Returns false if another attempt has done so. */
+  boolean moveOn(int failed) {
+    return current.compareAndSet(failed, failed + 1);
+  }
+
+  /** Puts a path into the client's namespace. */
+  String resolve(String path) {
+    if (!path.startsWith("/")) {
+      return base + path;
+    }
+    return GLOBAL.matcher(path).lookingAt() ? path : base + path.substring("/v1/".length());
+  }
+
+  private static URI parse(String text) {
+    URI url = URI.create((text.contains("://") ? text : "http://" + text).replaceFirst("/+$", ""));
+    boolean isHttp = "http".equals(url.getScheme()) || "https".equals(url.getScheme());
+    Arguments.require(
+        isHttp && url.getAuthority() != null && url.getQuery() == null,
+        "invalid endpoint: " + text);
+    return url;
+  }
+}

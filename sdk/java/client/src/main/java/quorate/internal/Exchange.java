@@ -1,0 +1,137 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.SocketTimeoutException;
+import java.net.URI;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
+import org.apache.hc.client5.http.config.RequestConfig;
+import org.apache.hc.core5.http.ClassicHttpResponse;
+import org.apache.hc.core5.http.Header;
+import org.apache.hc.core5.http.HttpEntity;
+import org.apache.hc.core5.http.HttpHost;
+import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
+import org.apache.hc.core5.http.io.entity.EntityUtils;
+import quorate.Response;
+
+/** One attempt of a request, and then its response. Any thread can abort it. */
+final class Exchange implements Response, AutoCloseable {
+  static final String STREAM_TYPE = "application/x-ndjson";
+
+  final Request request;
+  final int endpoint;
+  final long sentAt = Clock.now();
+
+  private final Connections connections;
+  private final Call call;
+  private final HttpUriRequestBase message;
+  private volatile Thread reader = Thread.currentThread();
+  private volatile long deadline;
+  private volatile boolean isMoved;
+  private ClassicHttpResponse response;
+  private byte[] body;
+  private BufferedReader lines;
+
+  Exchange(Connections connections, Endpoints endpoints, Request request, Call call) {
+    this.connections = connections;
+    this.request = request;
+    this.call = call;
+    endpoint = endpoints.current();
+    message =
+        new HttpUriRequestBase(
+            request.method, URI.create(endpoints.url(endpoint) + endpoints.resolve(request.path)));
+    request.headers.forEach(message::addHeader);
+    if (request.body != null) {
+      message.setEntity(new ByteArrayEntity(request.body, null));
+    }
+  }
+
+  /**
+   * Sends the request, and reads the response. An accepted stream stays open until {@link #close}.
+   */
+  void execute(long timeoutMs) throws IOException {
+    deadline = Math.min(sentAt + timeoutMs, call.deadline());
+    // This limits each read, and so the silence of a stream.
+    message.setConfig(
+        RequestConfig.custom().setResponseTimeout(timeoutMs, TimeUnit.MILLISECONDS).build());
+    connections.exchanges.add(this);
+    try {
+      response =
+          connections.http.executeOpen(
+              new HttpHost(message.getScheme(), message.getAuthority()), message, null);
+      HttpEntity entity = response.getEntity();
+      if (status() == 200 && STREAM_TYPE.equals(request.headers.get("Accept"))) {
+        lines = new BufferedReader(new InputStreamReader(entity.getContent(), UTF_8));
+        deadline = Clock.NEVER;
+      } else {
+        body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity);
+        connections.exchanges.remove(this);
+      }
+    } catch (IOException | IllegalStateException e) {
+      // The library throws the latter if an abort comes between two of its steps.
+      close();
+      if (Clock.now() >= deadline) {
+        throw new SocketTimeoutException("no response within " + (deadline - sentAt) + " ms");
+      }
+      throw e instanceof IOException failure ? failure : new IOException(e);
+    }
+  }
+
+  /** Returns the next line of a stream, or null at its end. */
+  String readLine() throws IOException {
+    reader = Thread.currentThread();
+    return lines.readLine();
+  }
+
+  void abortIfDue() {
+    if (Clock.now() >= deadline || call.stop().isFired() || reader.isInterrupted()) {
+      close();
+    }
+  }
+
+  /** Aborts the exchange, so that it repeats at the current endpoint. */
+  void move() {
+    isMoved = true;
+    close();
+  }
+
+  boolean isMoved() {
+    return isMoved;
+  }
+
+  Json document() {
+    return Json.parse(new String(body, UTF_8));
+  }
+
+  @Override
+  public int status() {
+    return response.getCode();
+  }
+
+  @Override
+  public Optional<String> header(String name) {
+    return Optional.ofNullable(response.getFirstHeader(name)).map(Header::getValue);
+  }
+
+  @Override
+  public byte[] body() {
+    return body;
+  }
+
+  @Override
+  public Map<String, Object> json() {
+    return document().toMap();
+  }
+
+  @Override
+  public void close() {
+    connections.exchanges.remove(this);
+    message.cancel();
+  }
+}

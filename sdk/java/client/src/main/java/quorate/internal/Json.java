@@ -1,0 +1,148 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParseException;
+import com.google.gson.JsonParser;
+import java.time.Duration;
+import java.util.Base64;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Stream;
+import quorate.QuorateException;
+
+/** A JSON object of the REST API. Only this class knows the JSON library. */
+final class Json {
+  private static final Gson GSON =
+      new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
+
+  private final JsonObject object;
+
+  Json() {
+    this(new JsonObject());
+  }
+
+  private Json(JsonObject object) {
+    this.object = object;
+  }
+
+  static Json parse(String text) {
+    try {
+      return text.isBlank() ? new Json() : new Json(JsonParser.parseString(text).getAsJsonObject());
+    } catch (JsonParseException | IllegalStateException e) {
+      throw new QuorateException("expected a JSON object", e);
+    }
+  }
+
+  static byte[] encode(Object value) {
+    return tree(value).toString().getBytes(UTF_8);
+  }
+
+  /** Sets a field, unless the value is null. */
+  Json put(String field, Object value) {
+    if (value != null) {
+      object.add(field, tree(value));
+    }
+    return this;
+  }
+
+  boolean has(String field) {
+    return object.has(field) && !object.get(field).isJsonNull();
+  }
+
+  /** Returns a string, or an empty one if the field is absent. */
+  String text(String field) {
+    return has(field) ? object.get(field).getAsString() : "";
+  }
+
+  boolean isTrue(String field) {
+    return has(field) && object.get(field).getAsBoolean();
+  }
+
+  /** Returns a required integer. */
+  long number(String field) {
+    if (!has(field)) {
+      throw new QuorateException("the field " + field + " is missing", null);
+    }
+    return object.get(field).getAsLong();
+  }
+
+  /** Reads a duration such as {@code 6.666s}, or 0 if the field is absent. */
+  long millis(String field) {
+    return has(field) ? Duration.parse("PT" + text(field)).toMillis() : 0;
+  }
+
+  /** Returns the bytes of a field, whose encoding is in another field. */
+  byte[] bytes(String field, String encodingField) {
+    boolean isBase64 = text(encodingField).equals("base64");
+    return isBase64 ? Base64.getDecoder().decode(text(field)) : text(field).getBytes(UTF_8);
+  }
+
+  /** Returns the value of a key, message, leader or member. */
+  byte[] value() {
+    return text("encoding").equals("json")
+        ? encode(object.get("value"))
+        : bytes("value", "encoding");
+  }
+
+  /** Returns a nested object, or an empty one if the field is absent. */
+  Json object(String field) {
+    return has(field) ? new Json(object.getAsJsonObject(field)) : new Json();
+  }
+
+  List<Json> objects(String field) {
+    return elements(field).map(element -> new Json(element.getAsJsonObject())).toList();
+  }
+
+  List<String> texts(String field) {
+    return elements(field).map(JsonElement::getAsString).toList();
+  }
+
+  /** Converts this to read-only types of the JDK. */
+  Map<String, Object> toMap() {
+    Map<String, Object> map = new LinkedHashMap<>();
+    object.asMap().forEach((field, value) -> map.put(field, plain(value)));
+    return Collections.unmodifiableMap(map);
+  }
+
+  private Stream<JsonElement> elements(String field) {
+    return has(field) ? object.getAsJsonArray(field).asList().stream() : Stream.empty();
+  }
+
+  private static JsonElement tree(Object value) {
+    try {
+      return value instanceof Json json ? json.object : GSON.toJsonTree(value);
+    } catch (JsonParseException e) {
+      throw new IllegalArgumentException("the value cannot be written as JSON", e);
+    }
+  }
+
+  private static Object plain(JsonElement element) {
+    if (element.isJsonNull()) {
+      return null;
+    }
+    if (element.isJsonObject()) {
+      return new Json(element.getAsJsonObject()).toMap();
+    }
+    if (element.isJsonArray()) {
+      return element.getAsJsonArray().asList().stream().map(Json::plain).toList();
+    }
+    if (element.getAsJsonPrimitive().isBoolean()) {
+      return element.getAsBoolean();
+    }
+    if (element.getAsJsonPrimitive().isString()) {
+      return element.getAsString();
+    }
+    try {
+      return Long.parseLong(element.getAsString());
+    } catch (NumberFormatException e) {
+      return element.getAsDouble();
+    }
+  }
+}

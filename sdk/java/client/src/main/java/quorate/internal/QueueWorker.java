@@ -1,0 +1,121 @@
+package quorate.internal;
+
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import java.util.function.Consumer;
+import quorate.Handler;
+import quorate.Message;
+import quorate.WorkOptions;
+import quorate.Worker;
+
+/**
+ * Takes messages and runs their handlers. It has one take in flight, and only while a handler is
+ * free.
+ */
+final class QueueWorker {
+  private final Core core;
+  private final Resource queue;
+  private final Handler<Message> handler;
+  private final WorkOptions options;
+  private final Consumer<Throwable> reporter;
+  private final Semaphore freeHandlers;
+  private DefaultWorker worker;
+  private Session session;
+
+  QueueWorker(Core core, Resource queue, Handler<Message> handler, WorkOptions options) {
+    Arguments.require(options.workers() > 0, "workers must be positive");
+    Arguments.require(
+        options.maxAttempts() == null || options.maxAttempts() > 0, "maxAttempts must be positive");
+    if (options.timeout() != null) {
+      Arguments.positive(options.timeout(), "timeout");
+    }
+    this.core = core;
+    this.queue = queue;
+    this.handler = Objects.requireNonNull(handler);
+    this.options = options;
+    reporter = core.background.reporter("Work on " + queue, options.onError());
+    freeHandlers = new Semaphore(options.workers());
+  }
+
+  /** Starts the worker. It repeats {@code prepare} until that succeeds, and then takes messages. */
+  Worker start(Consumer<Call> prepare) {
+    worker = new DefaultWorker(core);
+    return worker.start(
+        () -> {
+          core.background.retry(
+              worker.stopping, reporter, () -> prepare.accept(core.call(worker.stopping)));
+          core.background.repeat(worker.stopping, reporter, this::takeNext);
+          drain();
+        });
+  }
+
+  private void takeNext() {
+    freeHandlers.acquireUninterruptibly();
+    Optional<Delivery> delivery = Optional.empty();
+    try {
+      delivery = take();
+      delivery.ifPresent(
+          taken -> core.background.start(() -> handle(taken)).thenRun(freeHandlers::release));
+    } finally {
+      if (delivery.isEmpty()) {
+        freeHandlers.release();
+      }
+    }
+  }
+
+  private Optional<Delivery> take() {
+    if (session == null || !session.isAlive()) {
+      session = core.sessions.use(this, core.call(worker.stopping));
+    }
+    Call call = core.poll(worker.stopping);
+    Json body = new Json().put("session", session.id).put("max_attempts", options.maxAttempts());
+    Request request = new Request("POST", queue.path() + "/claims").longPoll(call, body);
+    CompletableFuture<Void> take = session.reconciler.beginTake(queue);
+    try {
+      return session
+          .send(request, call)
+          .filter(response -> response.status() == 201)
+          .map(response -> new Delivery(core.background, session, queue, response.document()));
+    } finally {
+      take.complete(null);
+    }
+  }
+
+  private void handle(Delivery delivery) {
+    if (worker.stopping.isFired()) {
+      delivery.returnUnhandled();
+      return;
+    }
+    Runnable removeListener = worker.cancelled.listen(() -> delivery.cancel("the drain is over"));
+    if (options.timeout() != null) {
+      core.background.after(
+          options.timeout(),
+          delivery.settled,
+          () -> delivery.cancel("the handler has exceeded its timeout"));
+    }
+    delivery.lost().thenAccept(reason -> reporter.accept(delivery.lossException(reason)));
+    delivery.cancelWithSession();
+    Optional<Throwable> failure = worker.call(handler, delivery, delivery.cancelled);
+    removeListener.run();
+    if (failure.isEmpty()) {
+      delivery.acknowledge();
+    } else if (!delivery.cancelled.isFired()) {
+      reporter.accept(failure.get());
+      delivery.reject();
+    }
+    delivery.settled.join();
+  }
+
+  private void drain() {
+    if (session == null) {
+      return;
+    }
+    // The aborted take may have got a message, which the session's end would count as an attempt.
+    CompletableFuture<Void> reconciled = session.reconciler.start();
+    freeHandlers.acquireUninterruptibly(options.workers());
+    reconciled.join();
+    session.leave(this);
+  }
+}

@@ -1,0 +1,101 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.UUID;
+
+/** A request, and what is known about its attempts. One thread uses it at a time. */
+final class Request {
+  /** How the transport treats a request. */
+  enum Kind {
+    /** It counts towards the limit of concurrent requests. */
+    SHORT,
+    /** A session depends on it, so it waits for no other request. */
+    URGENT,
+    /** A long poll or a stream, which moves along in a failover. */
+    WAITING
+  }
+
+  /** Short, because a load balancer can hide a paused member. */
+  static final long POLL_MAX_MS = 5000;
+
+  final String method;
+  final Map<String, String> headers = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+  String path;
+  byte[] body;
+  Kind kind = Kind.SHORT;
+  long pollMs;
+
+  /** Whether an attempt without a response may have had an effect, or may still have one. */
+  boolean isOutcomeUnknown;
+
+  Request(String method, String path) {
+    this.method = method;
+    this.path = path;
+    if (method.equals("POST")) {
+      header("Idempotency-Key", UUID.randomUUID().toString());
+    }
+  }
+
+  /** Sets a header, unless the value is null. */
+  Request header(String name, String value) {
+    if (value != null) {
+      headers.put(name, value);
+    }
+    return this;
+  }
+
+  Request ifMatch(long tag) {
+    return header("If-Match", "\"" + tag + "\"");
+  }
+
+  /** Adds a query parameter, unless the value is null. */
+  Request query(String name, Object value) {
+    if (value != null) {
+      path += (path.contains("?") ? "&" : "?") + name + "=" + Resource.encode(value.toString());
+    }
+    return this;
+  }
+
+  Request body(Object value) {
+    if (value instanceof byte[] bytes) {
+      body = bytes;
+      header("Content-Type", "application/octet-stream");
+    } else if (value instanceof String text) {
+      body = text.getBytes(UTF_8);
+      header("Content-Type", "text/plain; charset=utf-8");
+    } else if (value != null) {
+      body = Json.encode(value);
+      header("Content-Type", "application/json");
+    }
+    return this;
+  }
+
+  Request kind(Kind kind) {
+    this.kind = kind;
+    return this;
+  }
+
+  /** Makes this a long poll, with {@code wait} in the query. */
+  Request longPoll(Call call) {
+    return query("wait", beginPoll(call));
+  }
+
+  /** Makes this a long poll, with {@code wait} in the body. */
+  Request longPoll(Call call, Json fields) {
+    return body(fields.put("wait", beginPoll(call)));
+  }
+
+  private String beginPoll(Call call) {
+    kind = Kind.WAITING;
+    pollMs = Math.max(0, Math.min(POLL_MAX_MS, call.waitEnd() - Clock.now()));
+    return pollMs + "ms";
+  }
+
+  @Override
+  public String toString() {
+    return method + " " + path;
+  }
+}

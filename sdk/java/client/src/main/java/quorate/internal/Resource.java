@@ -1,0 +1,44 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.URLDecoder;
+import java.net.URLEncoder;
+
+/**
+ * A named thing in the client's namespace, such as the lock {@code nightly} of the kind {@code
+ * locks}.
+ */
+record Resource(String kind, String name) {
+  Resource {
+    Arguments.require(name != null && !name.isEmpty(), "a name must not be empty");
+  }
+
+  /** Reads a path of a response. It ignores the namespace, which can come from the access token. */
+  static Resource parse(String path) {
+    String[] segments = path.split("/");
+    String name = URLDecoder.decode(segments[segments.length - 1].replace("+", "%2B"), UTF_8);
+    return new Resource(segments[segments.length - 2], name);
+  }
+
+  static String encode(String segment) {
+    return URLEncoder.encode(segment, UTF_8).replace("+", "%20");
+  }
+
+  boolean isElection() {
+    return kind.equals("elections");
+  }
+
+  String path() {
+    return kind + "/" + encode(name);
+  }
+
+  String claimPath(String sessionId) {
+    return path() + (isElection() ? "/candidates/" : "/claims/") + sessionId;
+  }
+
+  @Override
+  public String toString() {
+    return kind + "/" + name;
+  }
+}

@@ -1,0 +1,286 @@
+package quorate.internal;
+
+import java.security.SecureRandom;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import quorate.ClosedException;
+import quorate.ConnectionState;
+import quorate.ProblemException;
+
+/**
+ * A session: its opening, keepalives, users and end. It ends at the client before it can at a
+ * member.
+ */
+final class Session {
+  private static final long IDLE_MAX_MS = 1000;
+
+  /**
+   * A member goes through all claims of a session at each change, so several sessions are cheaper.
+   */
+  private static final int USERS_MAX = 256;
+
+  private static final long KEEPALIVE_BACKOFF_MAX_MS = 400;
+  private static final SecureRandom RANDOM = new SecureRandom();
+  private static final Logger LOG = LoggerFactory.getLogger(Session.class);
+
+  final String id = Long.toHexString(RANDOM.nextLong(1, Long.MAX_VALUE));
+  final String path = "sessions/" + id;
+  final Signal ended = new Signal();
+
+  /** Completes when a member has deleted the session, or the client has given that up. */
+  final CompletableFuture<Void> deleted = new CompletableFuture<>();
+
+  final Reconciler reconciler;
+
+  private final Core core;
+
+  /** Completes with null, or with the refusal. */
+  private final CompletableFuture<RuntimeException> opened = new CompletableFuture<>();
+
+  private final AtomicReference<String> endReason = new AtomicReference<>();
+  private final AtomicBoolean isRenewing = new AtomicBoolean();
+
+  /** What keeps the session open: claimed resources, workers and so on. */
+  private final Set<Object> users = new HashSet<>();
+
+  private final Set<Resource> retired = new HashSet<>();
+  private final Map<Resource, Claim> claims = new ConcurrentHashMap<>();
+  private long lastUse = Clock.now();
+  private boolean isIdle;
+
+  /** Null until the session is open. */
+  private volatile Lifetime lifetime;
+
+  /** Creates a session with its first user. */
+  Session(Core core, Object user) {
+    this.core = core;
+    reconciler = new Reconciler(core, this);
+    users.add(user);
+  }
+
+  void start() {
+    core.background.eachTick(ended, this::tick);
+    core.background.execute(this::open);
+  }
+
+  /** Waits for the opening, and returns whether the session is alive. */
+  boolean awaitOpen(Call call) {
+    if (!call.await(opened, call.deadline())) {
+      throw core.transport.unavailable("open a session", false);
+    }
+    if (opened.join() != null) {
+      throw opened.join();
+    }
+    return isAlive();
+  }
+
+  /** Adds a user. Returns false if it needs another session. */
+  synchronized boolean tryUse(Object user) {
+    return users.size() < USERS_MAX && !retired.contains(user) && reserve(user);
+  }
+
+  /**
+   * Adds a user regardless of limits. Returns false if it is there already, or the session is over.
+   */
+  synchronized boolean reserve(Object user) {
+    return !isIdle && endReason.get() == null && users.add(user);
+  }
+
+  synchronized void leave(Object user) {
+    claims.remove(user);
+    users.remove(user);
+    lastUse = Clock.now();
+  }
+
+  /**
+   * Never uses this session for a resource again, because a late request could remove the claim.
+   */
+  synchronized void retire(Resource resource) {
+    retired.add(resource);
+  }
+
+  /** Returns the claims that get the news of their resources. {@link #leave} removes one. */
+  Map<Resource, Claim> claims() {
+    return claims;
+  }
+
+  /** Reads the clock itself, because after a pause no other thread may have noticed the end yet. */
+  boolean isAlive() {
+    if (lifetime != null && Clock.now() >= lifetime.deadline()) {
+      lose("no member renewed the session in time");
+    }
+    return endReason.get() == null;
+  }
+
+  String endReason() {
+    return endReason.get();
+  }
+
+  /** Sends a request that names this session. The result is empty if the session has ended. */
+  Optional<Exchange> send(Request request, Call call) {
+    Signal stop = call.stop().child();
+    stop.listen(ended.listen(stop::fire));
+    try {
+      return Optional.of(
+          core.transport.send(request, new Call(call.waitEnd(), call.deadline(), stop)));
+    } catch (ClosedException e) {
+      call.check();
+      return Optional.empty();
+    } catch (ProblemException e) {
+      if (!loseIfNotFound(e)) {
+        throw e;
+      }
+      return Optional.empty();
+    } finally {
+      stop.fire();
+      if (request.isOutcomeUnknown) {
+        reconciler.runSoon();
+      }
+    }
+  }
+
+  /** Repeats a release until a member confirms it, or until the session's end makes it needless. */
+  void settle(Request request) {
+    core.background.retry(
+        ended,
+        core.background.reporter(request.toString()),
+        () -> core.transport.confirm(request, Call.until(ended)));
+  }
+
+  /** Ends the session if a member has said that it is gone, and returns whether that was so. */
+  boolean loseIfNotFound(RuntimeException error) {
+    boolean isGone =
+        error instanceof ProblemException problem && problem.code().equals("session-not-found");
+    if (isGone) {
+      lose("the session has ended at the cluster");
+    }
+    return isGone;
+  }
+
+  void lose(String reason) {
+    if (endReason.compareAndSet(null, reason)) {
+      LOG.warn("Session {} is lost: {}", id, reason);
+      core.background.setState(ConnectionState.LOST);
+      finish();
+    }
+  }
+
+  void end(String reason) {
+    if (endReason.compareAndSet(null, reason)) {
+      finish();
+    }
+  }
+
+  /** Ends the session, and waits briefly for its deletion. */
+  void close() {
+    end("the session was closed");
+    Call.awaitCleanup(deleted, Clock.now() + Call.RELEASE_MS);
+  }
+
+  /** Sends a keepalive, unless one is on its way. */
+  void renew() {
+    if (isRenewing.compareAndSet(false, true)) {
+      core.background.start(this::keepAlive).thenRun(() -> isRenewing.set(false));
+    }
+  }
+
+  private void open() {
+    try {
+      Call call = Call.until(ended);
+      Request request =
+          new Request("PUT", path).kind(Request.Kind.URGENT).body(core.options.sessionBody());
+      Exchange response = core.transport.send(request, call);
+      Json session = response.document();
+      Lifetime opening =
+          new Lifetime(
+              session.millis("client_deadline"),
+              session.millis("disconnect_grace"),
+              response.sentAt);
+      // After a 200, an earlier attempt has opened it at an unknown time.
+      if (response.status() != 201 || Clock.now() >= opening.keepaliveDue()) {
+        opening.onKeepalive(core.transport.send(keepalive(), call).sentAt);
+      }
+      lifetime = opening;
+      opened.complete(null);
+      core.background.execute(new SessionStream(core, this, opening));
+    } catch (RuntimeException e) {
+      if (!loseIfNotFound(e)) {
+        opened.complete(e);
+        end("the session did not open");
+      }
+    }
+  }
+
+  private void tick() {
+    if (becomesIdle()) {
+      end("the session was idle");
+    }
+    if (lifetime != null && isAlive()) {
+      if (Clock.now() >= lifetime.keepaliveDue()) {
+        renew();
+      }
+      reconciler.runIfDue();
+    }
+  }
+
+  private synchronized boolean becomesIdle() {
+    isIdle = users.isEmpty() && Clock.now() >= lastUse + IDLE_MAX_MS;
+    return isIdle;
+  }
+
+  private void keepAlive() {
+    Backoff backoff = new Backoff(KEEPALIVE_BACKOFF_MAX_MS);
+    while (isAlive()) {
+      try {
+        // The other half of the time is for another member.
+        long timeoutMs = Math.max(1, (lifetime.deadline() - Clock.now()) / 2);
+        lifetime.onKeepalive(
+            core.transport.attempt(keepalive(), Call.until(ended), timeoutMs).sentAt);
+        return;
+      } catch (Transport.AttemptException e) {
+        LOG.debug("A keepalive of session {} failed", id, e);
+      } catch (RuntimeException e) {
+        if (!loseIfNotFound(e) && isAlive()) {
+          core.background.reporter("A keepalive").accept(e);
+        }
+      }
+      Call.awaitCleanup(deleted, Clock.now() + backoff.nextMs());
+    }
+  }
+
+  private Request keepalive() {
+    return new Request("POST", path + "/keepalive").kind(Request.Kind.URGENT);
+  }
+
+  private void finish() {
+    opened.complete(null);
+    ended.fire();
+    claims.values().forEach(claim -> claim.onGone(Long.MAX_VALUE, endReason()));
+    if (lifetime == null) {
+      // If it exists at all, it holds nothing.
+      deleted.complete(null);
+    } else {
+      core.background.start(this::delete).thenRun(() -> deleted.complete(null));
+    }
+  }
+
+  private void delete() {
+    // A new leader of the cluster gives the session its whole TTL again.
+    Signal expired = core.closed.child();
+    core.background.after(core.options.ttl().plus(core.options.timeout()), deleted, expired::fire);
+    Request request = new Request("DELETE", path).kind(Request.Kind.URGENT);
+    core.background.retry(
+        expired,
+        core.background.reporter(request.toString()),
+        () -> core.transport.confirm(request, Call.until(expired)));
+    expired.fire();
+  }
+}

@@ -1,0 +1,58 @@
+package quorate.internal;
+
+import io.opentelemetry.api.GlobalOpenTelemetry;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanKind;
+import io.opentelemetry.api.trace.StatusCode;
+import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
+import io.opentelemetry.context.Context;
+import java.util.function.Supplier;
+
+/** Client spans for requests within a trace. OpenTelemetry is an optional dependency. */
+final class Tracing {
+  private static final boolean IS_INSTALLED = isInstalled();
+
+  private Tracing() {}
+
+  static Exchange trace(Request request, Supplier<Exchange> send) {
+    return IS_INSTALLED ? Spans.trace(request, send) : send.get();
+  }
+
+  private static boolean isInstalled() {
+    try {
+      Class.forName("io.opentelemetry.api.trace.Span");
+      return true;
+    } catch (ClassNotFoundException e) {
+      return false;
+    }
+  }
+
+  /** A class of its own, which the JVM loads only if OpenTelemetry is there. */
+  private static final class Spans {
+    static Exchange trace(Request request, Supplier<Exchange> send) {
+      // An early use of the global instance would keep the program from installing its own.
+      if (!Span.current().getSpanContext().isValid()) {
+        return send.get();
+      }
+      Span span =
+          GlobalOpenTelemetry.getTracer("quorate")
+              .spanBuilder("quorate " + request.method)
+              .setSpanKind(SpanKind.CLIENT)
+              .setAttribute("http.request.method", request.method)
+              .setAttribute("quorate.path", request.path)
+              .startSpan();
+      W3CTraceContextPropagator.getInstance()
+          .inject(Context.current().with(span), request, Request::header);
+      try {
+        Exchange response = send.get();
+        span.setAttribute("http.response.status_code", response.status());
+        return response;
+      } catch (RuntimeException e) {
+        span.setStatus(StatusCode.ERROR).recordException(e);
+        throw e;
+      } finally {
+        span.end();
+      }
+    }
+  }
+}

@@ -1,0 +1,247 @@
+package quorate.internal;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.net.ConnectException;
+import java.net.SocketTimeoutException;
+import java.net.URI;
+import java.net.UnknownHostException;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import quorate.ConnectionState;
+import quorate.LockHeldException;
+import quorate.ProblemException;
+import quorate.UnavailableException;
+
+/**
+ * Sends requests with retries and failover, and tells the responses of members from those of
+ * proxies.
+ */
+final class Transport {
+  /** An attempt has failed, and another one may succeed. */
+  static final class AttemptException extends Exception {
+    private static final long serialVersionUID = 1;
+
+    final long retryAfterMs;
+
+    AttemptException(URI endpoint, Exception cause, long retryAfterMs) {
+      super(endpoint + ": " + cause, cause);
+      this.retryAfterMs = retryAfterMs;
+    }
+  }
+
+  private static final int SHORT_REQUESTS_MAX = 64;
+  private static final long ATTEMPT_MS = 3000;
+  private static final long ATTEMPT_MAX_MS = 24_000;
+  private static final long BACKOFF_MAX_MS = 1000;
+  private static final Logger LOG = LoggerFactory.getLogger(Transport.class);
+
+  final Endpoints endpoints;
+
+  private final Connections connections;
+  private final Credentials credentials;
+  private final Background background;
+  private final Semaphore permits = new Semaphore(SHORT_REQUESTS_MAX, true);
+  private volatile AttemptException lastFailure;
+
+  Transport(
+      Endpoints endpoints,
+      Connections connections,
+      Credentials credentials,
+      Background background) {
+    this.endpoints = endpoints;
+    this.connections = connections;
+    this.credentials = credentials;
+    this.background = background;
+  }
+
+  /** Repeats a request until it succeeds, it is refused, or the call ends. */
+  Exchange send(Request request, Call call) {
+    return Tracing.trace(request, () -> retry(request, call));
+  }
+
+  /** Sends a release. It returns only if a member has confirmed that the thing is gone. */
+  void confirm(Request request, Call call) {
+    try {
+      send(request, call);
+    } catch (ProblemException e) {
+      boolean isGone = !e.code().isEmpty() && (e.status() == 404 || e.status() == 412);
+      if (!isGone) {
+        throw e;
+      }
+    }
+  }
+
+  /**
+   * Sends a request to the current endpoint. After a 401, it does so once more with a new token.
+   */
+  Exchange attempt(Request request, Call call, long timeoutMs) throws AttemptException {
+    Exchange exchange = executeWithToken(request, call, timeoutMs);
+    if (exchange.status() == 401) {
+      exchange = executeWithToken(request, call, timeoutMs);
+    }
+    if (exchange.status() / 100 == 2 || exchange.status() == 304) {
+      onMemberResponse();
+      return exchange;
+    }
+    boolean isProblem =
+        exchange.header("Content-Type").orElse("").startsWith("application/problem+json");
+    Json problem = isProblem ? exchange.document() : new Json();
+    throw problem.has("code") ? memberFailure(exchange, problem) : proxyFailure(exchange);
+  }
+
+  /** Fails over after a broken or silent connection, unless the client itself has moved it. */
+  AttemptException connectionFailure(Exchange exchange, IOException cause) {
+    var failure = new AttemptException(endpoints.url(exchange.endpoint), cause, 0);
+    if (!exchange.isMoved()) {
+      failOver(exchange, failure);
+      if (cause instanceof SocketTimeoutException) {
+        moveWaitingRequests(exchange);
+      }
+    }
+    return failure;
+  }
+
+  UnavailableException unavailable(Object activity, boolean isOutcomeUnknown) {
+    AttemptException failure = lastFailure;
+    String reason = failure == null ? "" : "; last tried " + failure.getMessage();
+    return new UnavailableException(
+        "no member responded in time to " + activity + reason, isOutcomeUnknown, failure);
+  }
+
+  private Exchange retry(Request request, Call call) {
+    Backoff backoff = new Backoff(BACKOFF_MAX_MS);
+    long timeoutMs = ATTEMPT_MS;
+    while (call.remainingMs() > 0) {
+      try {
+        return attempt(request, call, request.pollMs + timeoutMs);
+      } catch (AttemptException e) {
+        if (e.getCause() instanceof SocketTimeoutException) {
+          timeoutMs = Math.min(2 * timeoutMs, ATTEMPT_MAX_MS);
+        }
+        call.sleep(Math.max(e.retryAfterMs, backoff.nextMs()));
+      }
+    }
+    throw unavailable(request, request.isOutcomeUnknown && !request.method.equals("GET"));
+  }
+
+  private Exchange executeWithToken(Request request, Call call, long timeoutMs)
+      throws AttemptException {
+    call.check();
+    String token =
+        request.path.equals(Credentials.LOGIN_PATH) ? null : credentials.token(this, call);
+    if (token != null) {
+      request.header("Authorization", "Bearer " + token.strip());
+    }
+    Exchange exchange =
+        request.kind == Request.Kind.SHORT
+            ? executeWithPermit(request, call, timeoutMs)
+            : execute(request, call, timeoutMs);
+    if (exchange.status() == 401) {
+      credentials.onRefused(token);
+    }
+    return exchange;
+  }
+
+  private Exchange executeWithPermit(Request request, Call call, long timeoutMs)
+      throws AttemptException {
+    try {
+      if (!permits.tryAcquire(call.remainingMs(), TimeUnit.MILLISECONDS)) {
+        throw unavailable(request, request.isOutcomeUnknown);
+      }
+    } catch (InterruptedException e) {
+      throw Call.interrupted();
+    }
+    try {
+      call.check();
+      return execute(request, call, timeoutMs);
+    } finally {
+      permits.release();
+    }
+  }
+
+  private Exchange execute(Request request, Call call, long timeoutMs) throws AttemptException {
+    Exchange exchange = new Exchange(connections, endpoints, request, call);
+    try {
+      exchange.execute(timeoutMs);
+      return exchange;
+    } catch (IOException e) {
+      URI url = endpoints.url(exchange.endpoint);
+      if (Tls.isUntrusted(e)) {
+        throw new IllegalArgumentException(
+            "the certificate of " + url + " does not verify: " + e.getMessage(), e);
+      }
+      request.isOutcomeUnknown |=
+          !(e instanceof ConnectException || e instanceof UnknownHostException);
+      call.check();
+      // An attempt that its caller's deadline cut short says nothing about the member.
+      boolean isCutShort =
+          call.remainingMs() <= 0 && call.deadline() - exchange.sentAt < timeoutMs / 2;
+      throw isCutShort ? new AttemptException(url, e, 0) : connectionFailure(exchange, e);
+    }
+  }
+
+  /** Returns a failure that allows a retry, and throws any other. */
+  private AttemptException memberFailure(Exchange exchange, Json problem) {
+    String detail = problem.text("detail");
+    ProblemException refusal =
+        problem.text("code").equals("lock-held")
+            ? new LockHeldException(detail, problem.object("holder").text("name"))
+            : new ProblemException(exchange.status(), problem.text("code"), detail);
+    exchange.request.isOutcomeUnknown |= problem.has("outcome");
+    if (!problem.isTrue("retryable")) {
+      onMemberResponse();
+      throw refusal;
+    }
+    var failure =
+        new AttemptException(
+            endpoints.url(exchange.endpoint), refusal, problem.millis("retry_after"));
+    failOver(exchange, failure);
+    if (exchange.status() == 503 || exchange.status() == 504) {
+      moveWaitingRequests(exchange);
+    }
+    return failure;
+  }
+
+  /** Returns a failure that allows a retry, and throws any other. */
+  private AttemptException proxyFailure(Exchange exchange) {
+    int status = exchange.status();
+    var refusal =
+        new ProblemException(status, "", "%.200s".formatted(new String(exchange.body(), UTF_8)));
+    if (status / 100 == 4 && status != 408 && status != 429) {
+      throw refusal;
+    }
+    exchange.request.isOutcomeUnknown = true;
+    var failure = new AttemptException(endpoints.url(exchange.endpoint), refusal, 0);
+    failOver(exchange, failure);
+    return failure;
+  }
+
+  private void onMemberResponse() {
+    lastFailure = null;
+    background.setState(ConnectionState.CONNECTED);
+  }
+
+  private void failOver(Exchange exchange, AttemptException failure) {
+    lastFailure = failure;
+    if (endpoints.moveOn(exchange.endpoint)) {
+      LOG.warn(
+          "Failover to {}, because of {}",
+          endpoints.url(exchange.endpoint + 1),
+          failure.getMessage());
+      background.setState(ConnectionState.SUSPENDED);
+    }
+  }
+
+  private void moveWaitingRequests(Exchange failed) {
+    URI url = endpoints.url(failed.endpoint);
+    for (Exchange other : connections.exchanges) {
+      if (other.request.kind == Request.Kind.WAITING && endpoints.url(other.endpoint).equals(url)) {
+        other.move();
+      }
+    }
+  }
+}

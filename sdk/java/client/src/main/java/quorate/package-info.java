@@ -1,0 +1,2 @@
+/** The client of a Quorate cluster. Start at {@link quorate.Quorate}. */
+package quorate;

@@ -1,0 +1,41 @@
+package quorate.spring;
+
+import java.util.List;
+import java.util.Objects;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import quorate.Quorate;
+
+/** Provides a {@link Quorate} bean, its drain at shutdown, and its health indicator. */
+@AutoConfiguration
+@EnableConfigurationProperties(QuorateProperties.class)
+public final class QuorateAutoConfiguration {
+  @Bean
+  @ConditionalOnMissingBean
+  Quorate quorate(QuorateProperties properties) {
+    return properties.toBuilder().build();
+  }
+
+  @Bean
+  QuorateLifecycle quorateLifecycle(List<Quorate> clients, QuorateProperties properties) {
+    return new QuorateLifecycle(
+        clients, Objects.requireNonNullElse(properties.drain(), Quorate.DEFAULT_DRAIN));
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(HealthIndicator.class)
+  static class HealthConfiguration {
+    @Bean
+    @ConditionalOnEnabledHealthIndicator("quorate")
+    @ConditionalOnMissingBean(name = "quorateHealthIndicator")
+    QuorateHealthIndicator quorateHealthIndicator(List<Quorate> clients) {
+      return new QuorateHealthIndicator(clients);
+    }
+  }
+}

@@ -1,0 +1,120 @@
+package quorate.spring;
+
+import java.nio.file.Path;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import org.springframework.boot.context.config.ConfigData;
+import org.springframework.boot.context.config.ConfigDataLoader;
+import org.springframework.boot.context.config.ConfigDataLoaderContext;
+import org.springframework.boot.context.config.ConfigDataLocation;
+import org.springframework.boot.context.config.ConfigDataLocationResolver;
+import org.springframework.boot.context.config.ConfigDataLocationResolverContext;
+import org.springframework.boot.context.config.ConfigDataResource;
+import org.springframework.boot.context.config.ConfigDataResourceNotFoundException;
+import org.springframework.boot.context.config.Profiles;
+import org.springframework.core.env.MapPropertySource;
+import quorate.ConfigOptions;
+import quorate.ProblemException;
+import quorate.Quorate;
+import quorate.UnavailableException;
+
+/**
+ * Implements {@code spring.config.import=quorate:shop/prod}, which reads a release at the start.
+ */
+final class QuorateConfigData
+    implements ConfigDataLocationResolver<QuorateConfigData.Source>,
+        ConfigDataLoader<QuorateConfigData.Source> {
+  private static final String PREFIX = "quorate:";
+
+  @Override
+  public boolean isResolvable(
+      ConfigDataLocationResolverContext context, ConfigDataLocation location) {
+    return location.hasPrefix(PREFIX);
+  }
+
+  /** Waits for the profiles, since their documents can name other endpoints. */
+  @Override
+  public List<Source> resolve(
+      ConfigDataLocationResolverContext context, ConfigDataLocation location) {
+    return List.of();
+  }
+
+  @Override
+  public List<Source> resolveProfileSpecific(
+      ConfigDataLocationResolverContext context, ConfigDataLocation location, Profiles profiles) {
+    var properties =
+        context.getBinder().bindOrCreate(QuorateProperties.PREFIX, QuorateProperties.class);
+    return List.of(new Source(location, properties));
+  }
+
+  @Override
+  public ConfigData load(ConfigDataLoaderContext context, Source source) {
+    try (Quorate client = source.properties.toBuilder().build()) {
+      Map<String, Object> flat = new LinkedHashMap<>();
+      client
+          .config(source.name, values -> {}, source.options())
+          .values()
+          .forEach((key, value) -> flatten(key, value, flat));
+      return new ConfigData(List.of(new MapPropertySource(source.toString(), flat)));
+    } catch (UnavailableException | ProblemException e) {
+      boolean isAbsent =
+          !(e instanceof ProblemException problem) || problem.code().equals("config-not-found");
+      throw isAbsent && source.isOptional ? new ConfigDataResourceNotFoundException(source, e) : e;
+    }
+  }
+
+  private static void flatten(String key, Object value, Map<String, Object> flat) {
+    if (value instanceof Map<?, ?> map) {
+      map.forEach((field, element) -> flatten(key + "." + field, element, flat));
+    } else if (value instanceof List<?> list) {
+      if (list.isEmpty()) {
+        flat.put(key, "");
+      }
+      for (int i = 0; i < list.size(); i++) {
+        flatten(key + "[" + i + "]", list.get(i), flat);
+      }
+    } else if (value != null) {
+      flat.put(key, value);
+    }
+  }
+
+  /** A configuration to import. */
+  static final class Source extends ConfigDataResource {
+    private final String name;
+    private final boolean isOptional;
+    private final QuorateProperties properties;
+
+    Source(ConfigDataLocation location, QuorateProperties properties) {
+      super(location.isOptional());
+      this.name = location.getNonPrefixedValue(PREFIX);
+      this.isOptional = location.isOptional();
+      this.properties = properties;
+    }
+
+    ConfigOptions options() {
+      QuorateProperties.Config config = properties.config();
+      Path folder = config.cacheDirectory();
+      return ConfigOptions.DEFAULT
+          .withSecrets(config.secrets())
+          .withLabel(config.label())
+          .withCluster(config.cluster())
+          .withCache(folder == null ? null : folder.resolve(name + ".json"));
+    }
+
+    @Override
+    public boolean equals(Object other) {
+      return other instanceof Source source && name.equals(source.name);
+    }
+
+    @Override
+    public int hashCode() {
+      return name.hashCode();
+    }
+
+    @Override
+    public String toString() {
+      return PREFIX + name;
+    }
+  }
+}

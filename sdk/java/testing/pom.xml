@@ -1,0 +1,20 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>quorate</groupId>
+    <artifactId>quorate-parent</artifactId>
+    <version>0.1.0</version>
+  </parent>
+  <artifactId>quorate-testing</artifactId>
+  <description>A throwaway member of Quorate for tests</description>
+
+  <dependencies>
+    <dependency>
+      <groupId>quorate</groupId>
+      <artifactId>quorate-client</artifactId>
+      <version>${project.version}</version>
+    </dependency>
+  </dependencies>
+</project>

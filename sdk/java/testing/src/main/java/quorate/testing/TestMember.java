@@ -1,0 +1,158 @@
+package quorate.testing;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.net.URLEncoder;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import quorate.Quorate;
+import quorate.QuorateException;
+
+/**
+ * A real, throwaway member for tests. It listens on a free port of the loopback interface.
+ *
+ * <pre>{@code
+ * try (TestMember member = TestMember.start();
+ *     Quorate quorate = member.builder().build()) {
+ *   Held held = quorate.lock("job");
+ *   TestMember.loseLock(quorate, "job");
+ *   held.lost().toCompletableFuture().join();
+ * }
+ * }</pre>
+ */
+public final class TestMember implements AutoCloseable {
+  private static final Pattern READY =
+      Pattern.compile("ready to serve .* urls=(http[^\\s,]+)[\\s,]");
+  private static final Duration START_TIMEOUT = Duration.ofMinutes(1);
+  private static final long POLL_MS = 20;
+
+  private final Path folder;
+  private final Thread shutdownHook = new Thread(this::destroy);
+  private Process process;
+  private String url;
+
+  private TestMember(Path folder) {
+    this.folder = folder;
+  }
+
+  /**
+   * Starts the program that the variable {@code QUORATE_PROGRAM} names, else {@code quorate} from
+   * the PATH, and waits until it serves.
+   *
+   * @param flags further flags of the member
+   * @throws QuorateException if it does not start. The message has its log
+   */
+  public static TestMember start(String... flags) {
+    TestMember member;
+    try {
+      member = new TestMember(Files.createTempDirectory("quorate"));
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+    Runtime.getRuntime().addShutdownHook(member.shutdownHook);
+    try {
+      member.launch(flags);
+      return member;
+    } catch (IOException | InterruptedException e) {
+      member.close();
+      if (e instanceof InterruptedException) {
+        Thread.currentThread().interrupt();
+      }
+      throw new QuorateException(
+          "the member did not start; check QUORATE_PROGRAM: " + e.getMessage(), e);
+    }
+  }
+
+  /**
+   * Takes a lock from its holder, who learns of it a moment later.
+   *
+   * @param client any client of the lock's namespace
+   * @throws IllegalStateException if the lock is free
+   */
+  public static void loseLock(Quorate client, String name) {
+    String path = "locks/" + URLEncoder.encode(name, UTF_8).replace("+", "%20");
+    if (!(client.request("GET", path, null).json().get("holder") instanceof Map<?, ?> holder)) {
+      throw new IllegalStateException("the lock " + name + " is free");
+    }
+    client.request("DELETE", path + "/claims/" + holder.get("session") + "?force=true", null);
+  }
+
+  /**
+   * Makes the job of a schedule run now.
+   *
+   * @param client any client of the schedule's namespace
+   */
+  public static void fireTick(Quorate client, String name) {
+    client.queue(name).send(Instant.now().toString());
+  }
+
+  /** Returns the member's URL. */
+  public String url() {
+    return url;
+  }
+
+  /** Returns a builder for clients of this member. */
+  public Quorate.Builder builder() {
+    return Quorate.builder().endpoints(url);
+  }
+
+  /** Kills the member, and deletes its data. */
+  @Override
+  public void close() {
+    if (Runtime.getRuntime().removeShutdownHook(shutdownHook)) {
+      destroy();
+    }
+  }
+
+  private void launch(String... flags) throws IOException, InterruptedException {
+    List<String> command = new ArrayList<>();
+    command.add(System.getenv().getOrDefault("QUORATE_PROGRAM", "quorate"));
+    command.add("--data-dir=" + folder.resolve("data"));
+    command.add("--listen-client-urls=http://127.0.0.1:0");
+    command.add("--listen-peer-urls=http://127.0.0.1:0");
+    command.addAll(List.of(flags));
+    Path log = folder.resolve("log");
+    var builder =
+        new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile());
+    // The settings of a developer's own cluster must not reach this member.
+    builder
+        .environment()
+        .keySet()
+        .removeIf(name -> name.startsWith("QUORATE") || name.startsWith("ETCD"));
+    process = builder.start();
+    Instant deadline = Instant.now().plus(START_TIMEOUT);
+    while (!process.waitFor(POLL_MS, TimeUnit.MILLISECONDS) && Instant.now().isBefore(deadline)) {
+      Matcher ready = READY.matcher(Files.readString(log));
+      if (ready.find()) {
+        url = ready.group(1);
+        return;
+      }
+    }
+    throw new IOException(Files.readString(log));
+  }
+
+  private void destroy() {
+    if (process != null) {
+      process.destroyForcibly().onExit().join();
+    }
+    try (Stream<Path> files = Files.walk(folder)) {
+      for (Path file : files.sorted(Comparator.reverseOrder()).toList()) {
+        Files.delete(file);
+      }
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+}

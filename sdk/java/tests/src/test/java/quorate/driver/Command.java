@@ -1,0 +1,97 @@
+package quorate.driver;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.ToNumberPolicy;
+import java.time.Duration;
+import java.util.Base64;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Optional;
+import quorate.LockHeldException;
+import quorate.ProblemException;
+
+/** A line of the driver's input, and the events that respond to it. */
+record Command(Map<String, Object> fields) {
+  private static final Gson GSON =
+      new GsonBuilder()
+          .serializeNulls()
+          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .create();
+
+  @SuppressWarnings("unchecked")
+  static Command parse(String line) {
+    return new Command(GSON.fromJson(line, Map.class));
+  }
+
+  /** Returns a field, or null. */
+  @SuppressWarnings("unchecked")
+  <T> T get(String field) {
+    return (T) fields.get(field);
+  }
+
+  String id() {
+    return get("id");
+  }
+
+  String name() {
+    return get("name");
+  }
+
+  boolean isTrue(String field) {
+    return Boolean.TRUE.equals(get(field));
+  }
+
+  Optional<String> text(String field) {
+    return Optional.ofNullable(get(field));
+  }
+
+  Optional<Integer> integer(String field) {
+    return Optional.<Number>ofNullable(get(field)).map(Number::intValue);
+  }
+
+  Optional<Duration> duration(String field) {
+    return Optional.<Number>ofNullable(get(field))
+        .map(seconds -> Duration.ofMillis(Math.round(seconds.doubleValue() * 1000)));
+  }
+
+  Duration maxWait() {
+    return duration("wait").orElse(null);
+  }
+
+  byte[] data() {
+    return Base64.getDecoder().decode(text("data").orElseThrow());
+  }
+
+  /** Writes an event, with the names and values of its fields in turn. */
+  void emit(String event, Object... pairs) {
+    Map<Object, Object> line =
+        new HashMap<>(Map.of("id", id(), "is", event, "at", System.currentTimeMillis()));
+    for (int i = 0; i < pairs.length; i += 2) {
+      line.put(
+          pairs[i],
+          pairs[i + 1] instanceof byte[] bytes
+              ? Base64.getEncoder().encodeToString(bytes)
+              : pairs[i + 1]);
+    }
+    System.out.writeBytes((GSON.toJson(line) + "\n").getBytes(UTF_8));
+  }
+
+  void fail(RuntimeException error) {
+    String kind =
+        switch (error.getClass().getSimpleName()) {
+          case "LockHeldException" -> "LockHeld";
+          case "LockLostException" -> "LockLost";
+          case "WaitTimeoutException" -> "Timeout";
+          case "UnavailableException" -> "Unavailable";
+          case "ProblemException" -> "Problem";
+          case "ClosedException" -> "Closed";
+          default -> "Invalid";
+        };
+    String code = error instanceof ProblemException problem ? problem.code() : null;
+    String holder = error instanceof LockHeldException held ? held.holder() : null;
+    emit("error", "error", kind, "message", error.toString(), "code", code, "holder", holder);
+  }
+}

@@ -1,0 +1,409 @@
+package quorate.driver;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Context;
+import io.opentelemetry.sdk.OpenTelemetrySdk;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import java.util.function.Consumer;
+import quorate.ConfigOptions;
+import quorate.DoubleBarrier;
+import quorate.Election;
+import quorate.Group;
+import quorate.Handler;
+import quorate.Held;
+import quorate.LockOptions;
+import quorate.Message;
+import quorate.Quorate;
+import quorate.ReadWriteLock;
+import quorate.Response;
+import quorate.Semaphore;
+import quorate.SendOptions;
+import quorate.Settings;
+import quorate.Subscription;
+import quorate.WorkOptions;
+import quorate.Worker;
+import quorate.WriteOptions;
+
+/**
+ * Maps the commands of the shared scenarios to calls of the SDK. See {@code sdk/tests/README.md}.
+ */
+public final class Driver {
+  private record Pool(int poolSize) {}
+
+  private record GatedWorker(Worker worker, CountDownLatch gate) {}
+
+  private final Map<String, Thread> threads = new ConcurrentHashMap<>();
+  private final Map<String, CompletableFuture<Object>> results = new ConcurrentHashMap<>();
+  private volatile Quorate client;
+  private volatile Context trace = Context.root();
+
+  public static void main(String[] args) {
+    OpenTelemetrySdk.builder().buildAndRegisterGlobal();
+    new BufferedReader(new InputStreamReader(System.in, UTF_8))
+        .lines()
+        .map(Command::parse)
+        .forEach(new Driver()::start);
+  }
+
+  private void start(Command command) {
+    Thread thread = new Thread(trace.wrap(() -> run(command)));
+    if (command.get("do").equals("open")) {
+      threads.clear();
+      results.clear();
+    }
+    threads.putIfAbsent(command.id(), thread);
+    results.putIfAbsent(command.id(), new CompletableFuture<>());
+    thread.setDaemon(true);
+    thread.start();
+  }
+
+  private void run(Command command) {
+    try {
+      runClient(command, command.get("do"));
+    } catch (CancellationException e) {
+      command.emit("cancelled");
+    } catch (RuntimeException e) {
+      command.fail(e);
+    }
+  }
+
+  private void runClient(Command command, String verb) {
+    switch (verb) {
+      case "open" -> open(command);
+      case "close" -> {
+        client.close(command.duration("drain").orElse(Quorate.DEFAULT_DRAIN));
+        command.emit("closed");
+      }
+      case "cancel" -> threads.get(command.id()).interrupt();
+      case "request" -> {
+        Response response =
+            client.request(command.get("method"), command.get("path"), command.get("body"));
+        command.emit("response", "status", response.status(), "body", response.json());
+      }
+      case "events" ->
+          follow(
+              client.events(command.get("path")),
+              event -> command.emit("event", "event", event.name(), "body", event.data()));
+      default -> runLocks(command, verb);
+    }
+  }
+
+  private void runLocks(Command command, String verb) {
+    String name = command.name();
+    var options =
+        new LockOptions(
+            command.maxWait(),
+            command.duration("hold_at_most").orElse(null),
+            command.isTrue("reentrant"),
+            command.get("meta"));
+    switch (verb) {
+      case "lock" -> hold(command, client.lock(name, options));
+      case "try_lock" ->
+          client
+              .tryLock(name)
+              .ifPresentOrElse(held -> hold(command, held), () -> command.emit("busy"));
+      case "lock_twice" -> lockTwice(command, options);
+      case "locks" -> hold(command, client.locks(command.get("names"), options));
+      case "rw_lock" -> {
+        ReadWriteLock lock = client.rwLock(name);
+        hold(
+            command, command.get("mode").equals("read") ? lock.read(options) : lock.write(options));
+      }
+      case "semaphore" -> {
+        Semaphore semaphore = client.semaphore(name, command.integer("limit").orElseThrow());
+        hold(command, semaphore.acquire(command.integer("permits").orElse(1), options));
+      }
+      case "check" -> {
+        ((Held) result(command.id())).check();
+        command.emit("holds");
+      }
+      case "release" -> {
+        if (result(command.id()) instanceof Held held) {
+          held.close();
+        } else {
+          ((Group.Membership) result(command.id())).close();
+        }
+        command.emit("released");
+      }
+      case "elect" ->
+          hold(command, client.election(name).campaign(command.get("value"), command.maxWait()));
+      case "run_election" ->
+          client.election(name).run(command.get("value"), term -> lead(command, term));
+      case "leader" -> emitLeader(command, client.election(name).leader());
+      case "observe" ->
+          follow(client.election(name).observe(), leader -> emitLeader(command, leader));
+      case "join" -> {
+        keep(command, client.group(name).join(command.get("value")));
+        command.emit("joined");
+      }
+      case "members" ->
+          command.emit(
+              "members",
+              "values",
+              client.group(name).members().stream().map(Group.Member::value).toList());
+      default -> runBarriers(command, verb);
+    }
+  }
+
+  private void runBarriers(Command command, String verb) {
+    String name = command.name();
+    int parties = command.integer("parties").orElse(0);
+    int count = command.integer("count").orElse(0);
+    switch (verb) {
+      case "barrier_hold" -> {
+        client.barrier(name).hold();
+        command.emit("done");
+      }
+      case "barrier_release" -> {
+        client.barrier(name).release();
+        command.emit("done");
+      }
+      case "barrier_wait" -> {
+        client.barrier(name).await(command.maxWait());
+        command.emit("passed");
+      }
+      case "enter" -> {
+        keep(command, client.doubleBarrier(name, parties).enter(command.maxWait()));
+        command.emit("entered");
+      }
+      case "leave" -> {
+        ((DoubleBarrier.Party) result(command.id())).close();
+        command.emit("left");
+      }
+      case "arrive" -> {
+        client.cyclicBarrier(name, parties).await(command.maxWait());
+        command.emit("passed");
+      }
+      case "count_down" -> {
+        client.latch(name, count).countDown();
+        command.emit("done");
+      }
+      case "latch_wait" -> {
+        client.latch(name, count).await(command.maxWait());
+        command.emit("passed");
+      }
+      case "counter_add" ->
+          command.emit("counter", "value", client.counter(name).add(command.get("by")));
+      case "counter_get" -> command.emit("counter", "value", client.counter(name).get());
+      default -> runData(command, verb);
+    }
+  }
+
+  private void runData(Command command, String verb) {
+    switch (verb) {
+      case "send" -> {
+        var options =
+            new SendOptions(command.duration("delay").orElse(null), command.get("idempotency_key"));
+        client.queue(command.get("queue")).send(command.data(), options);
+        command.emit("sent");
+      }
+      case "work", "every" -> work(command);
+      case "finish" -> ((GatedWorker) result(command.id())).gate.countDown();
+      case "stop" -> {
+        ((GatedWorker) result(command.id())).worker.close();
+        command.emit("stopped");
+      }
+      case "config" -> config(command);
+      case "settings" -> emitSettings(command, "settings");
+      case "publish" ->
+          command.emit(
+              "published", "version", client.publish(command.get("set"), command.get("values")));
+      case "kv_get" ->
+          client
+              .kv()
+              .get(command.get("key"))
+              .ifPresentOrElse(
+                  entry ->
+                      command.emit("entry", "data", entry.value(), "revision", entry.revision()),
+                  () -> command.emit("entry", "data", null));
+      case "kv_put" -> {
+        Held fence = (Held) command.text("fence").map(this::result).orElse(null);
+        var options = new WriteOptions(command.get("if_revision"), fence, null);
+        command.emit(
+            "written", "revision", client.kv().put(command.get("key"), command.data(), options));
+      }
+      case "kv_delete" -> {
+        client.kv().delete(command.get("key"));
+        command.emit("done");
+      }
+      case "kv_watch" ->
+          follow(
+              client.kv().watch(command.get("prefix")),
+              change ->
+                  command.emit("change", "key", change.key(), "data", change.value().orElse(null)));
+      default -> throw new IllegalArgumentException("no such command: " + verb);
+    }
+  }
+
+  private void open(Command command) {
+    List<String> endpoints = command.get("endpoints");
+    Quorate.Builder builder = Quorate.builder().endpoints(endpoints.toArray(String[]::new));
+    builder.onState(state -> command.emit("state", "state", state.name().toLowerCase(Locale.ROOT)));
+    command.text("namespace").ifPresent(builder::namespace);
+    command.text("name").ifPresent(builder::name);
+    command.duration("ttl").ifPresent(builder::ttl);
+    command.duration("disconnect_grace").ifPresent(builder::disconnectGrace);
+    command.duration("timeout").ifPresent(builder::timeout);
+    command.text("ca").map(Path::of).ifPresent(builder::caFile);
+    command.text("user").ifPresent(user -> builder.password(user, command.get("password")));
+    command.text("token_file").ifPresent(file -> builder.token(() -> read(file)));
+    trace = command.text("traceparent").map(Driver::remoteParent).orElse(Context.root());
+    client = builder.build();
+    command.emit("open");
+  }
+
+  private void hold(Command command, Held held) {
+    keep(command, held);
+    command.emit("held", "token", held.token());
+    held.lost().thenRun(() -> command.emit("lost"));
+    held.onReleaseRequest(reason -> command.emit("release_requested", "reason", reason));
+  }
+
+  private void lockTwice(Command command, LockOptions options) {
+    Held outer = client.lock(command.name(), options);
+    long innerToken;
+    try (Held inner = client.lock(command.name(), options)) {
+      innerToken = inner.token();
+    } catch (RuntimeException e) {
+      outer.close();
+      throw e;
+    }
+    keep(command, outer);
+    command.emit("held", "token", outer.token(), "inner_token", innerToken);
+  }
+
+  private void work(Command command) {
+    CountDownLatch gate = new CountDownLatch(1);
+    Handler<Message> handler = message -> handle(command, message, gate);
+    var options =
+        new WorkOptions(
+            command.integer("workers").orElse(1),
+            command.integer("max_attempts").orElse(null),
+            command.duration("timeout").orElse(null),
+            error -> command.emit("on_error", "message", error.toString()));
+    ZoneId zone = command.text("time_zone").map(ZoneId::of).orElse(ZoneOffset.UTC);
+    Worker worker =
+        command.get("do").equals("work")
+            ? client.queue(command.get("queue")).work(handler, options)
+            : client.every(command.name(), command.get("cron"), handler, zone, options);
+    keep(command, new GatedWorker(worker, gate));
+    command.emit("working");
+  }
+
+  private void config(Command command) {
+    String name = command.get("set");
+    var options =
+        ConfigOptions.DEFAULT
+            .withSecrets(command.isTrue("secrets"))
+            .withCache(command.text("cache").map(Path::of).orElse(null));
+    keep(
+        command,
+        command.isTrue("model")
+            ? client.config(name, Pool.class, values -> apply(command, values), options)
+            : client.config(name, values -> apply(command, values), options));
+    emitSettings(command, "ready");
+  }
+
+  private void emitSettings(Command command, String event) {
+    Settings<?> settings = (Settings<?>) result(command.id());
+    command.emit(event, "version", settings.version(), "values", items(settings.values()));
+  }
+
+  private void keep(Command command, Object result) {
+    results.get(command.id()).complete(result);
+  }
+
+  private Object result(String id) {
+    return results.get(id).join();
+  }
+
+  private static void handle(Command command, Message message, CountDownLatch gate)
+      throws Exception {
+    command.emit(
+        "message", "data", message.value(), "attempt", message.attempt(), "token", message.token());
+    String mode = command.get("mode");
+    if (mode.equals("fail") || (mode.equals("fail-first") && message.attempt() == 1)) {
+      throw new IOException("refused");
+    }
+    if (mode.equals("gate")) {
+      try {
+        gate.await();
+      } catch (InterruptedException e) {
+        command.emit("aborted");
+        throw e;
+      }
+    }
+  }
+
+  private static void lead(Command command, Election.Term term) {
+    command.emit("leading", "token", term.token());
+    try {
+      term.awaitEnd(Duration.ofDays(1));
+    } finally {
+      command.emit("deposed");
+    }
+  }
+
+  private static void apply(Command command, Object values) throws IOException {
+    if (Boolean.TRUE.equals(items(values).get("refuse"))) {
+      throw new IOException("refused");
+    }
+    command.emit("applied", "values", items(values));
+  }
+
+  private static Map<?, ?> items(Object values) {
+    return values instanceof Pool pool ? Map.of("pool.size", pool.poolSize) : (Map<?, ?>) values;
+  }
+
+  private static void emitLeader(Command command, Optional<Election.Leader> current) {
+    current.ifPresentOrElse(
+        leader ->
+            command.emit(
+                "leader", "value", leader.value(), "name", leader.name(), "token", leader.token()),
+        () -> command.emit("leader", "value", null));
+  }
+
+  private static <T> void follow(Subscription<T> subscription, Consumer<T> emit) {
+    try (subscription) {
+      subscription.forEach(emit);
+    }
+  }
+
+  private static Context remoteParent(String traceparent) {
+    String[] parts = traceparent.split("-");
+    return Context.root()
+        .with(
+            Span.wrap(
+                SpanContext.createFromRemoteParent(
+                    parts[1], parts[2], TraceFlags.getSampled(), TraceState.getDefault())));
+  }
+
+  private static String read(String file) {
+    try {
+      return Files.readString(Path.of(file));
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+}

@@ -1,0 +1,76 @@
+package quorate.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Test;
+import quorate.ConfigException;
+import quorate.ConfigOptions;
+import quorate.Rollout;
+
+/** Records as models, and rollouts. */
+class ConfigTest extends MemberFixture {
+  private record Pool(int poolSize) {}
+
+  private record Shop(
+      List<Pool> pools,
+      Map<String, Double> rates,
+      TimeUnit unit,
+      Duration maxAge,
+      Optional<String> banner) {}
+
+  @Test
+  void aReleaseIsReadIntoNestedRecords() {
+    client.publish(
+        "shop/prod",
+        Map.of(
+            "pools",
+            List.of(Map.of("pool_size", 40)),
+            "rates",
+            Map.of("eur", 1),
+            "unit",
+            "days",
+            "max.age",
+            "PT5M"));
+    assertEquals(
+        new Shop(List.of(new Pool(40)), Map.of("eur", 1.0), TimeUnit.DAYS, LONG, Optional.empty()),
+        client.config("shop/prod", Shop.class).values());
+  }
+
+  @Test
+  void noValueIsGuessed() {
+    List<Map<String, ?>> pools =
+        List.of(
+            Map.of(),
+            Map.of("pool.size", 1.5),
+            Map.of("pool.size", 1L << 32),
+            Map.of("pool.size", "40"),
+            Map.of("pool.size", 1, "pool-size", 2));
+    for (Map<String, ?> pool : pools) {
+      client.publish("shop/prod", Map.of("pools", List.of(pool)));
+      var error = assertThrows(ConfigException.class, () -> client.config("shop/prod", Shop.class));
+      assertTrue(error.getMessage().startsWith("Shop.pools[].poolSize"), error.getMessage());
+    }
+  }
+
+  @Test
+  void aCanaryRollsABadReleaseBack() throws Exception {
+    Map<String, String> canary = Map.of("canary", "yes");
+    client.publish("shop/prod", Map.of("pool.size", 40));
+    var settings =
+        client.config(
+            "shop/prod", Pool.class, pool -> {}, ConfigOptions.DEFAULT.withClientLabels(canary));
+    var rollout =
+        Rollout.of(Rollout.Step.ofLabels(canary).withBake(LONG), Rollout.Step.ofPercent(100));
+    client.publish("shop/prod", Collections.singletonMap("pool.size", null), "no pool", rollout);
+    eventually(() -> read("configs/shop/prod/rollout", "state").toString().startsWith("rolled"));
+    assertEquals(new Pool(40), settings.values());
+  }
+}
