@@ -1,0 +1,72 @@
+"""Options of the runner, the builds, and the cluster."""
+
+import os
+import shutil
+import tempfile
+import uuid
+from contextlib import closing
+
+import pytest
+
+from harness.api import Api
+from harness.cluster import Cluster
+from harness.processes import Program
+
+
+def pytest_addoption(parser):
+    parser.addoption(
+        "--sdk",
+        action="append",
+        default=[],
+        help="a driver of drivers.json, or several with + for a mixed run; repeatable",
+    )
+    parser.addoption(
+        "--service",
+        action="append",
+        default=[],
+        help="an example service of services.json; repeatable",
+    )
+    parser.addoption(
+        "--rounds", type=int, default=1, help="how often each replica restarts"
+    )
+
+
+def pytest_sessionstart(session):
+    config = session.config
+    if hasattr(config, "workerinput"):
+        return  # The main process has built all.
+    options = config.option
+    if not options.sdk and not options.service:
+        raise pytest.UsageError("choose what to test with --sdk or --service")
+    work = tempfile.mkdtemp(prefix="quorate-sdk-")
+    os.environ["QUORATE_SDK_WORK"] = work
+    config.add_cleanup(lambda: shutil.rmtree(work))
+    for name in sorted({name for mix in options.sdk for name in mix.split("+")}):
+        Program("drivers", name).build()
+    for name in options.service:
+        Program("services", name).build()
+
+
+def pytest_generate_tests(metafunc):
+    for option in ("sdk", "service"):
+        if option in metafunc.fixturenames:
+            metafunc.parametrize(option, metafunc.config.getoption(option))
+
+
+@pytest.fixture(scope="session")
+def shared_cluster(tmp_path_factory):
+    with closing(Cluster(tmp_path_factory.mktemp("members"))) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    """Three healthy members, whatever the previous test did to them."""
+    shared_cluster.start()
+    return shared_cluster
+
+
+@pytest.fixture
+def api(cluster):
+    """The REST API, in a new namespace."""
+    return Api(cluster, f"test-{uuid.uuid4().hex[:8]}")

@@ -1,0 +1,1 @@
+"""What the tests run on: members, drivers, a faulty proxy and nginx."""

@@ -1,0 +1,113 @@
+"""The tests' own access to the REST API. It does not depend on any SDK."""
+
+import json
+import uuid
+from http.client import HTTPException
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+from .waiting import eventually
+
+
+def fetch(method, url, body=None, headers=None, tls=None, timeout=10):
+    """Sends one request. Returns the status and the body, or None and the error."""
+    headers = dict(headers or {})
+    if isinstance(body, dict | str):
+        body = json.dumps(body).encode()
+        headers["content-type"] = "application/json"
+    request = Request(url, body, headers, method=method)
+    try:
+        try:
+            response = urlopen(request, timeout=timeout, context=tls)
+        except HTTPError as refusal:
+            response = refusal
+        with response:
+            return response.status, response.read()
+    except (OSError, HTTPException) as error:
+        return None, error
+
+
+def select(document, path):
+    """Returns the value at a path such as `items.0.name` or `items.count`."""
+    try:
+        for step in path.split("."):
+            if isinstance(document, list):
+                document = len(document) if step == "count" else document[int(step)]
+            else:
+                document = document[step]
+    except (LookupError, TypeError):
+        return "(missing)"
+    return document
+
+
+class Api:
+    """Sends requests to running members. A relative path is in the namespace."""
+
+    def __init__(self, cluster, namespace):
+        self._cluster = cluster
+        self.namespace = namespace
+        self.token = None
+
+    def request(self, method, path, body=None):
+        status, document = self.attempt(method, path, body)
+        assert status < 400, document
+        return document
+
+    def get(self, path):
+        return self.request("GET", path)
+
+    def attempt(self, method, path, body=None):
+        """Retries until a member accepts or refuses. Returns the status and body."""
+        if not path.startswith("/"):
+            path = f"/v1/ns/{self.namespace}/{path}"
+        headers = {"accept": "application/json", "idempotency-key": str(uuid.uuid4())}
+        if self.token:
+            headers["authorization"] = f"Bearer {self.token}"
+
+        def ask_members():
+            for member in self._cluster.running():
+                url = member.url + path
+                status, text = fetch(method, url, body, headers, self._cluster.tls)
+                if status and status < 500 and status != 429:
+                    return status, json.loads(text or "{}")
+            return None
+
+        return eventually(ask_members, f"a response to {method} {path}")
+
+    def expect(self, path, fields):
+        """Waits until a resource has these values at these paths, and returns it."""
+        document = None
+
+        def matches():
+            nonlocal document
+            _, document = self.attempt("GET", path)
+            return all(select(document, key) == fields[key] for key in fields)
+
+        try:
+            eventually(matches, f"{fields} at {path}")
+        except AssertionError as error:
+            raise AssertionError(f"{error}, but it is {document}") from None
+        return document
+
+    def send(self, queue, text):
+        self.request("POST", f"queues/{queue}/messages", text.encode())
+
+    def publish(self, changes, config="shop/prod"):
+        self.request("POST", f"configs/{config}/releases", {"changes": changes})
+
+    def publish_secret(self, item, text):
+        path = f"configs/shop/prod/draft/{item}?secret=true"
+        self.request("PUT", path, text)
+        self.request("POST", "configs/shop/prod/releases", {})
+
+    def holder_claim(self, lock):
+        """Returns the path of the claim that holds a lock."""
+        session = self.get(f"locks/{lock}")["holder"]["session"]
+        return f"locks/{lock}/claims/{session}"
+
+    def break_lock(self, lock):
+        self.request("DELETE", f"{self.holder_claim(lock)}?force=true&reason=test")
+
+    def end_sessions(self):
+        for session in self.get("sessions")["items"]:
+            self.request("DELETE", f"sessions/{session['id']}")

@@ -1,0 +1,178 @@
+"""The runner's side of the driver protocol, which README.md describes."""
+
+import base64
+import itertools
+import json
+import threading
+import time
+from collections import defaultdict
+from subprocess import PIPE
+
+from .waiting import TIMEOUT, eventually
+
+_ids = itertools.count(1)
+
+
+def data(value):
+    """Encodes text or bytes for the field `data`."""
+    raw = value.encode() if isinstance(value, str) else value
+    return base64.b64encode(raw).decode()
+
+
+class Driver:
+    """A driver process. It has one client at a time."""
+
+    def __init__(self, program, directory):
+        log = directory / f"{program.name}-{next(_ids)}.log"
+        self.sdk = program.name
+        self.process = program.start(log, stdin=PIPE, stdout=PIPE, encoding="utf-8")
+        self.events = defaultdict(list)
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def write(self, command):
+        print(f"{self.sdk} <- {json.dumps(command)}")
+        print(json.dumps(command), file=self.process.stdin, flush=True)
+
+    def _read(self):
+        for line in self.process.stdout:
+            print(f"{self.sdk} -> {line}", end="")
+            event = json.loads(line)
+            self.events[event["id"]].append(event)
+
+
+class Call:
+    """A command and its events. Each event satisfies only one expectation."""
+
+    def __init__(self, driver):
+        self.id = str(next(_ids))
+        self.began = time.time()
+        self.token = None
+        self._driver = driver
+        self._events = driver.events[self.id]
+
+    def do(self, command, **fields):
+        """Sends a command with the id of this call."""
+        self._driver.write({"id": self.id, "do": command, **fields})
+        return self
+
+    def unread(self, *kinds):
+        return [event for event in self._events if event["is"] in kinds]
+
+    def expect(self, kind, within=TIMEOUT, **fields):
+        """Returns the next event of this kind, which must have these fields."""
+
+        def arrived():
+            self._driver.process.assert_running()
+            return self.unread(kind) or self.unread("error")
+
+        what = f"{kind!r} of call {self.id} ({self._driver.sdk})"
+        event = eventually(arrived, what, within)[0]
+        self._events.remove(event)
+        assert event["is"] == kind, f"expected {what}, but got {event}"
+        assert {name: event.get(name) for name in fields} == fields, event
+        return event
+
+    def skip_to(self, kind, within=TIMEOUT, **fields):
+        """Skips events of this kind until one has these fields."""
+        while True:
+            event = self.expect(kind, within)
+            if all(event.get(name) == fields[name] for name in fields):
+                return event
+
+    def fails(self, error, **fields):
+        return self.expect("error", error=error, **fields)
+
+    def held(self):
+        self.token = self.expect("held")["token"]
+        return self
+
+    def check(self):
+        self.do("check").expect("holds")
+
+    def release(self):
+        self.do("release").expect("released")
+
+
+class Client:
+    """A client of an SDK in a driver."""
+
+    def __init__(self, driver, options):
+        self.driver = driver
+        self.is_reusable = "traceparent" not in options
+        self._log_start = driver.process.log.stat().st_size
+        self.opening = self.do("open", **options)
+
+    def do(self, command, **fields):
+        return Call(self.driver).do(command, **fields)
+
+    def decide(self, command, **fields):
+        """Repeats a call with a short `wait` while a stall makes it `Unavailable`."""
+
+        def attempt():
+            call = self.do(command, **fields)
+            events = eventually(lambda: self.driver.events[call.id], "an event")
+            return events[0].get("error") != "Unavailable" and call
+
+        return eventually(attempt, f"a member's response to {command}", within=10)
+
+    def hold(self, name, **fields):
+        return self.do("lock", name=name, **fields).held()
+
+    def pin_session(self):
+        """Keeps the session open, so that its end cannot hide a forgotten claim."""
+        return self.hold(f"pin-{next(_ids)}")
+
+    def work(self, queue, mode="done", **fields):
+        worker = self.do("work", queue=queue, mode=mode, **fields)
+        worker.expect("working")
+        return worker
+
+    def config(self, **fields):
+        return self.do("config", **{"set": "shop/prod"} | fields)
+
+    def close(self):
+        self.do("close", drain=0).expect("closed")
+
+    def signal(self, number):
+        self.is_reusable = False
+        self.driver.process.send_signal(number)
+
+    def log(self):
+        return self.driver.process.log.read_bytes()[self._log_start :].decode()
+
+    def await_log(self, *words):
+        """Waits for a line of the log that has all these words, in lower case."""
+
+        def is_logged():
+            lines = self.log().lower().splitlines()
+            return any(all(word in line for word in words) for line in lines)
+
+        eventually(is_logged, f"{words} in the log")
+
+
+class DriverPool:
+    """Reuses driver processes, because their start costs more than most scenarios."""
+
+    def __init__(self, directory):
+        self._directory = directory
+        self._idle = defaultdict(list)
+        self._started = []
+
+    def take(self, program):
+        idle = self._idle[program.name]
+        return idle.pop() if idle else self.start(program)
+
+    def start(self, program):
+        self._started.append(Driver(program, self._directory))
+        return self._started[-1]
+
+    def give_back(self, client):
+        if client.is_reusable:
+            client.close()
+            self._idle[client.driver.sdk].append(client.driver)
+        else:
+            client.driver.process.end()
+
+    def close(self):
+        for driver in self._started:
+            driver.process.end()

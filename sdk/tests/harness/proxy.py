@@ -1,0 +1,260 @@
+"""An HTTP/1.1 proxy that records requests, and fails, delays or drops chosen ones.
+
+It has one port for each member. It parses requests, and copies responses as they are.
+"""
+
+import asyncio
+import json
+import re
+import socket
+import threading
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import partial
+
+from .cluster import Member
+from .waiting import TIMEOUT, eventually
+
+
+class Action(Enum):
+    """What happens to a request."""
+
+    FAIL = auto()  # The proxy responds with an error. No member sees the request.
+    DROP_REQUEST = auto()  # The connection closes. No member sees the request.
+    DROP_RESPONSE = auto()  # The member executes it, and the connection closes.
+    DELAY = auto()  # As FAIL, but the member gets it later, at `Fault.end`.
+    HANG = auto()  # No response comes. No member sees the request.
+
+
+@dataclass
+class Request:
+    member: Member
+    line: str  # such as "GET /v1/locks/a"
+    headers: dict
+    body: bytes
+    status: int | None = None
+    is_open: bool = True  # until the connection closes or has another request
+
+    def encode(self):
+        fields = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
+        return f"{self.line} HTTP/1.1\r\n{fields}\r\n".encode() + self.body
+
+
+@dataclass
+class Fault:
+    """Hits `times` requests whose line matches `pattern`, after `skip` of them."""
+
+    action: Action
+    pattern: str = ""
+    skip: int = 0
+    times: float = 1
+    member: Member | None = None
+    status: int = 502
+    code: str | None = None  # With a code, the error looks like that of a member.
+    hits: list = field(default_factory=list)
+
+    def await_hit(self):
+        return eventually(lambda: self.hits, f"a request like {self.pattern!r}")[0]
+
+    def end(self):
+        """Hits no more requests, and delivers the delayed ones."""
+        self.times = 0
+        if self.action is not Action.DELAY:
+            return
+        for request in self.hits:
+            address = ("127.0.0.1", request.member.port)
+            with socket.create_connection(address, TIMEOUT) as connection:
+                connection.sendall(request.encode())
+                connection.settimeout(2)
+                with suppress(TimeoutError):  # A long poll does not respond.
+                    connection.recv(1)
+
+    def takes(self, request):
+        if len(self.hits) >= self.times or self.member not in (None, request.member):
+            return False
+        if not re.search(self.pattern, request.line):
+            return False
+        if self.skip:
+            self.skip -= 1
+            return False
+        self.hits.append(request)
+        return True
+
+    def response(self):
+        media_type = "text/html"
+        body = "<h1>Error of the proxy</h1>"
+        if self.code:
+            media_type = "application/problem+json"
+            problem = dict.fromkeys(["code", "title", "detail"], self.code)
+            body = json.dumps(problem | {"status": self.status, "retryable": False})
+        return (
+            f"HTTP/1.1 {self.status} Error\r\ncontent-type: {media_type}\r\n"
+            f"content-length: {len(body)}\r\n\r\n{body}"
+        ).encode()
+
+
+class Proxy:
+    """Serves the members at `urls`. With a `prefix`, it refuses paths without it."""
+
+    def __init__(self, cluster, prefix=""):
+        self.requests = []
+        self.peak_connections = 0
+        self._prefix = prefix
+        self._faults = [
+            Fault(Action.FAIL, rf"^\w+ (?!{prefix}/v)", times=float("inf"), status=404)
+        ]
+        self._connections = set()
+        self._listeners = {
+            member: socket.create_server(("127.0.0.1", 0)) for member in cluster.members
+        }
+        self.urls = [f"http://{self.address(m)}{prefix}" for m in cluster.members]
+        self._closed = asyncio.Event()
+        self._started = threading.Event()
+        self._thread = threading.Thread(target=asyncio.run, args=[self._run()])
+        self._thread.start()
+        self._started.wait()
+
+    def address(self, member):
+        return f"127.0.0.1:{self._listeners[member].getsockname()[1]}"
+
+    def inject(self, action, pattern="", **options):
+        """Adds a fault, by default for a single request."""
+        fault = Fault(action, pattern, **options)
+        self._faults.append(fault)
+        return fault
+
+    def outage(self, action, pattern="", **options):
+        """Adds a fault for all matching requests, until its `end`."""
+        return self.inject(action, pattern, times=float("inf"), **options)
+
+    def matching(self, pattern, since=0):
+        return [each for each in self.requests[since:] if re.search(pattern, each.line)]
+
+    def pending(self, pattern):
+        """Returns the matching requests that wait for their response."""
+        return [r for r in self.matching(pattern) if r.is_open and r.status is None]
+
+    def await_success(self, pattern, since=0):
+        """Returns the last matching request with the status 200, once there is one."""
+        return eventually(
+            lambda: [r for r in self.matching(pattern, since) if r.status == 200],
+            f"a successful request like {pattern!r}",
+        )[-1]
+
+    def session_member(self):
+        """Returns the member that streams the events of the client's session."""
+        return self.await_success("sessions/.*/events").member
+
+    def disconnect(self):
+        """Closes all connections."""
+        self._for_each_connection(_Connection.close)
+
+    def sever(self):
+        """Closes the members' side of all connections. Clients do not notice."""
+        self._for_each_connection(_Connection.sever)
+
+    def close(self):
+        self._loop.call_soon_threadsafe(self._closed.set)
+        self._thread.join()
+
+    def _for_each_connection(self, change):
+        async def apply():
+            for connection in self._connections:
+                change(connection)
+
+        asyncio.run_coroutine_threadsafe(apply(), self._loop).result()
+
+    async def _run(self):
+        self._loop = asyncio.get_running_loop()
+        servers = [
+            await asyncio.start_server(partial(self._serve, member), sock=listener)
+            for member, listener in self._listeners.items()
+        ]
+        self._started.set()
+        await self._closed.wait()
+        for server in servers:
+            server.close()
+
+    async def _serve(self, member, reader, writer):
+        connection = _Connection(member, reader, writer)
+        self._connections.add(connection)
+        self.peak_connections = max(self.peak_connections, len(self._connections))
+        with suppress(OSError, EOFError, asyncio.CancelledError):
+            while True:
+                await self._handle(connection, await connection.read_request())
+        connection.close()
+        self._connections.remove(connection)
+
+    async def _handle(self, connection, request):
+        self.requests.append(request)
+        fault = next((each for each in self._faults if each.takes(request)), None)
+        action = fault and fault.action
+        print(f"proxy {request.member.name}: {request.line}", action or "")
+        request.line = request.line.replace(self._prefix, "", 1)
+        if action in (Action.FAIL, Action.DELAY):
+            connection.respond(fault.response())
+        elif action is Action.DROP_REQUEST:
+            connection.close()
+        elif action is not Action.HANG:
+            connection.drops_response = action is Action.DROP_RESPONSE
+            await connection.forward(request)
+
+
+class _Connection:
+    """A client's connection, and the one to the member that belongs to it."""
+
+    def __init__(self, member, reader, writer):
+        self.drops_response = False
+        self._member = member
+        self._reader = reader
+        self._writer = writer
+        self._upstream = None
+        self._request = None
+        self._is_severed = False
+
+    async def read_request(self):
+        head = await self._reader.readuntil(b"\r\n\r\n")
+        line, *lines = head.decode().strip().split("\r\n")
+        fields = (each.split(":", 1) for each in lines)
+        headers = {name.lower(): value.strip() for name, value in fields}
+        if "transfer-encoding" in headers:
+            body = await self._reader.readuntil(b"0\r\n\r\n")
+        else:
+            body = await self._reader.readexactly(int(headers.get("content-length", 0)))
+        if self._request:
+            self._request.is_open = False
+        self._request = Request(self._member, line.rsplit(" ", 1)[0], headers, body)
+        return self._request
+
+    async def forward(self, request):
+        if self._is_severed:
+            return
+        if not self._upstream:
+            port = self._member.port
+            responses, self._upstream = await asyncio.open_connection("127.0.0.1", port)
+            self._copying = asyncio.create_task(self._copy(responses))
+        self._upstream.write(request.encode())
+
+    def respond(self, data):
+        if status := re.match(rb"HTTP/1.1 (\d+)", data):
+            self._request.status = int(status[1])
+        self._writer.write(data)
+
+    def sever(self):
+        self._is_severed = True
+        if self._upstream:
+            self._upstream.close()
+
+    def close(self):
+        self.sever()
+        self._writer.close()
+        if self._request:
+            self._request.is_open = False
+
+    async def _copy(self, responses):
+        with suppress(OSError):
+            while (data := await responses.read(65536)) and not self.drops_response:
+                self.respond(data)
+        if not self._is_severed:
+            self.close()

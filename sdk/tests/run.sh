@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Runs the shared tests of the SDKs: run.sh --sdk NAME [ARGUMENT OF PYTEST...]. See README.md.
+set -euo pipefail
+# shellcheck source=tests/clients/tools.sh
+. "$(dirname "$0")/../../tests/clients/tools.sh"
+QUORATE_PROGRAM=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
+export QUORATE_PROGRAM QUORATE_TOOLS=$tools
+cd "$(dirname "$0")"
+exec "$tools/python-scenarios/bin/python" -m pytest "$@"

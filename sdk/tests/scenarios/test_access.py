@@ -1,0 +1,67 @@
+"""TLS, passwords and tokens, on a member of their own."""
+
+from contextlib import closing
+
+import pytest
+
+from harness.api import Api
+from harness.cluster import Cluster, make_certificates
+from harness.driver import data
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with closing(Cluster(tmp_path, size=1, scheme="https")) as cluster:
+        cluster.start()
+        yield cluster
+
+
+def add_user(api, name, permission, folder):
+    keys = {"key": data(f"{folder}/"), "range_end": data(f"{folder}0")}
+    # A retry is refused if the first attempt took effect. The grants show success.
+    api.attempt("POST", "/v3/auth/role/add", {"name": name})
+    api.attempt("POST", "/v3/auth/user/add", {"name": name, "password": "secret"})
+    grant = {"name": name, "perm": {"permType": permission, **keys}}
+    api.request("POST", "/v3/auth/role/grant", grant)
+    api.request("POST", "/v3/auth/user/grant", {"user": name, "role": name})
+
+
+def log_in(cluster, name, password="secret"):
+    body = {"name": name, "password": password}
+    return Api(cluster, None).request("POST", "/v3/auth/authenticate", body)["token"]
+
+
+def test_tokens_passwords_and_read_only_users(connect, api, cluster, tmp_path):
+    add_user(api, "root", "READWRITE", "")
+    add_user(api, "ann", "READWRITE", f"/{api.namespace}")
+    add_user(api, "reader", "READ", f"/{api.namespace}/config")
+    api.attempt("POST", "/v3/auth/enable", {})
+    api.token = log_in(cluster, "root")
+
+    token_file = tmp_path / "token"
+    token_file.write_text(log_in(cluster, "ann"))
+    a = connect("a", ca=cluster.ca, token_file=str(token_file))
+    a.do("counter_get", name="hits").expect("counter")
+    # A new password revokes the token that the client has.
+    api.request("POST", "/v3/auth/user/changepw", {"name": "ann", "password": "new"})
+    a.do("counter_get", name="hits").fails("Problem")
+    token_file.write_text(log_in(cluster, "ann", "new"))
+    held = a.hold("x")
+
+    waiter = connect("b", ca=cluster.ca, user="ann", password="new").do(
+        "lock", name="x"
+    )
+    held.release()
+    assert waiter.held().token > held.token
+
+    api.publish({"size": 1})
+    config = connect("c", ca=cluster.ca, user="reader", password="secret").config()
+    config.expect("applied", values={"size": 1})
+    api.publish({"size": 2})
+    config.expect("applied", values={"size": 2})
+
+
+def test_wrong_ca_fails_before_the_deadline(connect, tmp_path):
+    a = connect(ca=make_certificates(tmp_path / "other"), timeout=600)
+    error = a.do("lock", name="x").fails("Invalid")
+    assert "certif" in error["message"].lower()

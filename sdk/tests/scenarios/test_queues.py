@@ -1,0 +1,92 @@
+"""Queues and schedules."""
+
+import signal
+
+from harness.driver import data
+from harness.waiting import eventually
+
+EACH_SECOND = "* * * * * *"
+
+
+def test_failed_message_comes_again(connect, api):
+    worker = connect("a").work("jobs", "fail-first")
+    connect("b").do("send", queue="jobs", data=data("one")).expect("sent")
+    worker.expect("message", data=data("one"), attempt=1)
+    worker.expect("message", data=data("one"), attempt=2)
+    api.expect("queues/jobs", {"messages": 0})
+
+
+def test_killed_workers_message_goes_to_another(connect, api, proxy):
+    a = connect("a", via=proxy, ttl=30, disconnect_grace=3)
+    api.send("jobs", "one")
+    first = a.work("jobs", "gate").expect("message")
+    proxy.session_member()
+    a.signal(signal.SIGKILL)
+    second = connect("b").work("jobs").expect("message", data=data("one"))
+    assert second["attempt"] > first["attempt"]
+    assert second["token"] > first["token"]
+    api.expect("queues/jobs", {"messages": 0})
+
+
+def test_workers_bound_the_running_handlers(connect, api):
+    for number in range(5):
+        api.send("jobs", str(number))
+    worker = connect().work("jobs", "gate", workers=3)
+    for _ in range(3):
+        worker.expect("message")
+    api.expect("queues/jobs", {"in_flight": 3})
+    assert not worker.unread("message")
+    worker.do("finish")
+    api.expect("queues/jobs", {"messages": 0})
+
+
+def test_max_attempts_makes_a_dead_letter(connect, api):
+    worker = connect().work("jobs", "fail", max_attempts=2)
+    api.send("jobs", "one")
+    api.expect("queues/jobs.dead", {"messages": 1})
+    assert [event["attempt"] for event in worker.unread("message")] == [1, 2]
+
+
+def test_timeout_returns_the_message(connect, api):
+    worker = connect().work("jobs", "gate", workers=2, timeout=1)
+    api.send("jobs", "one")
+    worker.skip_to("message", attempt=2)
+    worker.expect("on_error")
+    worker.do("finish")
+
+
+def test_send_takes_a_delay_and_an_idempotency_key(connect, api):
+    a = connect()
+    for _ in range(2):
+        a.do("send", queue="once", data=data("x"), idempotency_key="k").expect("sent")
+    assert api.get("queues/once")["messages"] == 1
+    a.do("send", queue="later", data=data("x"), delay=600).expect("sent")
+    assert api.get("queues/later")["delayed"] == 1
+
+
+def test_each_tick_runs_once(connect, api, request):
+    request.addfinalizer(lambda: api.request("DELETE", "schedules/tick"))
+    schedule = {"cron": EACH_SECOND, "time_zone": "Europe/Berlin"}
+    workers = [
+        connect(name).do("every", name="tick", mode="done", **schedule)
+        for name in "abc"
+    ]
+    for worker in workers:
+        worker.expect("working")
+    api.expect("schedules/tick", schedule)
+
+    def ticks():
+        return [tick["data"] for each in workers for tick in each.unread("message")]
+
+    eventually(lambda: len(ticks()) >= 3, "three ticks")
+    seen = ticks()
+    assert len(seen) == len(set(seen))
+
+
+def test_failing_tick_does_not_stop_its_schedule(connect, api, request):
+    request.addfinalizer(lambda: api.request("DELETE", "schedules/tick"))
+    a = connect()
+    worker = a.do("every", name="tick", cron=EACH_SECOND, mode="fail", max_attempts=1)
+    first = worker.expect("message", attempt=1)
+    assert worker.expect("message", attempt=1)["data"] != first["data"]
+    worker.expect("on_error")

@@ -1,0 +1,155 @@
+"""No fault of a single request loses work, repeats it, or leaves a claim behind.
+
+A flow uses a recipe under a new name. It returns the state that must follow.
+"""
+
+import itertools
+
+import pytest
+
+from harness.driver import data
+from harness.proxy import Action
+
+
+def lock_flow(client, api, name):
+    held = client.hold(name)
+    assert api.get(f"locks/{name}")["holder"]["token"] == held.token
+    held.release()
+    return f"locks/{name}", {"holder": None, "waiting": 0}
+
+
+def waiter_flow(client, api, name):
+    rival = api.request("POST", f"locks/{name}/claims", {"ttl": "300s"})
+    waiter = client.do("lock", name=name)
+    api.expect(f"locks/{name}", {"waiting": 1})
+    assert not waiter.unread("held")
+    api.request("DELETE", f"sessions/{rival['session']}")
+    waiter.held().release()
+    return f"locks/{name}", {"holder": None, "waiting": 0}
+
+
+def election_flow(client, api, name):
+    client.do("elect", name=name, value="one").held().release()
+    return f"elections/{name}", {"leader": None, "waiting": 0}
+
+
+def queue_flow(client, api, name):
+    client.do("send", queue=name, data=data("one")).expect("sent")
+    worker = client.work(name)
+    worker.expect("message", attempt=1)
+    api.expect(f"queues/{name}", {"messages": 0})
+    worker.do("stop").expect("stopped")
+    assert not worker.unread("message")
+    return f"queues/{name}", {"messages": 0}
+
+
+def counter_flow(client, api, name):
+    client.do("counter_add", name=name, by=1).expect("counter", value=1)
+    return f"counters/{name}", {"value": 1}
+
+
+def latch_flow(client, api, name):
+    client.do("count_down", name=name, count=2).expect("done")
+    return f"latches/{name}", {"remaining": 1}
+
+
+def barrier_flow(client, api, name):
+    client.do("arrive", name=name, parties=1).expect("passed")
+    return f"cyclic-barriers/{name}", {"generation": 2, "arrived": 0}
+
+
+def config_flow(client, api, name):
+    config = f"{name}/prod"
+    client.do("publish", set=config, values={"a": 1}).expect("published", version=1)
+    client.config(set=config).expect("ready", version=1)
+    api.expect(f"configs/{config}/clients", {"items.0.status": "applied"})
+    return f"configs/{config}", {"version": 1}
+
+
+FLOWS = [
+    lock_flow,
+    waiter_flow,
+    election_flow,
+    queue_flow,
+    counter_flow,
+    latch_flow,
+    barrier_flow,
+    config_flow,
+]
+# DELAY begins as FAIL does, so it covers both.
+ACTIONS = [Action.DROP_REQUEST, Action.DROP_RESPONSE, Action.DELAY]
+
+
+@pytest.mark.parametrize("flow", FLOWS)
+def test_any_single_request_may_fail(connect, api, proxy, flow):
+    a = connect(via=proxy)
+    pin = a.pin_session()
+    outcomes = []
+    for action in ACTIONS:
+        for position in itertools.count():
+            name = f"flow-{len(outcomes)}"
+            fault = proxy.inject(action, rf"/{name}\b", skip=position)
+            outcomes.append(flow(a, api, name))
+            fault.end()
+            if not fault.hits:
+                assert position > 0, "the proxy saw no request"
+                break
+    for path, state in outcomes:
+        api.expect(path, state)
+    pin.check()
+
+
+@pytest.mark.parametrize("action", ACTIONS, ids=lambda action: action.name)
+def test_requests_of_the_session_may_fail(connect, api, proxy, action):
+    opening = proxy.inject(action, r"(PUT|POST) .*/sessions(/\w+)?$")
+    stream = proxy.inject(action, "sessions/.*/events")
+    a = connect(via=proxy)
+    pin = a.pin_session()
+    for fault in (opening, stream):
+        fault.await_hit()
+        fault.end()
+    api.expect(*waiter_flow(a, api, "x"))
+    api.expect("sessions", {"items.count": 1})
+    pin.check()
+
+
+@pytest.mark.parametrize("flow", [lock_flow, queue_flow])
+def test_error_of_a_proxy_confirms_nothing(connect, api, proxy, flow):
+    a = connect(via=proxy)
+    pin = a.pin_session()
+    for status in (404, 429, 500):
+        fault = proxy.inject(Action.FAIL, f"DELETE .*/x{status}/", status=status)
+        api.expect(*flow(a, api, f"x{status}"))
+        assert fault.hits
+    pin.check()
+
+
+def test_hanging_release_is_repeated(connect, api, proxy):
+    a = connect(via=proxy)
+    pin = a.pin_session()
+    fault = proxy.inject(Action.HANG, "DELETE .*/claims/")
+    api.expect(*lock_flow(a, api, "x"))
+    assert fault.hits
+    pin.check()
+
+
+def test_late_release_spares_the_next_claim(connect, api, proxy):
+    a = connect(via=proxy)
+    a.pin_session()
+    fault = proxy.inject(Action.DELAY, "DELETE .*/claims/")
+    a.hold("x").release()
+    second = a.hold("x")
+    fault.await_hit()
+    fault.end()
+    assert api.get("locks/x")["holder"]["token"] == second.token
+
+
+def test_unknown_claims_and_deliveries_are_returned(connect, api):
+    held = connect("a", ttl=30, disconnect_grace=30).hold("mine")
+    session = api.get("locks/mine")["holder"]["session"]
+    api.send("jobs", "one")
+    api.request("POST", "queues/jobs/claims", {"session": session})
+    api.attempt("PUT", f"locks/stray/claims/{session}", {})
+    api.expect("locks/stray", {"holder": None})
+    connect("b").work("jobs").expect("message", attempt=1)
+    held.check()

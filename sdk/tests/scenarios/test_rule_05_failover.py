@@ -1,0 +1,43 @@
+"""When the session moves to another member, streams and waits move too."""
+
+from harness.driver import data
+from harness.proxy import Action
+from harness.waiting import eventually
+
+
+def test_all_waits_leave_a_paused_member(connect, api, proxy):
+    api.publish({"size": 1})
+    api.request("PUT", "barriers/gate")
+    rival = api.request("POST", "locks/x/claims", {"ttl": "300s"})
+    a = connect(via=proxy, ttl=None, disconnect_grace=None)
+    config = a.config()
+    config.expect("ready")
+    worker = a.work("jobs")
+    waiter = a.do("lock", name="x")
+    barrier = a.do("barrier_wait", name="gate")
+    watch = a.do("kv_watch", prefix=api.namespace)
+    api.expect("locks/x", {"waiting": 1})
+    proxy.await_success("/watch")
+    eventually(lambda: proxy.pending("queues/jobs/claims"), "an open poll")
+
+    member = proxy.session_member()
+    member.pause()
+    api.publish({"size": 2})
+    api.send("jobs", "one")
+    api.request("DELETE", f"sessions/{rival['session']}")
+    api.request("DELETE", "barriers/gate")
+    api.request("PUT", f"/v1/kv/{api.namespace}", b"new")
+
+    config.skip_to("applied", within=15, values={"size": 2})
+    worker.expect("message", within=15, data=data("one"))
+    barrier.expect("passed", within=15)
+    watch.expect("change", within=15, data=data("new"))
+    # If the client has lost its session, the old claim must expire first.
+    waiter.held()
+
+
+def test_client_leaves_an_endpoint_that_responds_with_500(connect, proxy):
+    a = connect(via=proxy)
+    a.do("counter_add", name="x", by=1).expect("counter", value=1)
+    proxy.outage(Action.FAIL, status=500, member=proxy.requests[-1].member)
+    a.do("counter_add", name="x", by=1).expect("counter", value=2)

@@ -1,0 +1,40 @@
+"""Misuse raises. Each SDK's own tests have what only its language allows."""
+
+import pytest
+
+from harness.driver import data
+
+
+@pytest.mark.needs("lock_twice")
+def test_caller_cannot_wait_for_its_own_lock(connect, api):
+    connect().do("lock_twice", name="x", reentrant=False).fails("Invalid")
+    api.expect("locks/x", {"holder": None, "waiting": 0})
+
+
+def test_calls_after_close_fail(connect, api):
+    a = connect()
+    a.close()
+    a.do("lock", name="x").fails("Closed")
+    a.do("send", queue="jobs", data=data("one")).fails("Closed")
+    a.do("work", queue="jobs", mode="done").fails("Closed")
+    a.do("kv_get", key="x").fails("Closed")
+    a.config().fails("Closed")
+    assert api.get("sessions")["items"] == []
+
+
+@pytest.mark.parametrize(
+    "values", [{"other": 1}, {"pool.size": "many"}], ids=["missing", "mistyped"]
+)
+def test_model_refuses_a_bad_field(connect, api, values):
+    api.publish(values)
+    error = connect().config(model=True).fails("Invalid")
+    assert "pool" in error["message"].lower()
+
+
+def test_release_that_drops_a_field_is_refused(connect, api):
+    api.publish({"pool.size": 40})
+    config = connect().config(model=True)
+    config.expect("ready")
+    api.publish({"pool.size": None})
+    api.expect("configs/shop/prod/clients", {"items.0.status": "failed"})
+    config.do("settings").expect("settings", values={"pool.size": 40})

@@ -1,0 +1,73 @@
+"""Bytes, names, endpoints and namespaces mean the same in every language."""
+
+from contextlib import closing
+from urllib.parse import quote
+
+from harness.driver import data
+from harness.proxy import Proxy
+
+# The second value is the first one in base64.
+VALUES = [b"\xff\x00\x01", b"/wAB", b'{"a":  1}', b'"text"', "grüß\n".encode(), b""]
+ODD_NAME = "a/b c+d%2F?é#:"
+
+
+def test_messages_keep_their_bytes(connect):
+    worker = connect("a").work("jobs")
+    b = connect("b")
+    for value in VALUES:
+        b.do("send", queue="jobs", data=data(value)).expect("sent")
+        worker.expect("message", data=data(value))
+
+
+def test_keys_keep_their_bytes(connect, api):
+    a, b = map(connect, "ab")
+    prefix = f"/{api.namespace}/{ODD_NAME}"
+    watch = b.do("kv_watch", prefix=prefix)
+    for number, value in enumerate(VALUES):
+        key = f"{prefix}{number}"
+        a.do("kv_put", key=key, data=data(value)).expect("written")
+        stored = api.get(f"/v1/kv/{quote(key, safe='')}?encoding=base64")
+        assert stored["value"] == data(value)
+        b.do("kv_get", key=key).expect("entry", data=data(value))
+        assert watch.skip_to("change", key=key)["data"] == data(value)
+
+
+def test_names_are_escaped(connect, api):
+    escaped = quote(ODD_NAME, safe="")
+    held = connect("a").hold(ODD_NAME)
+    waiter = connect("b").do("lock", name=ODD_NAME)
+    api.expect(f"locks/{escaped}", {"holder.token": held.token, "waiting": 1})
+    api.break_lock(escaped)
+    held.expect("lost")
+    waiter.held().release()
+
+
+def test_endpoint_may_lack_a_scheme_or_end_with_a_slash(connect, cluster):
+    url = cluster.urls[0]
+    for endpoint in (url.removeprefix("http://"), f"{url}/"):
+        connect(endpoints=[endpoint]).hold("x").release()
+
+
+def test_endpoint_may_have_a_path(connect, api, cluster):
+    with closing(Proxy(cluster, prefix="/quorate")) as proxy:
+        a = connect(via=proxy)
+        held = a.hold("x")
+        proxy.session_member()
+        api.send("jobs", "one")
+        a.work("jobs").expect("message")
+        api.expect("queues/jobs", {"messages": 0})
+        held.release()
+        api.expect("locks/x", {"holder": None})
+        a.close()
+
+
+def test_raw_calls_use_the_namespace(connect, api):
+    a = connect()
+    path = "/v1/counters/hits/increments"
+    call = a.do("request", method="POST", path=path, body={"by": 2})
+    assert call.expect("response", status=200)["body"]["value"] == 2
+    assert api.get("counters/hits")["value"] == 2
+    a.do("request", method="GET", path="/v1/cluster").expect("response", status=200)
+    events = a.do("events", path="/v1/elections/e/events")
+    api.request("POST", "elections/e/candidates", {"ttl": "300s", "value": "one"})
+    assert events.skip_to("event", event="leader")["body"]["value"] == "one"

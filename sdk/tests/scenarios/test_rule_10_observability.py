@@ -1,0 +1,42 @@
+"""The logger, the state hook and traces show what the client does."""
+
+from harness.proxy import Action
+
+TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
+
+
+def test_lost_lock_is_logged(connect, api):
+    a = connect()
+    held = a.hold("nightly")
+    api.break_lock("nightly")
+    held.expect("lost")
+    a.await_log("nightly", "lost")
+
+
+def test_failover_is_logged_with_its_reason(connect, proxy):
+    a = connect(via=proxy)
+    fault = proxy.inject(Action.FAIL, "counters", status=502)
+    a.do("counter_get", name="x").expect("counter")
+    a.await_log(proxy.address(fault.await_hit().member), "502")
+
+
+def test_state_follows_the_session(connect, api, proxy):
+    a = connect(via=proxy)
+    a.hold("x")
+    a.opening.skip_to("state", state="connected")
+    proxy.session_member()
+    outage = proxy.outage(Action.FAIL)
+    proxy.disconnect()
+    a.opening.skip_to("state", state="suspended")
+    outage.end()
+    a.opening.skip_to("state", state="connected")
+    api.end_sessions()
+    a.opening.skip_to("state", state="lost")
+
+
+def test_requests_continue_the_callers_trace(connect, proxy):
+    a = connect(via=proxy, fresh=True, traceparent=f"00-{TRACE_ID}-00f067aa0ba902b7-01")
+    a.hold("x")
+    a.do("counter_add", name="x", by=1).expect("counter")
+    for pattern in ("locks/x/claims", "counters/x"):
+        assert TRACE_ID in proxy.matching(pattern)[0].headers.get("traceparent", "")
