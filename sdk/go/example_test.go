@@ -2,71 +2,211 @@ package quorate_test
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"log"
+	"time"
 
 	quorate "quorate/sdk/go"
 )
 
-const fence = `INSERT INTO fences VALUES ('nightly', $1)
-	ON CONFLICT (lock) DO UPDATE SET token = excluded.token WHERE fences.token <= excluded.token`
+// These stand for parts of your program.
+var (
+	ctx    context.Context
+	q      *quorate.Client
+	handle quorate.Handler
+	runJob func(ctx context.Context, token int64)
+)
 
-type Shop struct {
-	PoolSize int `json:"pool.size"`
+func ExampleNew() {
+	q, err := quorate.New(quorate.WithEndpoints("n1:2379", "n2:2379"), quorate.WithNamespace("shop"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
 }
 
-func Example() {
-	var db *sql.DB
-	if err := run(context.Background(), db); err != nil {
+func ExampleClient_Shutdown() {
+	drain, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	if err := q.Shutdown(drain); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, db *sql.DB) error {
-	q := quorate.New()
-
-	ctx, held, err := q.Lock(ctx, "nightly") // the new ctx ends before another client can hold the lock
+func ExampleClient_Lock() {
+	held, err := q.Lock(ctx, "nightly", quorate.Wait(5*time.Second), quorate.HoldAtMost(time.Hour))
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	defer held.Unlock()
-	if err := payInvoices(ctx, db, held.Token); err != nil {
-		return err
-	}
-
-	shop, err := quorate.Config(ctx, q, "shop/prod", func(s Shop) error { return resize(db, s.PoolSize) })
-	if err != nil {
-		return err
-	}
-	log.Print("the pool has ", shop.Values().PoolSize, " connections")
-
-	return q.Every(ctx, "invoices", "0 3 * * *", func(ctx context.Context, tick quorate.Message) error { return send(ctx) })
+	defer held.Release()
+	runJob(held.Context(), held.Token())
 }
 
-// payInvoices does all its work in one transaction. The database refuses it if another client has held the lock since.
-func payInvoices(ctx context.Context, db *sql.DB, token int64) error {
-	tx, err := db.BeginTx(ctx, nil)
+func ExampleClient_TryLock() {
+	held, ok, err := q.TryLock(ctx, "nightly")
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	defer tx.Rollback()
-	raised, err := tx.ExecContext(ctx, fence, token)
-	if err != nil {
-		return err
+	if ok {
+		defer held.Release()
+		runJob(held.Context(), held.Token())
 	}
-	if rows, err := raised.RowsAffected(); err != nil || rows == 0 {
-		return errors.Join(quorate.ErrLost, err)
-	}
-	if _, err := tx.ExecContext(ctx, "UPDATE invoices SET paid = true"); err != nil {
-		return err
-	}
-	return tx.Commit()
 }
 
-func resize(db *sql.DB, connections int) error {
-	db.SetMaxOpenConns(connections)
-	return nil
+func ExampleClient_Locks() {
+	held, err := q.Locks(ctx, []string{"account-1", "account-2"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer held.Release()
+	runJob(held.Context(), held.Token())
 }
 
-func send(ctx context.Context) error { return ctx.Err() }
+func ExampleRWLock() {
+	held, err := q.RWLock("catalog").Read(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer held.Release()
+	runJob(held.Context(), held.Token())
+}
+
+func ExampleSemaphore() {
+	held, err := q.Semaphore("gpu", 4).Acquire(ctx, 1)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer held.Release()
+	runJob(held.Context(), held.Token())
+}
+
+func ExampleElection_Run() {
+	err := q.Election("billing").Run(ctx, "10.0.0.7:8080", func(ctx context.Context, term quorate.Held) error {
+		runJob(ctx, term.Token())
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleElection_Observe() {
+	for leader, err := range q.Election("billing").Observe(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		log.Println(leader)
+	}
+}
+
+func ExampleGroup() {
+	membership, err := q.Group("api").Join(ctx, "10.0.0.7:8080")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer membership.Leave()
+}
+
+func ExampleBarrier() {
+	if err := q.Barrier("schema").Wait(ctx, quorate.Wait(time.Minute)); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleDoubleBarrier() {
+	party, err := q.DoubleBarrier("step", 8).Enter(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Println("all eight work now")
+	if err := party.Leave(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleCyclicBarrier() {
+	for range 10 {
+		if err := q.CyclicBarrier("round", 8).Wait(ctx); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func ExampleLatch() {
+	latch := q.Latch("shards", 8)
+	if err := latch.CountDown(ctx, "shard-3"); err != nil {
+		log.Fatal(err)
+	}
+	if err := latch.Wait(ctx); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleCounter() {
+	hits, err := q.Counter("hits").Add(ctx, 1)
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Println(hits)
+}
+
+func ExampleQueue_Send() {
+	_, err := q.Queue("emails").Send(ctx, []byte("ann@example.com"), quorate.Delay(time.Minute))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleQueue_Work() {
+	_, err := q.Queue("emails").Work(handle, quorate.Workers(4), quorate.MaxAttempts(5))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleClient_Every() {
+	_, err := q.Every(ctx, "invoices", "0 3 * * *", handle, quorate.TimeZone("Europe/Berlin"))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleConfig() {
+	type Shop struct{ PoolSize int }
+	settings, err := quorate.Config[Shop](ctx, q, "shop/prod", nil, quorate.Cache("shop.json"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Println(settings.Values().PoolSize)
+}
+
+func ExampleClient_Publish() {
+	plan := quorate.RolloutPlan{Steps: []quorate.RolloutStep{{Percent: 10, Bake: time.Minute}, {Percent: 100}}}
+	_, err := q.Publish(ctx, "shop/prod", map[string]any{"pool.size": 50}, quorate.Rollout(plan))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleKV_Put() {
+	_, err := q.KV().Put(ctx, "/shop/colour", []byte("red"), quorate.IfRevision(0))
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func ExampleKV_Watch() {
+	for change, err := range q.KV().Watch(ctx, "/shop/") {
+		if err != nil {
+			log.Fatal(err)
+		}
+		log.Println(change.Key, change.IsDeleted)
+	}
+}
+
+func ExampleClient_Request() {
+	response, err := q.Request(ctx, "GET", "queues/emails", nil, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Printf("%s", response.Body)
+}

@@ -1,3 +1,10 @@
 module quorate/sdk/go
 
-go 1.24
+go 1.25.0
+
+require (
+	go.opentelemetry.io/otel v1.43.0
+	go.opentelemetry.io/otel/trace v1.43.0
+)
+
+require github.com/cespare/xxhash/v2 v2.3.0 // indirect

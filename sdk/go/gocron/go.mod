@@ -1,16 +1,19 @@
 module quorate/sdk/go/gocron
 
-go 1.24
+go 1.25.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/google/uuid v1.6.0
 	quorate/sdk/go v0.0.0
 )
 
 require (
+	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/google/uuid v1.6.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/robfig/cron/v3 v3.0.1 // indirect
+	go.opentelemetry.io/otel v1.43.0 // indirect
+	go.opentelemetry.io/otel/trace v1.43.0 // indirect
 )
 
 replace quorate/sdk/go => ../

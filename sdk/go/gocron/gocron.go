@@ -1,15 +1,15 @@
-// Package gocron makes schedulers of [github.com/go-co-op/gocron] agree, so that each job runs once for all replicas.
+// Package gocron makes schedulers of [github.com/go-co-op/gocron/v2] agree, so that each job runs
+// once for all replicas in the client's namespace.
 //
-//	q := quorate.New()
 //	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(quorategocron.NewLocker(q)))
 //
-// New code can use [quorate.Client.Every] instead. It does not depend on the clocks of the replicas.
+// Shut the scheduler down before the client. New code can use [quorate.Client.Every] instead,
+// which does not depend on the clocks of the replicas.
 package gocron
 
 import (
 	"context"
-	"errors"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -17,65 +17,66 @@ import (
 	quorate "quorate/sdk/go"
 )
 
-// clocksApart is how far the clocks of replicas can be apart.
-const clocksApart = 5 * time.Second
+const maxClockSkew = 5 * time.Second
 
-type locker struct{ q *quorate.Client }
+type locker struct{ client *quorate.Client }
 
-// NewLocker returns a locker for [gocron.WithDistributedLocker]. A replica skips a job whose lock another one has. The lock stays for five seconds at
-// least: otherwise a replica whose clock is late would run a short job once more. So jobs that run more often need [NewElector].
-func NewLocker(q *quorate.Client) gocron.Locker { return locker{q} }
+// NewLocker returns a locker for [gocron.WithDistributedLocker]. A replica skips a job whose lock
+// another one has. The lock stays for at least five seconds, or a replica with a late clock would
+// run a short job again. So jobs that run more often need [NewElector].
+func NewLocker(client *quorate.Client) gocron.Locker { return locker{client} }
 
 func (l locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	_, held, err := l.q.Lock(ctx, "cron/"+job, quorate.Wait(0))
+	held, err := l.client.Lock(ctx, "cron/"+job, quorate.Wait(0))
 	if err != nil {
 		return nil, err
 	}
-	return lock{held, time.Now().Add(clocksApart)}, nil
+	return lock{held, time.Now().Add(maxClockSkew)}, nil
 }
 
 type lock struct {
-	held  *quorate.Held
+	held  quorate.Held
 	until time.Time
 }
 
 func (l lock) Unlock(context.Context) error {
-	time.AfterFunc(time.Until(l.until), func() { _ = l.held.Unlock() })
-	return l.held.Check()
+	err := l.held.Check()
+	// The job is over, so a later loss does not concern it.
+	time.AfterFunc(time.Until(l.until), func() { _ = l.held.Release() })
+	return err
 }
 
 type elector struct {
-	held atomic.Pointer[quorate.Held]
-	err  atomic.Pointer[error] // why it does not stand any more
+	mu    sync.Mutex
+	check func() error
 }
 
-// NewElector returns an elector for [gocron.WithDistributedElector]. It stands for the election until the client is closed. Only the leader runs jobs.
-func NewElector(q *quorate.Client, election string) gocron.Elector {
-	e := &elector{}
-	go e.stand(q, election)
+// NewElector returns an elector for [gocron.WithDistributedElector]. Only the leader runs jobs.
+// It campaigns until the client shuts down, also after errors, which the client reports.
+func NewElector(client *quorate.Client, election string) gocron.Elector {
+	e := &elector{check: func() error { return quorate.ErrHeld }}
+	go func() {
+		if err := client.Election(election).Run(context.Background(), "", e.lead); err != nil {
+			e.setCheck(func() error { return err })
+		}
+	}()
 	return e
 }
 
 func (e *elector) IsLeader(context.Context) error {
-	if err := e.err.Load(); err != nil {
-		return *err
-	}
-	if held := e.held.Load(); held != nil {
-		return held.Check()
-	}
-	return quorate.ErrHeld
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.check()
 }
 
-func (e *elector) stand(q *quorate.Client, election string) {
-	for {
-		ctx, held, err := q.Elect(context.Background(), election, "")
-		if err == nil {
-			e.held.Store(held)
-			<-ctx.Done()
-			_ = held.Unlock()
-		} else if !errors.Is(err, quorate.ErrUnavailable) {
-			e.err.Store(&err)
-			return
-		}
-	}
+func (e *elector) lead(ctx context.Context, term quorate.Held) error {
+	e.setCheck(term.Check)
+	<-ctx.Done()
+	return nil
+}
+
+func (e *elector) setCheck(check func() error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.check = check
 }

@@ -1,88 +1,74 @@
 package gocron_test
 
 import (
-	"fmt"
-	"os"
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
-	"github.com/google/uuid"
 
 	quorate "quorate/sdk/go"
 	adapter "quorate/sdk/go/gocron"
+	"quorate/sdk/go/quoratetest"
 )
 
-// startReplicas starts three schedulers with the same job. The channel gets the number of each replica that runs it.
-func startReplicas(t *testing.T, option func(*quorate.Client) gocron.SchedulerOption, job func(replica int) gocron.JobDefinition, listeners ...gocron.EventListener) ([]*quorate.Client, chan int) {
-	if os.Getenv("QUORATE") == "" {
-		t.Skip("QUORATE names no member")
+// schedule runs a job named "job" again and again. Each run sends its time.
+func schedule(t *testing.T, option gocron.SchedulerOption) <-chan time.Time {
+	scheduler, err := gocron.NewScheduler(option)
+	if err != nil {
+		t.Fatal(err)
 	}
-	clients, runs, name := []*quorate.Client{}, make(chan int, 1000), fmt.Sprint(t.Name(), time.Now().UnixNano())
-	for replica := range 3 {
-		q := quorate.New()
-		scheduler, err := gocron.NewScheduler(option(q))
-		if err != nil {
-			t.Fatal(err)
-		}
-		task := gocron.NewTask(func() { runs <- replica })
-		if _, err := scheduler.NewJob(job(replica), task, gocron.WithName(name), gocron.WithEventListeners(listeners...)); err != nil {
-			t.Fatal(err)
-		}
-		scheduler.Start()
-		t.Cleanup(func() {
-			_ = scheduler.Shutdown()
-			_ = q.Close()
-		})
-		clients = append(clients, q)
+	runs := make(chan time.Time, 10_000)
+	task := gocron.NewTask(func() { runs <- time.Now() })
+	if _, err := scheduler.NewJob(gocron.DurationJob(200*time.Millisecond), task, gocron.WithName("job")); err != nil {
+		t.Fatal(err)
 	}
-	return clients, runs
+	scheduler.Start()
+	t.Cleanup(func() { _ = scheduler.Shutdown() })
+	return runs
 }
 
-func TestLockerLetsOneReplicaRunAJob(t *testing.T) {
-	option := func(q *quorate.Client) gocron.SchedulerOption {
-		return gocron.WithDistributedLocker(adapter.NewLocker(q))
+func TestLockerKeepsLateReplicasFromRepeatingAJob(t *testing.T) {
+	member := quoratetest.Start(t)
+	locker := adapter.NewLocker(member.Client())
+	began := time.Now()
+	lock, err := locker.Lock(t.Context(), "job")
+	for errors.Is(err, quorate.ErrUnavailable) { // The machine has stalled.
+		lock, err = locker.Lock(t.Context(), "job")
 	}
-	due := time.Now().Add(5 * time.Second) // gocron refuses a time that has passed.
-	skips := make(chan struct{}, 3)
-	_, runs := startReplicas(t, option, func(replica int) gocron.JobDefinition {
-		clock := time.Duration(replica) * 500 * time.Millisecond // The clocks of the others are late.
-		return gocron.OneTimeJob(gocron.OneTimeJobStartDateTime(due.Add(clock)))
-	}, gocron.AfterLockError(func(uuid.UUID, string, error) { skips <- struct{}{} }))
-	count := 0
-	for range 3 {
-		select {
-		case <-runs:
-			count++
-		case <-skips:
-		}
+	if err != nil {
+		t.Fatal(err)
 	}
-	if count != 1 {
-		t.Errorf("the job ran %d times", count)
+	staging := member.Client(quorate.WithNamespace("staging"))
+	<-schedule(t, gocron.WithDistributedLocker(adapter.NewLocker(staging)))
+
+	if err := lock.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	next := <-schedule(t, gocron.WithDistributedLocker(adapter.NewLocker(member.Client())))
+	if gap := next.Sub(began); gap < 5*time.Second {
+		t.Errorf("another replica ran the job after %v", gap)
 	}
 }
 
-func TestElectorLetsTheLeaderRunJobs(t *testing.T) {
-	option := func(q *quorate.Client) gocron.SchedulerOption {
-		return gocron.WithDistributedElector(adapter.NewElector(q, t.Name()+time.Now().Format(time.Kitchen)))
+func TestElectorLetsOnlyTheLeaderRunJobs(t *testing.T) {
+	member := quoratetest.Start(t)
+	leader := member.Client()
+	elector := adapter.NewElector(leader, "scheduler")
+	first := schedule(t, gocron.WithDistributedElector(elector))
+	<-first
+	second := schedule(t, gocron.WithDistributedElector(adapter.NewElector(member.Client(), "scheduler")))
+	for range 5 {
+		<-first
 	}
-	clients, runs := startReplicas(t, option, func(int) gocron.JobDefinition { return gocron.DurationJob(50 * time.Millisecond) })
-	leader := <-runs
-	for range 10 {
-		if replica := <-runs; replica != leader {
-			t.Fatalf("the replicas %d and %d both run jobs", leader, replica)
-		}
+	if len(second) > 0 {
+		t.Fatal("both replicas run jobs")
 	}
-	if err := clients[leader].Close(); err != nil {
-		t.Error(err)
+	if err := leader.Shutdown(t.Context()); err != nil {
+		t.Fatal(err)
 	}
-	next := leader
-	for next == leader { // One run may have begun before.
-		next = <-runs
-	}
-	for range 10 {
-		if replica := <-runs; replica != next {
-			t.Fatalf("the replicas %d and %d both run jobs", next, replica)
-		}
+	<-second
+	if elector.IsLeader(t.Context()) == nil {
+		t.Error("the former leader still runs jobs")
 	}
 }

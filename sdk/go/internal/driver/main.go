@@ -1,148 +1,182 @@
-// The driver lets the scenarios of sdk/tests use this package. sdk/tests/README.md describes its commands.
+// The driver lets the shared scenarios use this SDK. sdk/tests/README.md has its protocol.
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
+	"io"
+	"log"
 	"os"
-	"sync"
 	"time"
+
+	"go.opentelemetry.io/otel/propagation"
 
 	quorate "quorate/sdk/go"
 )
 
-type fields = map[string]any
+type seconds float64
+
+func (s seconds) duration() time.Duration { return time.Duration(float64(s) * float64(time.Second)) }
 
 type command struct {
-	ID, Do, Name, Value, Set, Cache, Queue, Mode, Cron, Method, Path, Namespace, User, Password, CA string
-	Endpoints, Tokens                                                                               []string
-	TTL, Timeout, Wait                                                                              float64
-	Grace                                                                                           float64 `json:"disconnect_grace"`
-	Zone                                                                                            string  `json:"time_zone"`
-	Meta, Body                                                                                      any
+	ID, Do                                     string
+	Endpoints, Names                           []string
+	Namespace, CA, User, Password, Traceparent string
+	Name, Value, Mode, Method, Path            string
+	Queue, Cron, Set, Cache                    string
+	Key, Prefix, Fence                         string
+	Limit, Permits, Parties, Count, Workers    int
+	Reentrant, Secrets, Model                  bool
+	By                                         int64
+	Body                                       any
+	Data                                       []byte
+	Meta, Values                               map[string]any
+	TTL, Timeout, Delay                        seconds
+	Wait, Drain                                *seconds
+
+	DisconnectGrace *seconds `json:"disconnect_grace"`
+	HoldAtMost      seconds  `json:"hold_at_most"`
+	IdempotencyKey  string   `json:"idempotency_key"`
+	IfRevision      *int64   `json:"if_revision"`
+	MaxAttempts     int      `json:"max_attempts"`
+	TimeZone        string   `json:"time_zone"`
+	TokenFile       string   `json:"token_file"`
 }
 
-var made sync.Map // what commands made, by their ids: a function that cancels, then a lock or a configuration
+// A call is a command, and what it has made for later commands with its id.
+type call struct {
+	command
+	q      *quorate.Client
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   chan struct{}
+	gate   chan struct{}
+	fence  *call
+
+	held         quorate.Held
+	membership   quorate.Membership
+	party        quorate.Party
+	worker       quorate.Worker
+	emitSettings func(kind string)
+}
+
+type fields map[string]any
+
+var output = log.New(os.Stdout, "", 0)
 
 func main() {
-	first, lines := command{TTL: 10, Timeout: 30, Grace: 3}, json.NewDecoder(os.Stdin)
-	_ = lines.Decode(&first)
-	os.Setenv("SSL_CERT_FILE", first.CA)
-	options := []quorate.Option{quorate.Endpoints(first.Endpoints...), quorate.Namespace(first.Namespace), quorate.Name(first.Name),
-		quorate.TTL(seconds(first.TTL)), quorate.DisconnectGrace(seconds(first.Grace)), quorate.Timeout(seconds(first.Timeout))}
-	if first.User != "" {
-		options = append(options, quorate.Password(first.User, first.Password))
-	}
-	if tokens := first.Tokens; tokens != nil {
-		options = append(options, quorate.Token(func(context.Context) (token string, err error) {
-			token, tokens = tokens[0], append(tokens[1:], tokens[len(tokens)-1])
-			return token, nil
-		}))
-	}
-	q := quorate.New(options...)
-	first.say("open", nil, nil)
-	for c := (command{Wait: 1e9}); lines.Decode(&c) == nil; c = (command{Wait: 1e9}) {
-		ctx, cancel := context.WithCancel(context.Background())
-		made.LoadOrStore(c.ID, cancel)
-		go c.obey(ctx, q)
+	var client *quorate.Client
+	root := context.Background()
+	calls := map[string]*call{}
+	input := json.NewDecoder(os.Stdin)
+	for {
+		c := &call{q: client, done: make(chan struct{}), gate: make(chan struct{})}
+		if err := input.Decode(&c.command); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		if earlier := calls[c.ID]; earlier != nil {
+			go func() { earlier.emitError(earlier.resume(c.Do)) }()
+		} else if c.Do == "open" {
+			carrier := propagation.MapCarrier{"traceparent": c.Traceparent}
+			root = propagation.TraceContext{}.Extract(context.Background(), carrier)
+			c.emitError(c.open())
+			client = c.q
+		} else {
+			c.ctx, c.cancel = context.WithCancel(root)
+			c.fence = calls[c.Fence]
+			calls[c.ID] = c
+			go func() {
+				defer close(c.done)
+				c.emitError(commands[c.Do](c))
+			}()
+		}
 	}
 }
 
-func (c command) obey(ctx context.Context, q *quorate.Client) {
-	before, _ := made.Load(c.ID)
-	switch c.Do {
-	case "lock":
-		c.hold(q.Lock(ctx, c.Name, quorate.Wait(seconds(c.Wait)), quorate.Meta(c.Meta)))
-	case "elect":
-		c.hold(q.Elect(ctx, c.Name, c.Value, quorate.Wait(seconds(c.Wait))))
-	case "check":
-		c.say("holds", nil, before.(*quorate.Held).Check())
-	case "release":
-		c.say("released", nil, before.(*quorate.Held).Unlock())
+// resume runs a command that has the id of this call.
+func (c *call) resume(do string) error {
+	if do == "cancel" {
+		c.cancel()
+	}
+	<-c.done
+	switch do {
 	case "cancel":
-		before.(context.CancelFunc)()
-	case "leader":
-		leader, err := q.Leader(ctx, c.Name)
-		if leader == nil {
-			c.say("leader", fields{"value": nil}, err)
-			return
+		c.emit("cancelled", nil)
+	case "check":
+		return c.reply(c.held.Check(), "holds", nil)
+	case "release":
+		if c.held != nil {
+			return c.reply(c.held.Release(), "released", nil)
 		}
-		c.say("leader", fields{"value": leader.Value, "name": leader.Name, "token": leader.Token}, nil)
-	case "config":
-		settings, err := quorate.Config(ctx, q, c.Set, func(values fields) error {
-			if values["refuse"] == true {
-				return errors.New("refused")
-			}
-			c.say("applied", fields{"values": values}, nil)
-			return nil
-		}, quorate.Cache(c.Cache))
-		if err != nil {
-			c.say("", nil, err)
-			return
-		}
-		made.Store(c.ID, settings)
-		c.say("ready", fields{"version": settings.Version(), "values": settings.Values()}, nil)
+		c.membership.Leave()
+		c.emit("released", nil)
+	case "leave":
+		return c.reply(c.party.Leave(c.ctx), "left", nil)
+	case "finish":
+		close(c.gate)
+	case "stop":
+		return c.reply(c.worker.Stop(c.ctx), "stopped", nil)
 	case "settings":
-		settings := before.(*quorate.Settings[fields])
-		c.say("settings", fields{"version": settings.Version(), "values": settings.Values()}, nil)
-	case "work":
-		c.say("ended", nil, q.Work(ctx, c.Queue, c.handle))
-	case "every":
-		c.say("ended", nil, q.Every(ctx, c.Name, c.Cron, c.handle, c.Zone))
-	case "request":
-		var answer quorate.Answer
-		err := q.Request(ctx, c.Method, c.Path, c.Body, &answer)
-		c.say("answer", fields{"status": answer.Status, "body": json.RawMessage(answer.Body)}, err)
-	case "close":
-		c.say("closed", nil, q.Close())
-	}
-}
-
-func (c command) hold(ctx context.Context, held *quorate.Held, err error) {
-	if err != nil {
-		c.say("", nil, err)
-		return
-	}
-	made.Store(c.ID, held)
-	c.say("held", fields{"token": held.Token}, nil)
-	if <-ctx.Done(); context.Cause(ctx) == quorate.ErrLost {
-		c.say("lost", nil, nil)
-	}
-}
-
-func (c command) handle(ctx context.Context, m quorate.Message) error {
-	c.say("message", fields{"value": m.Value, "attempt": m.Attempt, "token": m.Token}, nil)
-	if c.Mode == "hang" {
-		<-ctx.Done()
-	}
-	if c.Mode == "fail-first" && m.Attempt == 1 {
-		return errors.New("the first attempt fails")
+		c.emitSettings("settings")
 	}
 	return nil
 }
 
-func (c command) say(is string, more fields, err error) {
-	event, problem := fields{"id": c.ID, "is": is, "at": time.Now().UnixMilli()}, &quorate.Problem{}
+// reply writes an event unless err is set, and returns err.
+func (c *call) reply(err error, kind string, event fields) error {
 	if err == nil {
-		maps.Copy(event, more)
-	} else if errors.Is(err, context.Canceled) {
-		event["is"] = "cancelled"
-	} else {
-		errors.As(err, &problem)
-		event["is"], event["error"], event["code"], event["message"] = "error", "Problem", problem.Code, err.Error()
+		c.emit(kind, event)
 	}
-	for name, kind := range map[string]error{"LockHeld": quorate.ErrHeld, "LockLost": quorate.ErrLost, "Unavailable": quorate.ErrUnavailable} {
-		if errors.Is(err, kind) {
-			event["error"] = name
-		}
-	}
-	if problem.Holder != nil {
-		event["holder"] = problem.Holder.Name
-	}
-	line, _ := json.Marshal(event)
-	os.Stdout.Write(append(line, '\n')) // One write, so that lines do not mix.
+	return err
 }
 
-func seconds(s float64) time.Duration { return time.Duration(s * 1e9) }
+func (c *call) emit(kind string, event fields) {
+	if event == nil {
+		event = fields{}
+	}
+	event["id"] = c.ID
+	event["is"] = kind
+	event["at"] = time.Now().UnixMilli()
+	line, err := json.Marshal(event)
+	if err != nil {
+		log.Fatal(err)
+	}
+	output.Printf("%s", line)
+}
+
+func (c *call) emitError(err error) {
+	if err == nil || errors.Is(err, context.Canceled) {
+		return
+	}
+	event := fields{"error": errorName(err), "message": err.Error()}
+	var problem *quorate.Problem
+	if errors.As(err, &problem) {
+		event["code"] = problem.Code
+		if problem.Holder != nil {
+			event["holder"] = problem.Holder.Name
+		}
+	}
+	c.emit("error", event)
+}
+
+func errorName(err error) string {
+	switch {
+	case errors.Is(err, quorate.ErrHeld):
+		return "LockHeld"
+	case errors.Is(err, quorate.ErrLost):
+		return "LockLost"
+	case errors.Is(err, quorate.ErrTimeout):
+		return "Timeout"
+	case errors.Is(err, quorate.ErrUnavailable):
+		return "Unavailable"
+	case errors.Is(err, quorate.ErrClosed):
+		return "Closed"
+	case errors.As(err, new(*quorate.Problem)):
+		return "Problem"
+	default:
+		return "Invalid"
+	}
+}

@@ -1,0 +1,73 @@
+// The shop is a small service that uses Quorate. ../README.md describes it.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	quorate "quorate/sdk/go"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx); err != nil && !errors.Is(err, context.Cause(ctx)) {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	q, err := connect()
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+
+	events.Info("waiting")
+	if err := q.Barrier("migration").Wait(ctx); err != nil {
+		return err
+	}
+	current, err := quorate.Config[settings](ctx, q, "shop/prod", nil)
+	if err != nil {
+		return err
+	}
+	s := shop{q, current}
+	if _, err := q.Queue("orders").Work(s.fulfil, quorate.Workers(4), quorate.MaxAttempts(5)); err != nil {
+		return err
+	}
+
+	address := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "8080")
+	server := &http.Server{Addr: address, Handler: s.routes(), ReadHeaderTimeout: time.Minute}
+	failures := make(chan error, 2)
+	go func() { failures <- q.Election("reporter").Run(context.Background(), address, s.report) }()
+	go func() { failures <- server.ListenAndServe() }()
+	select {
+	case err = <-failures:
+	case <-ctx.Done():
+	}
+
+	// Requests use the client, so the server stops first.
+	drain, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	return errors.Join(err, server.Shutdown(drain), q.Shutdown(drain))
+}
+
+func connect() (*quorate.Client, error) {
+	seconds := os.Getenv("SESSION_TTL")
+	if seconds == "" {
+		return quorate.New()
+	}
+	ttl, err := time.ParseDuration(seconds + "s")
+	if err != nil {
+		return nil, fmt.Errorf("SESSION_TTL: %w", err)
+	}
+	return quorate.New(quorate.WithTTL(ttl), quorate.WithDisconnectGrace(ttl))
+}

@@ -1,0 +1,100 @@
+package quorate
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// closeTimeout bounds the wait for the deletion of sessions. Without it, they expire.
+const closeTimeout = 5 * time.Second
+
+// A Client is safe for concurrent use. A program needs only one.
+type Client struct {
+	options   clientOptions
+	observer  *observer
+	transport *transport
+	gates     gates
+
+	intake     context.Context // ends when the shutdown begins
+	stopIntake context.CancelCauseFunc
+	life       context.Context // ends after the drain
+	endLife    context.CancelCauseFunc
+	cleanup    context.Context // ends when the shutdown returns
+	endCleanup context.CancelFunc
+
+	work         activity // what the drain waits for
+	openSessions activity
+
+	mu       sync.Mutex // also guards the mutable fields of sessions and claims
+	sessions []*session // those that calls share
+}
+
+// New returns a client, which connects with its first call. It fails if an option is wrong.
+func New(options ...Option) (*Client, error) {
+	o := applyOptions(defaultOptions(), options)
+	if o.ttl <= 0 || o.timeout <= 0 || o.grace < 0 {
+		return nil, invalid("the TTL and the timeout must be positive, and the grace not negative")
+	}
+	o.grace = min(o.grace, o.ttl)
+	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError}
+	transport, err := newTransport(o, observer)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{options: o, observer: observer, transport: transport}
+	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
+	c.life, c.endLife = context.WithCancelCause(context.Background())
+	c.intake, c.stopIntake = context.WithCancelCause(c.life)
+	return c, nil
+}
+
+// Shutdown drains the client, and closes it.
+//
+// Workers take no more messages, waiting calls and streams end with [ErrClosed], and the
+// functions of [Election.Run] are told to stop. Shutdown waits for these functions, for handlers,
+// and for the release of all locks. They can still use the client.
+//
+// If ctx ends first, they lose what they hold, and Shutdown returns the context's error. Then it
+// deletes the sessions, which takes up to five more seconds in an outage.
+func (c *Client) Shutdown(ctx context.Context) error {
+	c.stopIntake(ErrClosed)
+	err := c.work.wait(ctx)
+	c.Close()
+	return err
+}
+
+// Close is [Client.Shutdown] without the drain.
+func (c *Client) Close() {
+	c.endLife(ErrClosed)
+	ctx, cancel := context.WithTimeout(c.cleanup, closeTimeout)
+	defer cancel()
+	if c.openSessions.wait(ctx) != nil {
+		c.observer.logger.Warn("quorate: no member deleted the session, so it must expire")
+	}
+	c.endCleanup()
+	c.transport.http.CloseIdleConnections()
+}
+
+// call sends a request within the client's timeout, and decodes the response unless result is nil.
+func (c *Client) call(ctx context.Context, r request, result any) error {
+	ctx, cancel := c.callContext(ctx)
+	defer cancel()
+	return c.transport.fetch(ctx, r, result)
+}
+
+func (c *Client) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return bindUntil(ctx, c.life, time.Now().Add(c.options.timeout))
+}
+
+// drainedKey marks the context of a handler or a holder, for which a shutdown waits.
+type drainedKey struct{}
+
+// waitScope returns what ends a wait. A shutdown ends it at once, unless that would break the
+// work that it drains.
+func (c *Client) waitScope(ctx context.Context) context.Context {
+	if c.intake.Err() != nil || ctx.Value(drainedKey{}) != nil {
+		return c.life
+	}
+	return c.intake
+}

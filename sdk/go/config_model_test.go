@@ -1,0 +1,40 @@
+package quorate
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestModelLeavesNoRequiredFieldAtZero(t *testing.T) {
+	type common struct{ PoolSize int }
+	type shop struct {
+		common
+		Motto    string `json:"greeting,omitempty"`
+		Database *struct{ MaxIdle int }
+	}
+	for document, want := range map[string]string{
+		`{"values": {"pool.size": 4}}`:                              "",
+		`{"values": {"pool_size": 4, "database": {"max-idle": 1}}}`: "",
+		`{"values": {}}`:                                        "PoolSize",
+		`{"values": {"pool.size": null}}`:                       "PoolSize",
+		`{"values": {"pool.size": 4.5}}`:                        "PoolSize",
+		`{"values": {"pool.size": 4, "poolSize": 5}}`:           "all match",
+		`{"values": {"pool.size": 4, "database": {}}}`:          "MaxIdle",
+		`{"values": {"pool.size": 4}, "secrets": ["greeting"]}`: "greeting",
+	} {
+		var b binder
+		if err := json.Unmarshal([]byte(document), &b.release); err != nil {
+			t.Fatal(err)
+		}
+		var got shop
+		err := b.bind(&got)
+		if want == "" && (err != nil || got.PoolSize != 4) {
+			t.Errorf("%s: got %v, %v", document, got, err)
+		}
+		if want != "" && !(errors.Is(err, ErrConfig) && strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: got %v, want an error with %q", document, err, want)
+		}
+	}
+}

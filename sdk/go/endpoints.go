@@ -1,0 +1,54 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/url"
+	"strings"
+	"sync/atomic"
+)
+
+var errMoved = errors.New("the client has moved to another endpoint")
+
+// endpoints selects the member for all requests.
+type endpoints struct {
+	urls    []string
+	current atomic.Pointer[route]
+}
+
+// A route is the use of one endpoint, until it fails. Long polls and streams end with it.
+type route struct {
+	index int
+	url   string
+	ctx   context.Context
+	end   context.CancelCauseFunc
+}
+
+func parseEndpoints(list []string) (*endpoints, error) {
+	e := &endpoints{}
+	for text := range strings.SplitSeq(strings.Join(list, ","), ",") {
+		text = strings.TrimSpace(text)
+		if !strings.Contains(text, "://") {
+			text = "http://" + text
+		}
+		parsed, err := url.Parse(text)
+		if err != nil || parsed.Host == "" || parsed.Scheme != "http" && parsed.Scheme != "https" {
+			return nil, invalid("the endpoint %q is not like http://host:2379", text)
+		}
+		e.urls = append(e.urls, strings.TrimRight(text, "/"))
+	}
+	e.current.Store(e.newRoute(rand.N(len(e.urls))))
+	return e, nil
+}
+
+// leave moves to the next endpoint. It returns false if another request has done so.
+func (e *endpoints) leave(failed *route) bool {
+	defer failed.end(errMoved)
+	return e.current.CompareAndSwap(failed, e.newRoute((failed.index+1)%len(e.urls)))
+}
+
+func (e *endpoints) newRoute(index int) *route {
+	ctx, end := context.WithCancelCause(context.Background())
+	return &route{index: index, url: e.urls[index], ctx: ctx, end: end}
+}

@@ -1,0 +1,62 @@
+package quorate
+
+import (
+	"errors"
+	"fmt"
+)
+
+var (
+	// ErrHeld means that a lock, a permit or a leadership was not free within [Wait]. The error
+	// is a [*Problem] that names the holder.
+	ErrHeld = errors.New("quorate: held by another caller")
+	// ErrLost means that another client may have the lock or the message. Stop the work.
+	ErrLost = errors.New("quorate: lost")
+	// ErrTimeout means that a barrier or a latch did not open within [Wait].
+	ErrTimeout = errors.New("quorate: the wait is over")
+	// ErrUnavailable means that no member responded in time. A write may still take effect.
+	ErrUnavailable = errors.New("quorate: no member responded")
+	// ErrClosed means that the client is shut down, or that its shutdown has ended a wait.
+	ErrClosed = errors.New("quorate: the client is closed")
+	// ErrInvalid means that an argument is wrong. A retry does not help.
+	ErrInvalid = errors.New("quorate: invalid use")
+	// ErrConfig means that a release does not fit the program's type. The text names the field.
+	ErrConfig = errors.New("quorate: unusable configuration")
+)
+
+// A Problem is the refusal of a request.
+type Problem struct {
+	Status int     // the HTTP status
+	Code   string  // stable, such as "version-conflict"; empty if a proxy refused
+	Detail string  // for people
+	Holder *Holder // with [ErrHeld], if a member named one
+}
+
+// Error returns the status, the code and the detail.
+func (p *Problem) Error() string {
+	if p.Code == "" {
+		return fmt.Sprintf("quorate: status %d: %s", p.Status, p.Detail)
+	}
+	return fmt.Sprintf("quorate: %s (%d): %s", p.Code, p.Status, p.Detail)
+}
+
+// Is makes the code "lock-held" match [ErrHeld].
+func (p *Problem) Is(target error) bool {
+	return target == ErrHeld && p.Code == "lock-held"
+}
+
+// problemIn returns the problem in err, or the zero value.
+func problemIn(err error) Problem {
+	var problem *Problem
+	if errors.As(err, &problem) {
+		return *problem
+	}
+	return Problem{}
+}
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
+}
+
+func lost(reason string) error {
+	return fmt.Errorf("%w: %s", ErrLost, reason)
+}

@@ -1,0 +1,89 @@
+package quorate
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+)
+
+// A Group lists the clients that are running.
+type Group struct {
+	client   *Client
+	resource resource
+}
+
+// A Membership keeps a client in a [Group].
+type Membership interface {
+	// Leave ends the membership. It waits up to a second, and then continues in the background.
+	Leave()
+}
+
+type membership struct {
+	cancel context.CancelFunc
+	left   chan struct{}
+}
+
+// Group returns the group of this name.
+func (c *Client) Group(name string) *Group { return &Group{c, resource{"groups", name}} }
+
+// Join adds this client with a value, such as its address, until it leaves or its shutdown begins.
+// It joins again after a lost session. The context covers only this call.
+func (g *Group) Join(ctx context.Context, value string) (Membership, error) {
+	session, err := g.register(ctx, value)
+	if err != nil {
+		return nil, err
+	}
+	staying, cancel := context.WithCancel(g.client.intake)
+	m := membership{cancel, make(chan struct{})}
+	go func() {
+		defer close(m.left)
+		repeat(staying, g.client.observer.reporter(g.resource.String()), func() error {
+			if err := await(staying, session.ctx.Done()); err != nil {
+				return err
+			}
+			next, err := g.register(staying, value)
+			if err == nil {
+				session = next
+			}
+			return err
+		})
+		session.discard(context.Background())
+	}()
+	return m, nil
+}
+
+// register uses a session of its own. Its end is the way to leave, which no late request undoes.
+func (g *Group) register(ctx context.Context, value string) (*session, error) {
+	ctx, cancel := g.client.callContext(ctx)
+	defer cancel()
+	s := g.client.newSession()
+	if _, err := s.do(ctx, g.resource.request("PUT", "/members/"+s.id, valueBody(value))); err != nil {
+		s.discard(ctx)
+		return nil, err
+	}
+	return s, nil
+}
+
+func (m membership) Leave() {
+	m.cancel()
+	<-m.left
+}
+
+// Members returns the current members.
+func (g *Group) Members(ctx context.Context) ([]Holder, error) {
+	var state struct{ Members []Holder }
+	err := g.client.call(ctx, g.resource.request("GET", "", nil), &state)
+	return state.Members, err
+}
+
+// Observe yields all members, now and after each change. It ends as [Client.Events] does.
+func (g *Group) Observe(ctx context.Context) iter.Seq2[[]Holder, error] {
+	return follow(ctx, g.client, g.resource.request("GET", "/events", nil), func(event Event) ([][]Holder, error) {
+		if event.Name != "members" {
+			return nil, nil
+		}
+		var state struct{ Members []Holder }
+		err := json.Unmarshal(event.Data, &state)
+		return [][]Holder{state.Members}, err
+	})
+}

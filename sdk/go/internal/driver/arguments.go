@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"os"
+
+	quorate "quorate/sdk/go"
+)
+
+var errRefused = errors.New("refused")
+
+func (c *call) open() (err error) {
+	options := []quorate.Option{
+		quorate.WithEndpoints(c.Endpoints...),
+		quorate.WithNamespace(c.Namespace),
+		quorate.WithCAFile(c.CA),
+		quorate.WithPassword(c.User, c.Password),
+		quorate.WithStateHook(func(state quorate.State) { c.emit("state", fields{"state": state}) }),
+	}
+	if c.Name != "" {
+		options = append(options, quorate.WithName(c.Name))
+	}
+	if c.TTL != 0 {
+		options = append(options, quorate.WithTTL(c.TTL.duration()))
+	}
+	if c.Timeout != 0 {
+		options = append(options, quorate.WithTimeout(c.Timeout.duration()))
+	}
+	if c.DisconnectGrace != nil {
+		options = append(options, quorate.WithDisconnectGrace(c.DisconnectGrace.duration()))
+	}
+	if c.TokenFile != "" {
+		options = append(options, quorate.WithToken(func(context.Context) (string, error) {
+			token, err := os.ReadFile(c.TokenFile)
+			return string(token), err
+		}))
+	}
+	c.q, err = quorate.New(options...)
+	return c.reply(err, "open", nil)
+}
+
+func (c *call) waits() []quorate.Wait {
+	if c.Wait == nil {
+		return nil
+	}
+	return []quorate.Wait{quorate.Wait(c.Wait.duration())}
+}
+
+func (c *call) lockOptions() []quorate.LockOption {
+	options := []quorate.LockOption{quorate.Meta(c.Meta), quorate.HoldAtMost(c.HoldAtMost.duration())}
+	for _, wait := range c.waits() {
+		options = append(options, wait)
+	}
+	if c.Reentrant {
+		options = append(options, quorate.Reentrant())
+	}
+	return options
+}
+
+func (c *call) hold(held quorate.Held, err error) error {
+	if err != nil {
+		return err
+	}
+	c.held = held
+	c.emit("held", fields{"token": held.Token()})
+	held.OnReleaseRequest(func(reason string) { c.emit("release_requested", fields{"reason": reason}) })
+	context.AfterFunc(held.Context(), func() {
+		if errors.Is(context.Cause(held.Context()), quorate.ErrLost) {
+			c.emit("lost", nil)
+		}
+	})
+	return nil
+}
+
+func leaderFields(leader *quorate.Holder) fields {
+	if leader == nil {
+		return fields{"value": nil}
+	}
+	return fields{"value": leader.Value, "name": leader.Name, "token": leader.Token}
+}
+
+func (c *call) workOptions() []quorate.WorkOption {
+	options := []quorate.WorkOption{
+		quorate.Workers(max(c.Workers, 1)),
+		quorate.HandlerTimeout(c.Timeout.duration()),
+		quorate.OnError(func(err error) { c.emit("on_error", fields{"message": err.Error()}) }),
+	}
+	if c.MaxAttempts != 0 {
+		options = append(options, quorate.MaxAttempts(c.MaxAttempts))
+	}
+	if c.TimeZone != "" {
+		options = append(options, quorate.TimeZone(c.TimeZone))
+	}
+	return options
+}
+
+func (c *call) handle(ctx context.Context, message quorate.Message) error {
+	c.emit("message", fields{"data": message.Value, "attempt": message.Attempt, "token": message.Token})
+	if c.Mode == "fail" || c.Mode == "fail-first" && message.Attempt == 1 {
+		return errRefused
+	}
+	if c.Mode != "gate" {
+		return nil
+	}
+	select {
+	case <-c.gate:
+		return nil
+	case <-ctx.Done():
+		c.emit("aborted", nil)
+		return ctx.Err()
+	}
+}
+
+func followConfig[T any](c *call, show func(T) fields) error {
+	options := []quorate.ConfigOption{quorate.Cache(c.Cache)}
+	if c.Secrets {
+		options = append(options, quorate.Secrets())
+	}
+	settings, err := quorate.Config(c.ctx, c.q, c.Set, func(values T) error {
+		if show(values)["refuse"] == true {
+			return errRefused
+		}
+		return c.reply(nil, "applied", fields{"values": show(values)})
+	}, options...)
+	if err != nil {
+		return err
+	}
+	c.emitSettings = func(kind string) {
+		c.emit(kind, fields{"version": settings.Version(), "values": show(settings.Values())})
+	}
+	c.emitSettings("ready")
+	return nil
+}
+
+func emitEach[T any](c *call, kind string, items iter.Seq2[T, error], show func(T) fields) error {
+	for item, err := range items {
+		if err != nil {
+			return err
+		}
+		c.emit(kind, show(item))
+	}
+	return nil
+}

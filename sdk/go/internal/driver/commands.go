@@ -1,0 +1,193 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	quorate "quorate/sdk/go"
+)
+
+var commands = map[string]func(*call) error{
+	"close": func(c *call) error {
+		drain := 30 * time.Second
+		if c.Drain != nil {
+			drain = c.Drain.duration()
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, drain)
+		defer cancel()
+		_ = c.q.Shutdown(ctx) // The client is also closed if the drain was too short.
+		return c.reply(nil, "closed", nil)
+	},
+	"request": func(c *call) error {
+		response, err := c.q.Request(c.ctx, c.Method, c.Path, c.Body, nil)
+		if err != nil {
+			return err
+		}
+		var body any
+		if len(response.Body) > 0 {
+			err = response.Decode(&body)
+		}
+		return c.reply(err, "response", fields{"status": response.Status, "body": body})
+	},
+	"events": func(c *call) error {
+		return emitEach(c, "event", c.q.Events(c.ctx, c.Path), func(event quorate.Event) fields {
+			return fields{"event": event.Name, "body": event.Data}
+		})
+	},
+
+	"lock": func(c *call) error {
+		return c.hold(c.q.Lock(c.ctx, c.Name, c.lockOptions()...))
+	},
+	"try_lock": func(c *call) error {
+		held, ok, err := c.q.TryLock(c.ctx, c.Name)
+		if !ok {
+			return c.reply(err, "busy", nil)
+		}
+		return c.hold(held, nil)
+	},
+	"lock_twice": func(c *call) error {
+		outer, err := c.q.Lock(c.ctx, c.Name, c.lockOptions()...)
+		if err != nil {
+			return err
+		}
+		inner, err := c.q.Lock(outer.Context(), c.Name, c.lockOptions()...)
+		if err != nil {
+			return errors.Join(err, outer.Release())
+		}
+		c.held = outer
+		return c.reply(inner.Release(), "held", fields{"token": outer.Token(), "inner_token": inner.Token()})
+	},
+	"locks": func(c *call) error {
+		return c.hold(c.q.Locks(c.ctx, c.Names, c.lockOptions()...))
+	},
+	"rw_lock": func(c *call) error {
+		if c.Mode == "read" {
+			return c.hold(c.q.RWLock(c.Name).Read(c.ctx, c.lockOptions()...))
+		}
+		return c.hold(c.q.RWLock(c.Name).Write(c.ctx, c.lockOptions()...))
+	},
+	"semaphore": func(c *call) error {
+		return c.hold(c.q.Semaphore(c.Name, c.Limit).Acquire(c.ctx, max(c.Permits, 1), c.lockOptions()...))
+	},
+	"elect": func(c *call) error {
+		return c.hold(c.q.Election(c.Name).Campaign(c.ctx, c.Value, c.waits()...))
+	},
+	"run_election": func(c *call) error {
+		return c.q.Election(c.Name).Run(c.ctx, c.Value, func(ctx context.Context, term quorate.Held) error {
+			c.emit("leading", fields{"token": term.Token()})
+			<-ctx.Done()
+			return c.reply(nil, "deposed", nil)
+		})
+	},
+	"leader": func(c *call) error {
+		leader, err := c.q.Election(c.Name).Leader(c.ctx)
+		return c.reply(err, "leader", leaderFields(leader))
+	},
+	"observe": func(c *call) error {
+		return emitEach(c, "leader", c.q.Election(c.Name).Observe(c.ctx), leaderFields)
+	},
+	"join": func(c *call) error {
+		membership, err := c.q.Group(c.Name).Join(c.ctx, c.Value)
+		c.membership = membership
+		return c.reply(err, "joined", nil)
+	},
+	"members": func(c *call) error {
+		members, err := c.q.Group(c.Name).Members(c.ctx)
+		values := []string{}
+		for _, member := range members {
+			values = append(values, member.Value)
+		}
+		return c.reply(err, "members", fields{"values": values})
+	},
+
+	"barrier_hold": func(c *call) error {
+		return c.reply(c.q.Barrier(c.Name).Hold(c.ctx), "done", nil)
+	},
+	"barrier_release": func(c *call) error {
+		return c.reply(c.q.Barrier(c.Name).Release(c.ctx), "done", nil)
+	},
+	"barrier_wait": func(c *call) error {
+		return c.reply(c.q.Barrier(c.Name).Wait(c.ctx, c.waits()...), "passed", nil)
+	},
+	"enter": func(c *call) error {
+		party, err := c.q.DoubleBarrier(c.Name, c.Parties).Enter(c.ctx, c.waits()...)
+		c.party = party
+		return c.reply(err, "entered", nil)
+	},
+	"arrive": func(c *call) error {
+		return c.reply(c.q.CyclicBarrier(c.Name, c.Parties).Wait(c.ctx, c.waits()...), "passed", nil)
+	},
+	"count_down": func(c *call) error {
+		return c.reply(c.q.Latch(c.Name, c.Count).CountDown(c.ctx, ""), "done", nil)
+	},
+	"latch_wait": func(c *call) error {
+		return c.reply(c.q.Latch(c.Name, c.Count).Wait(c.ctx, c.waits()...), "passed", nil)
+	},
+	"counter_add": func(c *call) error {
+		value, err := c.q.Counter(c.Name).Add(c.ctx, c.By)
+		return c.reply(err, "counter", fields{"value": value})
+	},
+	"counter_get": func(c *call) error {
+		value, err := c.q.Counter(c.Name).Get(c.ctx)
+		return c.reply(err, "counter", fields{"value": value})
+	},
+
+	"send": func(c *call) error {
+		options := []quorate.SendOption{quorate.Delay(c.Delay.duration())}
+		if c.IdempotencyKey != "" {
+			options = append(options, quorate.IdempotencyKey(c.IdempotencyKey))
+		}
+		_, err := c.q.Queue(c.Queue).Send(c.ctx, c.Data, options...)
+		return c.reply(err, "sent", nil)
+	},
+	"work": func(c *call) error {
+		worker, err := c.q.Queue(c.Queue).Work(c.handle, c.workOptions()...)
+		c.worker = worker
+		return c.reply(err, "working", nil)
+	},
+	"every": func(c *call) error {
+		worker, err := c.q.Every(c.ctx, c.Name, c.Cron, c.handle, c.workOptions()...)
+		c.worker = worker
+		return c.reply(err, "working", nil)
+	},
+
+	"config": func(c *call) error {
+		type shop struct{ PoolSize int }
+		if c.Model {
+			return followConfig(c, func(s shop) fields { return fields{"pool.size": s.PoolSize} })
+		}
+		return followConfig(c, func(values fields) fields { return values })
+	},
+	"publish": func(c *call) error {
+		version, err := c.q.Publish(c.ctx, c.Set, c.Values)
+		return c.reply(err, "published", fields{"version": version})
+	},
+	"kv_get": func(c *call) error {
+		entry, err := c.q.KV().Get(c.ctx, c.Key)
+		if entry == nil {
+			return c.reply(err, "entry", fields{"data": nil})
+		}
+		return c.reply(err, "entry", fields{"data": entry.Value, "revision": entry.Revision})
+	},
+	"kv_put": func(c *call) error {
+		var options []quorate.WriteOption
+		if c.IfRevision != nil {
+			options = append(options, quorate.IfRevision(*c.IfRevision))
+		}
+		if c.fence != nil {
+			<-c.fence.done
+			options = append(options, quorate.FencedBy(c.fence.held))
+		}
+		revision, err := c.q.KV().Put(c.ctx, c.Key, c.Data, options...)
+		return c.reply(err, "written", fields{"revision": revision})
+	},
+	"kv_delete": func(c *call) error {
+		return c.reply(c.q.KV().Delete(c.ctx, c.Key), "done", nil)
+	},
+	"kv_watch": func(c *call) error {
+		return emitEach(c, "change", c.q.KV().Watch(c.ctx, c.Prefix), func(change quorate.Change) fields {
+			return fields{"key": change.Key, "data": change.Value}
+		})
+	},
+}

@@ -1,0 +1,123 @@
+// Package quoratetest starts a real, throwaway member for the tests of your program.
+//
+//	member := quoratetest.Start(t)
+//	service := NewService(member.Client())
+//	member.FireTick("invoices")
+//
+// It runs the program that QUORATE_PROGRAM names, or else quorate from the PATH.
+package quoratetest
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	quorate "quorate/sdk/go"
+)
+
+// timeout is long, so that neither a slow machine nor a breakpoint fails a test.
+const timeout = 2 * time.Minute
+
+var readyLine = regexp.MustCompile(`ready to serve .*urls=(http[^\s,]+)[\s,]`)
+
+// A Member is a running member with empty data. Its methods fail the test after an error.
+type Member struct {
+	URL string // on the loopback interface
+
+	t     testing.TB
+	admin *quorate.Client
+}
+
+// Start starts a member, which ends with the test.
+func Start(t testing.TB) *Member {
+	t.Helper()
+	m := &Member{t: t}
+	folder := t.TempDir()
+	log, err := os.Create(filepath.Join(folder, "log"))
+	m.check(err)
+	defer log.Close()
+	process := exec.Command(cmp.Or(os.Getenv("QUORATE_PROGRAM"), "quorate"),
+		"--data-dir", filepath.Join(folder, "data"), "--listen-client-urls", "http://127.0.0.1:0")
+	process.Env = []string{} // Variables for clients must not configure the member.
+	process.Stderr = log
+	endWithParent(process)
+	if err := process.Start(); err != nil {
+		t.Fatalf("quoratetest: put quorate on the PATH, or set QUORATE_PROGRAM: %v", err)
+	}
+	running, exited := context.WithCancelCause(context.Background())
+	go func() { exited(process.Wait()) }()
+	t.Cleanup(func() {
+		_ = process.Process.Kill() // It may have ended by itself.
+		<-running.Done()
+	})
+	m.URL = m.awaitURL(running, log.Name())
+	m.admin = m.Client()
+	return m
+}
+
+// Client returns a new client in the default namespace, which is closed with the test.
+func (m *Member) Client(options ...quorate.Option) *quorate.Client {
+	m.t.Helper()
+	client, err := quorate.New(append([]quorate.Option{
+		quorate.WithEndpoints(m.URL),
+		quorate.WithNamespace(""),
+		quorate.WithToken(func(context.Context) (string, error) { return "", nil }),
+		quorate.WithTTL(timeout),
+		quorate.WithDisconnectGrace(timeout),
+		quorate.WithTimeout(timeout),
+	}, options...)...)
+	m.check(err)
+	m.t.Cleanup(client.Close)
+	return client
+}
+
+// LoseLock takes a lock from its holder, whose context ends soon afterwards.
+func (m *Member) LoseLock(name string) {
+	m.t.Helper()
+	path := "locks/" + url.PathEscape(name)
+	response, err := m.admin.Request(m.t.Context(), "GET", path, nil, nil)
+	m.check(err)
+	var lock struct{ Holder *quorate.Holder }
+	m.check(response.Decode(&lock))
+	if lock.Holder == nil {
+		m.t.Fatalf("quoratetest: nobody holds the lock %q", name)
+	}
+	_, err = m.admin.Request(m.t.Context(), "DELETE", path+"/claims/"+lock.Holder.Session+"?force=true", nil, nil)
+	m.check(err)
+}
+
+// FireTick makes a schedule due now. It does not wait for the handler.
+func (m *Member) FireTick(schedule string) {
+	m.t.Helper()
+	_, err := m.admin.Queue(schedule).Send(m.t.Context(), []byte(time.Now().UTC().Format(time.RFC3339)))
+	m.check(err)
+}
+
+func (m *Member) awaitURL(running context.Context, logFile string) string {
+	m.t.Helper()
+	ctx, cancel := context.WithTimeout(running, timeout)
+	defer cancel()
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		log, err := os.ReadFile(logFile)
+		m.check(err)
+		if match := readyLine.FindSubmatch(log); match != nil {
+			return string(match[1])
+		}
+		if ctx.Err() != nil {
+			m.t.Fatalf("quoratetest: the member did not start: %v\n%s", context.Cause(ctx), log)
+		}
+	}
+}
+
+func (m *Member) check(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatalf("quoratetest: %v", err)
+	}
+}

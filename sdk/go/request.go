@@ -1,0 +1,110 @@
+package quorate
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A Response is the successful result of [Client.Request].
+type Response struct {
+	Status int
+	Header http.Header
+	Body   []byte
+
+	sentAt    time.Time // of the attempt that succeeded
+	isRetried bool      // An earlier attempt may still reach a member.
+}
+
+// Decode reads the body as JSON.
+func (r *Response) Decode(result any) error {
+	if err := json.Unmarshal(r.Body, result); err != nil {
+		return fmt.Errorf("quorate: unexpected response: %w", err)
+	}
+	return nil
+}
+
+// Request sends any request of the REST API. A path such as "counters/hits" or
+// "/v1/counters/hits" is in the client's namespace. A body of type []byte or string is sent as it
+// is, any other as JSON. The body and the header may be nil.
+//
+// A POST takes effect only once, also if the client retries it. A long poll names its wait in
+// the query, as in "barriers/schema?wait=20s". The deadline grows by that time.
+func (c *Client) Request(ctx context.Context, method, path string, body any, header http.Header) (*Response, error) {
+	target, err := url.Parse(absolutePath(c.options.namespace, path))
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	wait, _ := time.ParseDuration(target.Query().Get("wait")) // Most requests have none.
+	ctx, cancel := bindUntil(ctx, c.life, time.Now().Add(wait+c.options.timeout))
+	defer cancel()
+	return c.transport.do(ctx, request{method: method, path: path, body: body, header: header, poll: wait})
+}
+
+type request struct {
+	method string
+	path   string
+	body   any
+	header http.Header
+	err    error // an invalid argument, which the transport returns
+
+	poll           time.Duration // how long the member may wait
+	attemptTimeout time.Duration // replaces firstAttemptTimeout
+	isUrgent       bool          // A burst of other requests must not delay it.
+}
+
+func (r request) polling(wait time.Duration) request {
+	r.poll = wait
+	return r
+}
+
+// encode returns the header and the body that all attempts share.
+func (r request) encode() (http.Header, []byte, error) {
+	header := http.Header{}
+	if r.method == "POST" {
+		header.Set("Idempotency-Key", rand.Text())
+	}
+	var body []byte
+	switch value := r.body.(type) {
+	case nil:
+	case []byte:
+		body = value
+	case string:
+		body = []byte(value)
+	default:
+		var err error
+		if body, err = json.Marshal(value); err != nil {
+			return nil, nil, invalid("%v", err)
+		}
+		header.Set("Content-Type", "application/json")
+	}
+	for name, values := range r.header {
+		if strings.ContainsAny(strings.Join(values, ""), "\r\n\x00") {
+			return nil, nil, invalid("the header %s has a control character", name)
+		}
+		header[http.CanonicalHeaderKey(name)] = values
+	}
+	return header, body, r.err
+}
+
+// globalCollections are the paths below /v1 that belong to no namespace.
+var globalCollections = []string{"ns", "kv", "watch", "cluster", "me", "namespaces", "stream-tickets"}
+
+// absolutePath puts a path into the namespace, unless it belongs to none.
+func absolutePath(namespace, path string) string {
+	path = strings.TrimPrefix(path, "/v1/")
+	if strings.HasPrefix(path, "/") {
+		return path
+	}
+	collection := path[:strings.IndexAny(path+"/", "/?")]
+	if namespace == "" || slices.Contains(globalCollections, collection) {
+		return "/v1/" + path
+	}
+	return "/v1/ns/" + escape(namespace) + "/" + path
+}

@@ -1,0 +1,136 @@
+package quorate
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	minBackoff           = 50 * time.Millisecond
+	maxRequestBackoff    = time.Second
+	maxBackgroundBackoff = 5 * time.Second
+)
+
+// A backoff gives delays with jitter that double up to a limit.
+type backoff struct {
+	limit   time.Duration
+	current time.Duration
+}
+
+func (b *backoff) next() time.Duration {
+	b.current = min(max(2*b.current, minBackoff), b.limit)
+	return b.current/2 + rand.N(b.current/2)
+}
+
+func (b *backoff) reset() { b.current = 0 }
+
+// retry calls step until it succeeds or ctx ends. It reports each error.
+func retry(ctx context.Context, report func(error), step func() error) {
+	delays := backoff{limit: maxBackgroundBackoff}
+	for ctx.Err() == nil {
+		err := step()
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		report(err)
+		sleep(ctx, delays.next(), nil)
+	}
+}
+
+// repeat is like retry, but continues after a success.
+func repeat(ctx context.Context, report func(error), step func() error) {
+	for ctx.Err() == nil {
+		retry(ctx, report, step)
+	}
+}
+
+// sleep returns after the duration, or earlier if ctx ends or wake receives. It reports whether
+// wake has received.
+func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-wake:
+		return true
+	case <-ctx.Done():
+	case <-time.After(duration):
+	}
+	return false
+}
+
+// await waits until done receives, or returns the cause of ctx.
+func await(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// notify wakes the receiver of a channel with a capacity of one. It never blocks.
+func notify(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// bind returns a child of ctx that also ends with scope, and then has its cause.
+func bind(ctx, scope context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	if scope.Err() != nil {
+		cancel(context.Cause(scope))
+	}
+	stop := context.AfterFunc(scope, func() { cancel(context.Cause(scope)) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// bindUntil is like bind. At the deadline, the cause is ErrUnavailable.
+func bindUntil(ctx, scope context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+	ctx, unbind := bind(ctx, scope)
+	ctx, cancel := context.WithDeadlineCause(ctx, deadline, ErrUnavailable)
+	return ctx, func() {
+		cancel()
+		unbind()
+	}
+}
+
+// An activity counts running tasks. Unlike with a [sync.WaitGroup], tasks may begin during a wait.
+type activity struct {
+	mu      sync.Mutex
+	running int
+	idle    chan struct{}
+}
+
+func (a *activity) begin() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.running == 0 {
+		a.idle = make(chan struct{})
+	}
+	a.running++
+}
+
+func (a *activity) end() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running--
+	if a.running == 0 {
+		close(a.idle)
+		a.idle = nil
+	}
+}
+
+func (a *activity) wait(ctx context.Context) error {
+	a.mu.Lock()
+	idle := a.idle
+	a.mu.Unlock()
+	if idle == nil {
+		return nil
+	}
+	return await(ctx, idle)
+}

@@ -1,0 +1,71 @@
+package quorate
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"maps"
+	"slices"
+)
+
+// A Change is a put or a deletion of a key.
+type Change struct {
+	Entry
+	IsDeleted bool
+}
+
+// Watch yields each key with a prefix, and then each change, in order. It ends as [Client.Events]
+// does. If the members have compacted the history during an outage, it yields the deletions that
+// it missed, and all keys again. So a copy that follows the changes stays right.
+func (kv *KV) Watch(ctx context.Context, prefix string) iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		w := watcher{known: map[string]bool{}}
+		follow(ctx, kv.client, request{path: "watch?encoding=base64&prefix=" + escape(prefix)}, w.decode)(yield)
+	}
+}
+
+type watcher struct {
+	known map[string]bool // the keys that exist for the consumer
+	parts []Change
+}
+
+func (w *watcher) decode(event Event) ([]Change, error) {
+	var data struct {
+		Revision       int64
+		Items, Changes []keyDocument
+	}
+	if err := json.Unmarshal(event.Data, &data); err != nil {
+		return nil, err
+	}
+	for _, document := range append(data.Items, data.Changes...) {
+		w.parts = append(w.parts, Change(document))
+	}
+	if event.Name == "part" {
+		return nil, nil
+	}
+	changes := w.parts
+	w.parts = nil
+	if event.Name == "reset" {
+		changes = append(w.missedDeletions(changes), changes...)
+	}
+	for i, change := range changes {
+		if change.IsDeleted {
+			changes[i].Revision = data.Revision
+			delete(w.known, change.Key)
+		} else {
+			w.known[change.Key] = true
+		}
+	}
+	return changes, nil
+}
+
+func (w *watcher) missedDeletions(snapshot []Change) (deletions []Change) {
+	missing := maps.Clone(w.known)
+	for _, existing := range snapshot {
+		delete(missing, existing.Key)
+	}
+	for _, key := range slices.Sorted(maps.Keys(missing)) {
+		deletions = append(deletions, Change{Entry: Entry{Key: key}, IsDeleted: true})
+	}
+	return deletions
+}

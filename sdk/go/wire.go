@@ -1,0 +1,70 @@
+package quorate
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+)
+
+// An object is the JSON body of a request.
+type object map[string]any
+
+// A resource is a lock, a queue or another named thing in the client's namespace.
+type resource struct {
+	kind string // the collection of the REST API, such as "locks"
+	name string
+}
+
+func (r resource) String() string { return r.kind + "/" + r.name }
+
+// UnmarshalText reads a path such as /v1/ns/shop/locks/stock.
+func (r *resource) UnmarshalText(text []byte) (err error) {
+	collection, name := path.Split(string(text))
+	r.kind = path.Base(collection)
+	r.name, err = url.PathUnescape(name)
+	return err
+}
+
+func (r resource) validate() error {
+	if r.name == "" {
+		return invalid("an empty name in %s", r.kind)
+	}
+	return nil
+}
+
+// request returns a request for the resource's path, followed by suffix.
+func (r resource) request(method, suffix string, body any) request {
+	target := r.kind + "/" + escape(r.name) + suffix
+	return request{method: method, path: target, body: body, err: r.validate()}
+}
+
+// escape encodes all reserved characters, so the result fits both a path and a query.
+func escape(text string) string {
+	return strings.ReplaceAll(url.QueryEscape(text), "+", "%20")
+}
+
+// formatDuration rounds up to milliseconds.
+func formatDuration(d time.Duration) string {
+	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())
+}
+
+func ifMatch(number int64) http.Header {
+	return http.Header{"If-Match": {fmt.Sprintf(`"%d"`, number)}}
+}
+
+// decodeBytes reads a value that a member has put into JSON.
+func decodeBytes(text, encoding string) ([]byte, error) {
+	if encoding == "base64" {
+		return base64.StdEncoding.DecodeString(text)
+	}
+	return []byte(text), nil
+}
+
+var quoteEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// headerString quotes text for a header such as If-Lock.
+func headerString(text string) string { return `"` + quoteEscaper.Replace(text) + `"` }

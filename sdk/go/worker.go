@@ -1,0 +1,231 @@
+package quorate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"sync"
+	"time"
+)
+
+const maxRedeliveryDelay = 5 * time.Minute
+
+var errHandlerTimeout = lost("HandlerTimeout is over")
+
+// A Worker handles the messages of a queue or the ticks of a schedule.
+type Worker interface {
+	// Stop takes no more messages, and waits for the running handlers. If ctx ends first, it
+	// cancels them, gives their messages back, and returns the context's error.
+	Stop(ctx context.Context) error
+}
+
+// A WorkOption changes [Queue.Work] and [Client.Every].
+type WorkOption func(*workOptions)
+
+type workOptions struct {
+	workers     int
+	maxAttempts int
+	timeout     time.Duration
+	onError     func(error)
+	timeZone    string
+}
+
+// Workers sets how many handlers run at once. The default is 1.
+func Workers(count int) WorkOption { return func(o *workOptions) { o.workers = count } }
+
+// MaxAttempts moves a message to the queue NAME.dead after so many deliveries. 0 means no limit.
+// That is the default for queues; for schedules it is 3.
+func MaxAttempts(count int) WorkOption { return func(o *workOptions) { o.maxAttempts = count } }
+
+// HandlerTimeout cancels a handler after this time, and counts the attempt as failed. The default,
+// 0, means no limit.
+func HandlerTimeout(limit time.Duration) WorkOption {
+	return func(o *workOptions) { o.timeout = limit }
+}
+
+// OnError is like [WithErrorHook] for the errors of this worker and its handlers.
+func OnError(hook func(error)) WorkOption { return func(o *workOptions) { o.onError = hook } }
+
+// A worker has one take in flight, and only while a handler is free.
+type worker struct {
+	workOptions
+	client  *Client
+	queue   resource
+	handler Handler
+	prepare func(context.Context) error // must succeed before the first take
+
+	stopIntake    context.CancelFunc
+	handling      context.Context
+	abortHandlers context.CancelCauseFunc
+	freeHandlers  permits
+	handlers      sync.WaitGroup
+	stopped       chan struct{}
+}
+
+type delivery struct {
+	id      deliveryID
+	message Message
+}
+
+func newWorker(q *Queue, handler Handler, o workOptions) (*worker, error) {
+	if handler == nil || o.workers < 1 || o.maxAttempts < 0 || o.timeout < 0 {
+		return nil, invalid("a worker needs a handler, Workers above 0, and no negative limit")
+	}
+	return &worker{
+		workOptions:  o,
+		client:       q.client,
+		queue:        q.resource,
+		handler:      handler,
+		freeHandlers: make(permits, o.workers),
+		stopped:      make(chan struct{}),
+	}, cmp.Or(q.resource.validate(), context.Cause(q.client.intake))
+}
+
+func (w *worker) start() {
+	var intake context.Context
+	intake, w.stopIntake = context.WithCancel(w.client.intake)
+	w.handling, w.abortHandlers = context.WithCancelCause(context.Background())
+	w.client.work.begin()
+	go func() {
+		defer w.client.work.end()
+		defer close(w.stopped)
+		if w.prepare != nil {
+			retry(intake, w.report, func() error { return w.prepare(intake) })
+		}
+		repeat(intake, w.report, func() error { return w.dispatch(intake) })
+		w.handlers.Wait()
+	}()
+}
+
+func (w *worker) Stop(ctx context.Context) error {
+	w.stopIntake()
+	defer w.abortHandlers(lost("the worker was stopped"))
+	return await(ctx, w.stopped)
+}
+
+func (w *worker) report(err error) {
+	w.client.observer.reporter(w.queue.String())(err)
+	if w.onError != nil {
+		w.onError(err)
+	}
+}
+
+// dispatch polls once, and starts a handler if a message comes.
+func (w *worker) dispatch(intake context.Context) error {
+	if err := w.freeHandlers.acquire(intake); err != nil {
+		return err
+	}
+	s := w.client.useSession()
+	finish := func() {
+		s.unuse()
+		w.freeHandlers.release()
+	}
+	taken, err := w.take(intake, s)
+	if taken != nil {
+		w.handlers.Go(func() {
+			defer finish()
+			w.handle(s, *taken)
+		})
+		return nil
+	}
+	defer finish()
+	if err != nil {
+		notify(s.reconcileSoon)
+	}
+	if intake.Err() != nil {
+		ctx, cancel := context.WithTimeout(s.ctx, releaseWait)
+		defer cancel()
+		if await(ctx, s.opened) == nil {
+			_ = s.reconcile(ctx) // The session tries again, at the latest before it closes.
+		}
+	}
+	return err
+}
+
+// take returns nil if no message has come.
+func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
+	inFlight := make(chan struct{})
+	s.locked(func() {
+		s.takes[inFlight] = w.queue
+		s.hasWorked = true
+	})
+	defer close(inFlight)
+	defer s.locked(func() { delete(s.takes, inFlight) })
+
+	body := object{"session": s.id, "wait": formatDuration(maxPoll)}
+	if w.maxAttempts > 0 {
+		body["max_attempts"] = w.maxAttempts
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, maxPoll+w.client.options.timeout, ErrUnavailable)
+	defer cancel()
+	response, err := s.do(ctx, w.queue.request("POST", "/claims", body).polling(maxPoll))
+	if err != nil || response.Status == http.StatusNoContent {
+		return nil, err
+	}
+	var taken struct {
+		Claim, Message, Value, Encoding string
+		Attempt                         int
+		Token                           int64
+	}
+	if err := cmp.Or(response.Decode(&taken), s.check()); err != nil {
+		return nil, err
+	}
+	value, err := decodeBytes(taken.Value, taken.Encoding)
+	if err != nil {
+		return nil, err
+	}
+	id := deliveryID{w.queue, taken.Claim}
+	s.locked(func() { s.deliveries[id] = true })
+	return &delivery{id, Message{ID: taken.Message, Value: value, Attempt: taken.Attempt, Token: taken.Token}}, nil
+}
+
+// handle settles the delivery when the handler returns or is cancelled. It returns only with the
+// handler, so that Workers also bounds handlers that ignore their context.
+func (w *worker) handle(s *session, d delivery) {
+	ctx, cancel := bind(context.WithValue(s.ctx, drainedKey{}, true), w.handling)
+	defer cancel()
+	if w.timeout > 0 {
+		ctx, cancel = context.WithTimeoutCause(ctx, w.timeout, errHandlerTimeout)
+		defer cancel()
+	}
+	var once sync.Once
+	settle := func(err error) { once.Do(func() { w.settle(s, d, err) }) }
+	stop := context.AfterFunc(ctx, func() { settle(context.Cause(ctx)) })
+	defer stop()
+	err := recovered(func() error { return w.handler(ctx, d.message) })
+	settle(cmp.Or(context.Cause(ctx), err))
+}
+
+func (w *worker) settle(s *session, d delivery, outcome error) {
+	r := d.id.ack()
+	if outcome != nil {
+		w.report(fmt.Errorf("message %s, attempt %d: %w", d.message.ID, d.message.Attempt, outcome))
+		r = d.id.nack(object{"delay": formatDuration(redeliveryDelay(d.message.Attempt))})
+	}
+	s.confirm(s.ctx, r)
+	// An ended session remembers the delivery, so that it does not return it as unhandled.
+	if s.ctx.Err() == nil {
+		s.locked(func() { delete(s.deliveries, d.id) })
+	}
+}
+
+func redeliveryDelay(attempt int) time.Duration {
+	delay := time.Second
+	for ; attempt > 1 && delay < maxRedeliveryDelay; attempt-- {
+		delay *= 2
+	}
+	return min(delay, maxRedeliveryDelay)
+}
+
+// recovered turns a panic of the program's callback into an error. Otherwise one bad message or
+// release would end each replica in turn.
+func recovered(callback func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = fmt.Errorf("panic: %v\n%s", value, debug.Stack())
+		}
+	}()
+	return callback()
+}
