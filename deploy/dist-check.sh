@@ -43,7 +43,7 @@ main() {
 }
 
 check_clients() {
-    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-index --target "$work/python" quorate_client-*.whl
+    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-index --no-deps --target "$work/python" quorate_client-*.whl
     PYTHONPATH=$work/python python3 -c 'import quorate_client; quorate_client.Quorate()'
     npm install --silent --no-audit --no-fund --prefix "$work/node" "$PWD"/quorate-*.tgz
     (cd "$work/node" && node --input-type=module --eval 'import { Quorate } from "quorate"; new Quorate()')

@@ -1,98 +1,365 @@
-"""Maps lines of JSON to calls of AsyncQuorate. sdk/tests/README.md describes them."""
+"""Maps lines of JSON to calls of the SDK, as sdk/tests/README.md describes.
+
+`driver.py asyncio` and `driver.py threads` share their commands. With threads, no
+call returns an awaitable, so a command runs to its end without an event loop.
+"""
 
 import asyncio
+import inspect
 import json
-import ssl
+import logging
 import sys
+import threading
 import time
+from base64 import b64decode, b64encode
+from collections.abc import Callable
+from contextlib import aclosing, suppress
+from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
-sys.path.insert(0, str(Path(__file__).parents[1] / "src"))
-from quorate_client import AsyncQuorate, LockLost, Message, QuorateError
+import quorate_client as sdk
 
-known: dict[str, Any] = {}
-tasks: dict[str, "asyncio.Task[None]"] = {}
+USES_THREADS = sys.argv[1:] == ["threads"]
+ERRORS: dict[type, str] = {
+    sdk.LockHeld: "LockHeld",
+    sdk.LockLost: "LockLost",
+    sdk.WaitTimeout: "Timeout",
+    sdk.Unavailable: "Unavailable",
+    sdk.Problem: "Problem",
+    sdk.Closed: "Closed",
+}
 
-
-def say(id: str, event: str, **more: Any) -> None:
-    sys.stdout.write(json.dumps({"id": id, "is": event, "at": time.time() * 1000, **more}) + "\n")
-    sys.stdout.flush()
-
-
-def say_error(id: str, error: QuorateError) -> None:
-    details = {name: getattr(error, name, None) for name in ("code", "holder")}
-    say(id, "error", error=type(error).__name__, message=str(error), **details)
-
-
-def options(id: str, do: str, tokens: Any = None, ca: str = "", **more: Any) -> dict[str, Any]:
-    left = iter([*(tokens or []), *[(tokens or [""])[-1]] * 99])
-    tls = ssl.create_default_context(cafile=ca) if ca else None
-    return {"token": (lambda: next(left)) if tokens else None, "tls": tls, **more}
+output = threading.Lock()
+made: dict[str, Any] = {}
+gates: dict[str, Any] = {}
+tasks: dict[str, list[asyncio.Task[None]]] = {}
 
 
-async def hold(id: str, block: Any) -> None:
-    released = asyncio.Event()
-    try:
-        async with block as held:
-            known[id] = held, released
-            say(id, "held", token=held.token)
-            await released.wait()
-        say(id, "released")
-    except LockLost as error:
-        say_error(id, error) if released.is_set() else say(id, "lost")
+@dataclass
+class Shop:
+    pool_size: int
 
 
-async def obey(q: AsyncQuorate, id: str, do: str, name: str = "", mode: str = "", **more: Any) -> None:
-    async def handle(message: Message) -> None:
-        say(id, "message", value=message.value, attempt=message.attempt, token=message.token)
-        await asyncio.sleep(1e6 if mode == "hang" else 0)
-        if mode == "fail-first" and message.attempt == 1:
-            raise RuntimeError("the first attempt fails")
-
-    def apply(values: dict[str, Any]) -> None:
-        if values.get("refuse"):
-            raise ValueError("refused")
-        say(id, "applied", values=values)
-
-    try:
-        if do in ("lock", "elect"):
-            await hold(id, getattr(q, do)(name, **more))
-        elif do == "release" and not tasks[id].done():
-            known[id][1].set()
-        elif do in ("check", "release"):
-            known[id][0].check()
-            say(id, "holds")
-        elif do == "cancel":
-            tasks[id].cancel()
-            await asyncio.wait([tasks[id]])
-            say(id, "cancelled")
-        elif do == "leader":
-            leader = await q.leader(name)
-            say(id, "leader", **(leader._asdict() if leader else {"value": None}))
-        elif do in ("config", "settings"):
-            known[id] = known.get(id) or await q.config(more.pop("set"), apply, **more)
-            say(id, "ready" if do == "config" else do, version=known[id].version, values=dict(known[id]))
-        elif do in ("work", "every"):
-            q.work(more["queue"], handle) if do == "work" else q.every(name=name, **more)(handle)
-        elif do == "request":
-            answer = await q.request(**more)
-            say(id, "answer", status=answer.status, body=answer.body)
-        elif do == "close":
-            await q.close()
-            say(id, "closed")
-    except QuorateError as error:
-        say_error(id, error)
+async def result(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value
 
 
-async def main() -> None:
-    first = json.loads(sys.stdin.readline())
-    q = AsyncQuorate(**options(**first))
-    say(first["id"], "open")
+async def for_each(items: Any, function: Callable[[Any], None]) -> None:
+    if USES_THREADS:
+        for item in items:
+            function(item)
+    else:
+        async with aclosing(items):
+            async for item in items:
+                function(item)
+
+
+def run_to_end(coroutine: Any) -> None:
+    with suppress(StopIteration):
+        coroutine.send(None)
+
+
+def as_handler(function: Callable[[Any], Any]) -> Any:
+    return (lambda item: run_to_end(function(item))) if USES_THREADS else function
+
+
+def encoded(data: bytes | None) -> str | None:
+    return None if data is None else b64encode(data).decode()
+
+
+def values_of(current: Any) -> dict[str, Any]:
+    return (
+        {"pool.size": current.pool_size} if isinstance(current, Shop) else dict(current)
+    )
+
+
+class Command:
+    q: ClassVar[Any] = None
+    traceparent: ClassVar[str | None] = None
+
+    def __init__(self, fields: dict[str, Any]) -> None:
+        self.id = fields.pop("id")
+        self.action = getattr(self, fields.pop("do"))
+        self.fields = fields
+
+    async def run(self) -> None:
+        if self.traceparent:
+            from opentelemetry import context, propagate
+
+            context.attach(propagate.extract({"traceparent": self.traceparent}))
+        try:
+            await self.action(**self.fields)
+        except Exception as error:
+            kind = next(
+                (name for kind, name in ERRORS.items() if isinstance(error, kind)),
+                "Invalid",
+            )
+            self.emit(
+                "error",
+                error=kind,
+                message=str(error),
+                code=getattr(error, "code", None),
+                holder=getattr(error, "holder", None),
+            )
+
+    def emit(self, kind: str, /, **fields: Any) -> None:
+        line = {"id": self.id, "is": kind, "at": time.time() * 1000, **fields}
+        with output:
+            print(json.dumps(line), flush=True)
+
+    async def emit_after(self, kind: str, call: Any) -> None:
+        await result(call)
+        self.emit(kind)
+
+    async def open(
+        self,
+        ca: str | None = None,
+        token_file: str | None = None,
+        traceparent: str | None = None,
+        **options: Any,
+    ) -> None:
+        Command.traceparent = traceparent
+        Command.q = (sdk.Quorate if USES_THREADS else sdk.AsyncQuorate)(
+            ca_file=ca,
+            token=Path(token_file).read_text if token_file else None,
+            on_state=lambda state: self.emit("state", state=state),
+            **options,
+        )
+        self.emit("open")
+
+    async def close(self, **options: Any) -> None:
+        await self.emit_after("closed", self.q.close(**options))
+
+    async def cancel(self) -> None:
+        task = tasks[self.id][0]
+        task.cancel()
+        await self.emit_after("cancelled", asyncio.wait([task]))
+
+    async def request(self, **options: Any) -> None:
+        response = await result(self.q.request(**options))
+        self.emit("response", status=response.status, body=response.json())
+
+    async def events(self, path: str) -> None:
+        await for_each(
+            self.q.events(path),
+            lambda event: self.emit("event", event=event.event, body=event.data),
+        )
+
+    async def hold(self, call: Any, **fields: Any) -> None:
+        held = made[self.id] = await result(call)
+        if not held:
+            return self.emit("busy")
+        self.emit("held", token=held.token, **fields)
+        held.on_release_request(
+            lambda reason: self.emit("release_requested", reason=reason)
+        )
+        await self.emit_after("lost", held.lost.wait())
+
+    async def lock(self, **options: Any) -> None:
+        await self.hold(self.q.lock(**options))
+
+    async def try_lock(self, name: str) -> None:
+        await self.hold(self.q.try_lock(name))
+
+    async def lock_twice(self, **options: Any) -> None:
+        outer = await result(self.q.lock(**options))
+        try:
+            inner = await result(self.q.lock(**options))
+        except Exception:
+            await result(outer.release())
+            raise
+        await result(inner.release())
+        await self.hold(outer, inner_token=inner.token)
+
+    async def locks(self, **options: Any) -> None:
+        await self.hold(self.q.locks(**options))
+
+    async def rw_lock(self, name: str, mode: str, **options: Any) -> None:
+        await self.hold(getattr(self.q.rw_lock(name), mode)(**options))
+
+    async def semaphore(self, name: str, limit: int, **options: Any) -> None:
+        await self.hold(self.q.semaphore(name, limit).acquire(**options))
+
+    async def elect(self, name: str, **options: Any) -> None:
+        await self.hold(self.q.election(name).campaign(**options))
+
+    async def check(self) -> None:
+        await self.emit_after("holds", made[self.id].check())
+
+    async def release(self) -> None:
+        held = made[self.id]
+        await self.emit_after(
+            "released", held.release() if hasattr(held, "release") else held.leave()
+        )
+
+    async def run_election(self, name: str, value: str) -> None:
+        async def lead(term: Any) -> None:
+            self.emit("leading", token=term.token)
+            try:
+                await result(term.lost.wait())
+            finally:
+                self.emit("deposed")
+
+        made[self.id] = await result(self.q.election(name).run(value, as_handler(lead)))
+
+    def emit_leader(self, leader: sdk.Leader | None) -> None:
+        self.emit("leader", **(asdict(leader) if leader else {"value": None}))
+
+    async def leader(self, name: str) -> None:
+        self.emit_leader(await result(self.q.election(name).leader()))
+
+    async def observe(self, name: str) -> None:
+        await for_each(self.q.election(name).observe(), self.emit_leader)
+
+    async def join(self, name: str, value: str) -> None:
+        made[self.id] = await result(self.q.group(name).join(value))
+        self.emit("joined")
+
+    async def members(self, name: str) -> None:
+        members = await result(self.q.group(name).members())
+        self.emit("members", values=[member.value for member in members])
+
+    async def barrier_hold(self, name: str) -> None:
+        await self.emit_after("done", self.q.barrier(name).hold())
+
+    async def barrier_release(self, name: str) -> None:
+        await self.emit_after("done", self.q.barrier(name).release())
+
+    async def barrier_wait(self, name: str, wait: float | None = None) -> None:
+        await self.emit_after("passed", self.q.barrier(name).wait(wait))
+
+    async def enter(self, name: str, parties: int, wait: float | None = None) -> None:
+        made[self.id] = self.q.double_barrier(name, parties)
+        await self.emit_after("entered", made[self.id].enter(wait))
+
+    async def leave(self) -> None:
+        await self.emit_after("left", made[self.id].leave())
+
+    async def arrive(self, name: str, parties: int, wait: float | None = None) -> None:
+        await self.emit_after("passed", self.q.cyclic_barrier(name, parties).wait(wait))
+
+    async def count_down(self, name: str, count: int) -> None:
+        await self.emit_after("done", self.q.latch(name, count).count_down())
+
+    async def latch_wait(
+        self, name: str, count: int, wait: float | None = None
+    ) -> None:
+        await self.emit_after("passed", self.q.latch(name, count).wait(wait))
+
+    async def counter_add(self, name: str, by: int) -> None:
+        self.emit("counter", value=await result(self.q.counter(name).add(by)))
+
+    async def counter_get(self, name: str) -> None:
+        self.emit("counter", value=await result(self.q.counter(name).get()))
+
+    async def send(self, queue: str, data: str, **options: Any) -> None:
+        await self.emit_after(
+            "sent", self.q.queue(queue).send(b64decode(data), **options)
+        )
+
+    async def work(self, queue: str, **options: Any) -> None:
+        await self.start_worker(self.q.queue(queue).work, **options)
+
+    async def every(self, **options: Any) -> None:
+        await self.start_worker(self.q.every, **options)
+
+    async def start_worker(self, start: Any, mode: str, **options: Any) -> None:
+        async def handle(message: sdk.Message) -> None:
+            self.emit(
+                "message",
+                data=encoded(message.value),
+                attempt=message.attempt,
+                token=message.token,
+            )
+            if mode == "gate":
+                await self.pass_gate(message)
+            elif mode == "fail" or (mode == "fail-first" and message.attempt == 1):
+                raise ValueError("refused")
+
+        gates[self.id] = threading.Event() if USES_THREADS else asyncio.Event()
+        made[self.id] = await result(
+            start(
+                handler=as_handler(handle),
+                on_error=lambda error: self.emit("on_error", message=str(error)),
+                **options,
+            )
+        )
+        self.emit("working")
+
+    async def pass_gate(self, message: sdk.Message) -> None:
+        gate = gates[self.id]
+        try:
+            while not (gate.wait(0.05) if USES_THREADS else await gate.wait()):
+                if message.lost.is_set():
+                    raise sdk.LockLost("aborted")
+        except BaseException:
+            self.emit("aborted")
+            raise
+
+    async def finish(self) -> None:
+        gates[self.id].set()
+
+    async def stop(self) -> None:
+        await self.emit_after("stopped", made[self.id].stop())
+
+    async def config(self, set: str, model: bool = False, **options: Any) -> None:
+        def apply(current: Any) -> None:
+            if values_of(current).get("refuse"):
+                raise ValueError("refused")
+            self.emit("applied", values=values_of(current))
+
+        made[self.id] = await result(
+            self.q.config(set, model=Shop if model else None, apply=apply, **options)
+        )
+        await self.settings("ready")
+
+    async def settings(self, kind: str = "settings") -> None:
+        settings = made[self.id]
+        self.emit(kind, version=settings.version, values=values_of(settings.current))
+
+    async def publish(self, set: str, values: Any) -> None:
+        self.emit("published", version=await result(self.q.publish(set, values)))
+
+    async def kv_get(self, key: str) -> None:
+        if entry := await result(self.q.kv.get(key)):
+            self.emit("entry", data=encoded(entry.value), revision=entry.revision)
+        else:
+            self.emit("entry", data=None)
+
+    async def kv_put(
+        self, key: str, data: str, fence: str = "", **options: Any
+    ) -> None:
+        call = self.q.kv.put(key, b64decode(data), fence=made.get(fence), **options)
+        self.emit("written", revision=await result(call))
+
+    async def kv_delete(self, key: str) -> None:
+        await self.emit_after("done", self.q.kv.delete(key))
+
+    async def kv_watch(self, prefix: str) -> None:
+        await for_each(
+            self.q.kv.watch(prefix),
+            lambda change: self.emit(
+                "change", key=change.key, data=encoded(change.value)
+            ),
+        )
+
+
+def main_with_threads() -> None:
+    for line in sys.stdin:
+        command = Command(json.loads(line))
+        threading.Thread(target=run_to_end, args=[command.run()], daemon=True).start()
+
+
+async def main_with_asyncio() -> None:
     while line := await asyncio.to_thread(sys.stdin.readline):
-        task = asyncio.create_task(obey(q, **json.loads(line)))
-        tasks.setdefault(json.loads(line)["id"], task)
+        command = Command(json.loads(line))
+        tasks.setdefault(command.id, []).append(asyncio.create_task(command.run()))
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    logging.basicConfig(level=logging.INFO)
+    if USES_THREADS:
+        main_with_threads()
+    else:
+        asyncio.run(main_with_asyncio())

@@ -1,5 +1,6 @@
-"""The errors of this package. Each is a QuorateError."""
+"""The errors of this package. Misuse raises Python's own errors instead."""
 
+from collections.abc import Mapping
 from typing import Any
 
 
@@ -8,34 +9,65 @@ class QuorateError(Exception):
 
 
 class Problem(QuorateError):
-    """A member refused the request. `code` is for programs, `detail` for people. Each member explains the code on its
-    page `/problems/{code}`."""
+    """The server refused the request. The same request would fail again.
 
-    def __init__(self, status: int, document: dict[str, Any]) -> None:
-        super().__init__(status, document)
-        self.status, self.document = status, document
-        self.code, self.detail = str(document.get("code", "")), str(document["detail"])
+    Attributes:
+        code: A stable name such as `version-conflict`, which each member explains
+            at `/problems/{code}`. It is empty if a proxy refused the request.
+        status: The HTTP status.
+        detail: The reason, for people.
+        document: The whole response.
+    """
 
-    def __str__(self) -> str:
-        return self.detail
+    def __init__(
+        self,
+        detail: str,
+        code: str = "",
+        status: int = 400,
+        document: Mapping[str, Any] | None = None,
+    ) -> None:
+        super().__init__(detail)
+        self.detail = detail
+        self.code = code
+        self.status = status
+        self.document = document or {}
 
 
 class LockHeld(Problem):
-    """Another client holds the lock, or leads the election. `holder` is its name, or the id of its session."""
+    """The lock, permit or leadership was not free within `wait`.
 
-    @property
-    def holder(self) -> str | None:
-        holder = self.document.get("holder") or self.document.get("leader") or {}
-        return holder.get("name", holder.get("session"))
+    Attributes:
+        holder: The name of a holder, or the id of its session, if it is known.
+    """
+
+    def __init__(self, detail: str, holder: str | None = None) -> None:
+        super().__init__(detail, "lock-held", 409)
+        self.holder = holder
 
 
 class LockLost(QuorateError):
-    """This client does not hold the lock, the election or the message any more."""
+    """Another client may hold the lock by now. Stop the work that it protects."""
 
 
 class Unavailable(QuorateError):
-    """No member answered in time. If `outcome_unknown` is true, the request may have taken effect all the same."""
+    """No member responded before the deadline. Try again later.
 
-    def __init__(self, reason: str, outcome_unknown: bool = False, retry_after: float = 0.0) -> None:
+    Attributes:
+        outcome_unknown: Whether the request may have taken effect all the same.
+    """
+
+    def __init__(self, reason: str, outcome_unknown: bool = False) -> None:
         super().__init__(reason)
-        self.outcome_unknown, self.retry_after = outcome_unknown, retry_after
+        self.outcome_unknown = outcome_unknown
+
+
+class WaitTimeout(QuorateError, TimeoutError):
+    """A barrier or a latch did not open within `wait`."""
+
+
+class ConfigError(QuorateError):
+    """A release does not fit the model, or lacks a secret. The text names the field."""
+
+
+class Closed(QuorateError):
+    """The client is closed, or it drains and takes no new work."""

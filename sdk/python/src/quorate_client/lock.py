@@ -1,89 +1,340 @@
-"""Locks and elections: how a caller gets its turn, and gives it back."""
+"""Locks, lock sets, read-write locks and semaphores."""
 
+import asyncio
+import hashlib
+import sys
 import threading
-from concurrent.futures import Future, wait
-from typing import Any, NamedTuple, NoReturn
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from contextlib import suppress
+from typing import Any
 
-from .errors import LockHeld, Problem
-from .http import clock
-from .session import Client, Use, background
-
-
-class Leader(NamedTuple):
-    """The leader of an election. `since` is a time such as "2026-12-22T03:00:00.120Z", or None if it is not known."""
-
-    session: str
-    name: str | None
-    value: str
-    token: int
-    since: str | None
+from ._core.claim import Claim, Target, acquire
+from ._core.context import Context
+from ._core.endpoints import segment
+from ._core.retry import Wait
+from ._core.thread_runtime import ThreadRuntime
+from ._core.values import check_counts
+from .errors import LockLost
 
 
-class Held(Use):
-    """A lock that this client holds, or an election that it leads. Before its `with` block begins, it is only a request."""
+class Fence:
+    """What `Held` and `AsyncHeld` share. `KV.put` takes either as its `fence`."""
 
-    left: Future[None] | None = None  # The release, or the end of the wait.
+    def __init__(self, claim: Claim) -> None:
+        self._claim = claim
+        self._is_released = False
 
-    def __init__(self, client: Client, kind: str, name: str, patience: float | None, body: dict[str, Any]) -> None:
-        if not isinstance(patience, int | float | None):
-            raise TypeError(f"wait is a number of seconds, not {patience!r}")
-        super().__init__(name, key=f"{kind}/{name}")
-        self._client, self._body, self._patience = client, body, threading.TIMEOUT_MAX if patience is None else patience
+    @property
+    def token(self) -> int:
+        """The fencing token, which rises with each holder.
 
-    def __bool__(self) -> bool:
-        return self.token > 0 or self.acquire()
+        Store it with your data, and refuse writes with a lower one. Only that stops a
+        holder that was paused in the middle of a write.
+        """
+        return self._claim.token
 
-    def acquire(self, *_: object, **__: object) -> NoReturn:
-        """Only explains how to take a lock. The locks of other packages have this method."""
-        method = "lock" if self.key.startswith("locks/") else "elect"
-        raise TypeError(f"only a block takes a lock: `with q.{method}({self.name!r}) as held:`, in asyncio `async with`. wait=0 tries once")
+    def check(self) -> None:
+        """Raises `LockLost` if this is released, or another client may hold it."""
+        if self._is_released:
+            raise LockLost(f"{self._claim.name} was released; take it again")
+        self._claim.check()
 
-    def __enter__(self) -> "Held":
-        """Waits until this client holds the lock. Raises LockHeld if that takes too long."""
-        until = clock() + self._patience
-        try:
-            while not self._ask():
-                if not self.has_news.wait(min(until - clock(), threading.TIMEOUT_MAX)):
-                    found = self._client.http.request("GET", self._client.path(self.key)).body
-                    raise LockHeld(409, {**found, "code": "lock-held", "detail": f"{self.name} was not free in time"})
-                self.has_news.clear()
-            return self
-        except BaseException as error:
-            self.__exit__(None, error)
-            raise
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._claim.name} token={self.token}>"
 
-    def __exit__(self, kind: object, error: BaseException | None, trace: object = None) -> None:
-        """Releases the lock as `release` does. If the block has failed, only its own error is raised."""
-        try:
-            if not (error or self.left):
-                self.check()
-        finally:
-            wait([self.leave()], 1.0)
+    def _signal_loss(self, signal: Callable[[], object]) -> None:
+        self._claim.on_loss.append(signal)
+        if self._claim.loss:
+            signal()
+
+    async def _release(self) -> None:
+        if not self._is_released:
+            self._is_released = True
+            await self._claim.release()
+
+    async def _exit(self, error: BaseException | None) -> None:
+        """Releases, and lets the block's own error take precedence."""
+        if error is None:
+            return await self._release()
+        with suppress(LockLost):
+            await self._release()
+
+
+class Held(Fence):
+    """A lock, a permit or a leadership. A `with` block releases it at its end."""
+
+    def __init__(self, runtime: ThreadRuntime, claim: Claim) -> None:
+        super().__init__(claim)
+        self._runtime = runtime
+        self._lost = threading.Event()
+        self._signal_loss(self._lost.set)
+
+    @property
+    def lost(self) -> threading.Event:
+        """Is set when this is lost. A release does not set it."""
+        return self._lost
+
+    def on_release_request(self, hook: Callable[[str], object]) -> None:
+        """Calls `hook(reason)` in another thread when a client asks for the lock."""
+        with self._runtime.lock:
+            self._claim.on_release_request(hook)
 
     def release(self) -> None:
-        """Lets the next client have the lock. Raises LockLost if it was lost before. If no member answers within a second, the release is
-        repeated in the background."""
-        self.__exit__(None, None)
+        """Lets the next client have the lock. Any thread may call it, also twice.
 
-    def leave(self) -> Future[None]:
-        """Releases the lock, or leaves the line. Does not wait for that."""
-        self.left = self.left or background(self._client.leave, self, self._body.get("hold", ""))
-        return self.left
+        If no member confirms within a second, the client retries in the background.
 
-    def _ask(self) -> bool:
-        """Claims the lock. If this has a place in the line already, asks whether it holds the lock by now."""
-        with self.asking:
-            session = self._client.join(self)
-            if self._client.callers()[self.key] is not self:
-                return False  # Another caller in this process has its turn.
-            self.lost_up_to = 0.0  # The answer is newer than all events until now.
-            try:
-                token = self._client.http.request("PUT", session.place(self.key), self._body).body.get("token", 0)
-                with self._client.guard:
-                    if token > self.lost_up_to and session.is_alive():
-                        self.token = token
-            except Problem as problem:
-                if problem.code != "session-not-found":
-                    raise
-                session.end()
-            return self.token > 0
+        Raises:
+            LockLost: It was lost before, so the work was not protected to its end.
+        """
+        self._runtime.run(self._release())
+
+    def __enter__(self) -> "Held":
+        self.check()
+        return self
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        self._runtime.run(self._exit(error))
+
+
+class AsyncHeld(Fence):
+    """`Held` for asyncio. A loss cancels its block, which then raises `LockLost`."""
+
+    def __init__(self, claim: Claim) -> None:
+        super().__init__(claim)
+        self._lost = asyncio.Event()
+        self._block: asyncio.Task[Any] | None = None
+        self._has_cancelled = False
+        self._earlier_cancellations = 0
+        self._signal_loss(self._on_loss)
+
+    @property
+    def lost(self) -> asyncio.Event:
+        """Is set when this is lost. A release does not set it."""
+        return self._lost
+
+    def on_release_request(self, hook: Callable[[str], object]) -> None:
+        """Calls or awaits `hook(reason)` when a client asks for the lock."""
+        self._claim.on_release_request(hook)
+
+    async def release(self) -> None:
+        """As `Held.release`."""
+        await self._release()
+
+    async def __aenter__(self) -> "AsyncHeld":
+        self.check()
+        self._block = asyncio.current_task()
+        if sys.version_info >= (3, 11) and self._block:
+            self._earlier_cancellations = self._block.cancelling()
+        return self
+
+    async def __aexit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        # Like asyncio.timeout, this turns only its own cancellation into an error.
+        is_own = self._has_cancelled
+        if sys.version_info >= (3, 11) and is_own and self._block:
+            is_own = self._block.uncancel() <= self._earlier_cancellations
+        is_loss = is_own and isinstance(error, asyncio.CancelledError)
+        await self._exit(None if is_loss else error)
+
+    def _on_loss(self) -> None:
+        self._lost.set()
+        # Deferred, because the block's own task may have noticed the loss.
+        asyncio.get_running_loop().call_soon(self._cancel_block)
+
+    def _cancel_block(self) -> None:
+        if self._block and not self._is_released:
+            self._has_cancelled = self._block.cancel()
+
+
+class Acquisition:
+    """A lock that is not taken yet. Use it once, with `async with` or `await`."""
+
+    def __init__(self, acquire: Callable[[], Awaitable[Claim]]) -> None:
+        self._acquire = acquire
+        self._is_used = False
+
+    def __await__(self) -> Generator[Any, None, AsyncHeld]:
+        return AsyncHeld((yield from self._claim().__await__()))
+
+    async def __aenter__(self) -> AsyncHeld:
+        self._held = AsyncHeld(await self._claim())
+        return await self._held.__aenter__()
+
+    async def __aexit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        await self._held.__aexit__(kind, error, trace)
+
+    async def _claim(self) -> Claim:
+        if self._is_used:
+            raise RuntimeError("ask the client for the lock again for each use")
+        self._is_used = True
+        return await self._acquire()
+
+    def _block(self, runtime: ThreadRuntime) -> Held:
+        return Held(runtime, runtime.run(self._claim()))
+
+
+class ReadWriteLock:
+    """Many readers or one writer, in order of arrival.
+
+    Options and errors are those of `Quorate.lock`. Each concurrent reader of one
+    client needs a session, and so a connection.
+
+        with q.rw_lock("catalog").read():
+            ...
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncReadWriteLock") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def read(
+        self, *, wait: float | None = None, hold_at_most: float | None = None
+    ) -> Held:
+        """Waits until all earlier writers are done."""
+        return self._inner.read(wait=wait, hold_at_most=hold_at_most)._block(
+            self._runtime
+        )
+
+    def write(
+        self, *, wait: float | None = None, hold_at_most: float | None = None
+    ) -> Held:
+        """Waits until all earlier readers and writers are done."""
+        return self._inner.write(wait=wait, hold_at_most=hold_at_most)._block(
+            self._runtime
+        )
+
+
+class AsyncReadWriteLock:
+    """`ReadWriteLock` for asyncio."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._context = context
+        self._path = f"rw-locks/{segment(name)}"
+
+    def read(
+        self, *, wait: float | None = None, hold_at_most: float | None = None
+    ) -> Acquisition:
+        """As `ReadWriteLock.read`."""
+        return self._acquisition("shared", wait, hold_at_most)
+
+    def write(
+        self, *, wait: float | None = None, hold_at_most: float | None = None
+    ) -> Acquisition:
+        """As `ReadWriteLock.write`."""
+        return self._acquisition("exclusive", wait, hold_at_most)
+
+    def _acquisition(
+        self, mode: str, wait: float | None, hold_at_most: float | None
+    ) -> Acquisition:
+        target = Target(self._path, [self._path], {"mode": mode}, wait, hold_at_most)
+        return Acquisition(lambda: acquire(self._context, target))
+
+
+class Semaphore:
+    """A number of permits that all clients share.
+
+    The first `acquire` stores the limit. Each concurrent holder of one client needs
+    a session, and so a connection.
+
+        with q.semaphore("gpu", limit=4).acquire():
+            ...
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncSemaphore") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def acquire(
+        self,
+        permits: int = 1,
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+    ) -> Held:
+        """Waits for all `permits`. Options and errors are those of `Quorate.lock`."""
+        return self._inner.acquire(
+            permits, wait=wait, hold_at_most=hold_at_most
+        )._block(self._runtime)
+
+
+class AsyncSemaphore:
+    """`Semaphore` for asyncio."""
+
+    def __init__(self, context: Context, name: str, limit: int) -> None:
+        check_counts(limit=limit)
+        self._context = context
+        self._path = f"semaphores/{segment(name)}"
+        self._limit = limit
+        self._is_stored = False
+
+    def acquire(
+        self,
+        permits: int = 1,
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+    ) -> Acquisition:
+        """As `Semaphore.acquire`."""
+        check_counts(permits=permits)
+        target = Target(
+            self._path, [self._path], {"permits": permits}, wait, hold_at_most
+        )
+        return Acquisition(lambda: self._acquire(target))
+
+    async def _acquire(self, target: Target) -> Claim:
+        wait = Wait.of(target.wait)
+        if not self._is_stored:
+            await self._context.call(
+                "PUT", self._path, {"limit": self._limit}, deadline=wait.deadline
+            )
+            self._is_stored = True
+        return await acquire(self._context, target, wait)
+
+
+def _lock(
+    context: Context,
+    name: str,
+    wait: float | None,
+    hold_at_most: float | None,
+    meta: Mapping[str, Any] | None,
+    *,
+    reentrant: bool,
+) -> Acquisition:
+    path = f"locks/{segment(name)}"
+    body = {"meta": dict(meta)} if meta else {}
+    target = Target(path, [path], body, wait, hold_at_most, reentrant)
+    return Acquisition(lambda: acquire(context, target))
+
+
+def _lock_set(
+    context: Context,
+    names: Iterable[str],
+    wait: float | None,
+    hold_at_most: float | None,
+) -> Acquisition:
+    if isinstance(names, str):
+        raise TypeError("locks takes a list of names")
+    names = sorted(set(names))
+    gates = [f"locks/{segment(name)}" for name in names]
+    digest = hashlib.sha256("\n".join(names).encode()).hexdigest()[:32]
+    target = Target(f"lock-sets/{digest}", gates, {"locks": names}, wait, hold_at_most)
+    return Acquisition(lambda: acquire(context, target))
+
+
+def _if_lock(fence: Fence) -> str:
+    """The header that makes a write depend on a lock or a leadership."""
+    document = fence._claim.document
+    if fence._claim.target.has_many_holders:
+        raise ValueError("a fence must be a lock, a lock set or a leadership")
+    # Only the response knows the namespace if it comes from the access token.
+    namespace = document["etcd_key"].split("/")[1]
+    name = document.get("election") or document.get("lock") or document["locks"][0]
+    quoted = name.replace("\\", "\\\\").replace('"', '\\"')
+    kind = ';kind="election"' if "election" in document else ""
+    return f'"{quoted}"{kind};token={fence.token};ns="{namespace}"'

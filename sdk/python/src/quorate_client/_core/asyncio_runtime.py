@@ -1,0 +1,213 @@
+"""The runtime for asyncio."""
+
+import asyncio
+import inspect
+import ssl
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Generator,
+    Mapping,
+)
+from contextvars import Context
+from math import inf
+from typing import Any, TypeVar
+
+import aiohttp
+from yarl import URL
+
+from .endpoints import Endpoint
+from .runtime import IDLE_CONNECTION_SECONDS, Event, is_background
+
+T = TypeVar("T")
+
+
+class AsyncioRuntime:
+    """Implements `Runtime` with aiohttp. It belongs to the loop of its first use."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
+        self._http: aiohttp.ClientSession | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._tasks: set[asyncio.Task[object]] = set()
+
+    def waiter(self) -> "AsyncioWaiter":
+        return AsyncioWaiter(self._own_loop())
+
+    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "AsyncioTask":
+        context = Context()
+        context.run(is_background.set, True)
+        task = context.run(self._own_loop().create_task, coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return AsyncioTask(task, Event(self))
+
+    def exchange(
+        self, endpoint: Endpoint, timeout: float, *, is_long: bool
+    ) -> "AsyncioExchange":
+        self._own_loop()
+        if not self._http:
+            connector = aiohttp.TCPConnector(
+                limit=0,
+                ssl=self._tls or True,
+                keepalive_timeout=IDLE_CONNECTION_SECONDS,
+            )
+            self._http = aiohttp.ClientSession(
+                connector=connector,
+                cookie_jar=aiohttp.DummyCookieJar(),
+                middlewares=[without_retry],
+            )
+        return AsyncioExchange(self._http, endpoint, timeout, is_long=is_long)
+
+    def caller(self) -> object:
+        return asyncio.current_task()
+
+    def check_callable(self, function: object) -> None:
+        if not callable(function):
+            raise TypeError(f"{function!r} is not a function")
+
+    async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
+        previous = is_background.set(False)
+        try:
+            result = function(*arguments)
+            if isinstance(result, Generator | AsyncGenerator):
+                raise TypeError(f"{function!r} is a generator, so its body did not run")
+            return await result if inspect.isawaitable(result) else result
+        finally:
+            is_background.reset(previous)
+
+    async def offload(self, function: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.to_thread(function, *arguments)
+
+    async def close(self) -> None:
+        if self._http:
+            await self._http.close()
+
+    def _own_loop(self) -> asyncio.AbstractEventLoop:
+        loop = asyncio.get_running_loop()
+        self._loop = self._loop or loop
+        if loop is not self._loop:
+            raise RuntimeError("each event loop needs an AsyncQuorate of its own")
+        return loop
+
+
+class AsyncioTask:
+    def __init__(self, task: asyncio.Task[object], done: Event) -> None:
+        self.done = done
+        self._task = task
+        task.add_done_callback(lambda _: done.set())
+
+    def cancel(self) -> None:
+        # Deferred, so that a new task starts first, and runs its `finally` blocks.
+        self._task.get_loop().call_soon(self._task.cancel)
+
+
+class AsyncioWaiter:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._future: asyncio.Future[None] = loop.create_future()
+
+    def wake(self) -> None:
+        if not self._future.done():
+            self._future.set_result(None)
+
+    async def wait(self, timeout: float | None) -> None:
+        timer = None if timeout is None else self._loop.call_later(timeout, self.wake)
+        try:
+            await self._future
+        finally:
+            if timer:
+                timer.cancel()
+
+
+class AsyncioExchange:
+    def __init__(
+        self,
+        http: aiohttp.ClientSession,
+        endpoint: Endpoint,
+        timeout: float,
+        *,
+        is_long: bool,
+    ) -> None:
+        self.may_be_sent = True
+        self._http = http
+        self._endpoint = endpoint
+        self._response: aiohttp.ClientResponse | None = None
+        self._step: asyncio.Future[Any] | None = None
+        self._is_aborted = False
+        self._is_long = is_long
+        self._timeout = timeout
+
+    async def send(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
+    ) -> tuple[int, dict[str, str]]:
+        total = None if self._is_long else self._timeout
+        request = self._http.request(
+            method,
+            URL(self._endpoint.url + path, encoded=True),
+            headers=headers,
+            data=body,
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(total, ceil_threshold=inf),
+        )
+        response = self._response = await self._await(request)
+        return response.status, {
+            name.lower(): value for name, value in response.headers.items()
+        }
+
+    async def read(self) -> bytes:
+        assert self._response
+        return await self._await(self._response.read())
+
+    async def read_chunk(self) -> bytes:
+        assert self._response
+        return await self._await(self._response.content.readany())
+
+    def abort(self) -> None:
+        self._is_aborted = True
+        if self._step:
+            self._step.cancel()
+
+    def close(self) -> None:
+        if self._response:
+            self._response.close()
+
+    async def _await(self, step: Awaitable[T]) -> T:
+        try:
+            return await (self._abortable(step) if self._is_long else step)
+        except aiohttp.ClientConnectorCertificateError as error:
+            raise error.certificate_error from None
+        except asyncio.TimeoutError as error:
+            raise TimeoutError("timed out") from error
+        except aiohttp.ClientError as error:
+            self.may_be_sent = not isinstance(error, aiohttp.ClientConnectorError)
+            raise ConnectionError(str(error)) from error
+
+    async def _abortable(self, step: Awaitable[T]) -> T:
+        future = asyncio.ensure_future(step)
+        self._step = future
+        if self._is_aborted:
+            future.cancel()
+        try:
+            await asyncio.wait([future], timeout=self._timeout)
+        finally:
+            is_pending = future.cancel()
+        if is_pending:
+            raise TimeoutError("timed out")
+        if future.cancelled():
+            raise ConnectionAbortedError
+        return future.result()
+
+
+async def without_retry(
+    request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Stops aiohttp's silent retry, which would hide a write with unknown outcome."""
+    try:
+        return await handler(request)
+    except aiohttp.ClientConnectorError:
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise aiohttp.ClientError(str(error)) from error

@@ -1,0 +1,181 @@
+"""Takes messages, runs their handlers, and settles them.
+
+A consumer has one take in flight, and only while a handler is free. So a stop has
+only one request to withdraw, and no message waits inside the client.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from math import inf
+from typing import Any
+
+from ..errors import LockLost
+from ..message import Message
+from .context import Context
+from .diagnostics import OnError
+from .endpoints import segment
+from .reconcile import return_unhandled
+from .retry import POLL_SECONDS
+from .runtime import Event, clock
+from .service import Service
+from .session import Session, Use
+from .transport import Request
+from .values import check_counts, check_seconds, fields, value_of
+
+LONGEST_RETRY_SECONDS = 300
+
+
+@dataclass(frozen=True)
+class Work:
+    """The arguments of `work`."""
+
+    handler: Callable[[Message], object]
+    workers: int
+    max_attempts: int | None
+    timeout: float | None
+    on_error: OnError | None
+
+    def __post_init__(self) -> None:
+        check_counts(workers=self.workers, max_attempts=self.max_attempts)
+        check_seconds(timeout=self.timeout)
+
+
+class Consumer(Service):
+    def __init__(self, context: Context, queue: str, work: Work) -> None:
+        self.path = f"queues/{segment(queue)}"
+        super().__init__(context, self.path, work.on_error)
+        context.runtime.check_callable(work.handler)
+        self.work = work
+        self.deliveries: set[Delivery] = set()
+        self.changed = Event(context.runtime)
+        self._use = Use(context)
+        self._is_abandoned = False
+
+    async def step(self) -> None:
+        await self.changed.wait_for(lambda: len(self.deliveries) < self.work.workers)
+        deadline = self.context.deadline()
+        session = await self._use.attach(deadline)
+        body = fields(
+            session=session.id, wait=POLL_SECONDS, max_attempts=self.work.max_attempts
+        )
+        request = Request("POST", f"{self.path}/claims", body, poll=POLL_SECONDS)
+        with session.reconciler.taking(self.path):
+            if document := (
+                await session.send(request, deadline + POLL_SECONDS)
+            ).json():
+                delivery = Delivery(self, session, document)
+                self.deliveries.add(delivery)
+                self.context.runtime.spawn(delivery.run(session))
+
+    async def finish(self) -> None:
+        session = self._use.session
+        try:
+            if session and session.opened.is_set and session.is_alive():
+                await self._withdraw_take(session)
+        finally:
+            self._use.detach()
+        await self.changed.wait_for(self._is_drained)
+
+    def abandon(self) -> None:
+        self._is_abandoned = True
+        self.changed.notify()
+        for delivery in self.deliveries:
+            delivery.cancel(TimeoutError("the handler outlasted the drain"))
+
+    def _is_drained(self) -> bool:
+        if self._is_abandoned:
+            return not any(delivery.session for delivery in self.deliveries)
+        return not self.deliveries
+
+    async def _withdraw_take(self, session: Session) -> None:
+        """Returns the message that the aborted take may have got."""
+
+        async def reconcile() -> None:
+            if session.is_alive():
+                # This write commits after a take that is still on its way into the
+                # log, so the following read sees that take.
+                await session.send(session.open_request(), inf)
+                await session.reconciler.run()
+
+        await self.context.retry(self.subject, reconcile, self.on_error)
+
+
+class Delivery(Use):
+    """One attempt to handle a message."""
+
+    def __init__(
+        self, consumer: Consumer, session: Session, document: dict[str, Any]
+    ) -> None:
+        super().__init__(
+            consumer.context, f"{consumer.path}/claims/{document['claim']}"
+        )
+        self.bind(session)
+        self._consumer = consumer
+        self._message = Message(
+            value_of(document),
+            document["message"],
+            document["attempt"],
+            document["token"],
+        )
+        self._decided = Event(self.context.runtime)
+        self._error: Exception | None = None
+
+    async def run(self, session: Session) -> None:
+        try:
+            if session.is_alive() and not self._consumer.is_stopping:
+                await self._handle(session)
+            else:
+                await session.confirm(return_unhandled(self.key))
+        finally:
+            self.detach()
+            self._consumer.deliveries.discard(self)
+            self._consumer.changed.notify()
+
+    def cancel(self, reason: Exception) -> None:
+        if not self._decided.is_set:
+            self._message.lost.set()
+            self._decide(reason)
+
+    def on_session_end(self, reason: str) -> None:
+        self.cancel(LockLost(f"the delivery ended with its session: {reason}"))
+
+    async def _handle(self, session: Session) -> None:
+        timeout = self._consumer.work.timeout
+        handler = self.context.runtime.spawn(self._call_handler())
+        if not await self._decided.wait(inf if timeout is None else clock() + timeout):
+            self.cancel(
+                TimeoutError(f"the handler exceeded its timeout of {timeout} s")
+            )
+        handler.cancel()
+        await self._settle(session)
+        self.detach()
+        self._consumer.changed.notify()
+        # Nothing can stop a thread, so the handler counts as a worker until it ends.
+        await handler.done.wait()
+
+    async def _call_handler(self) -> None:
+        try:
+            await self._consumer.call_handler(
+                self._consumer.work.handler, self._message
+            )
+            self._decide(None)
+        except Exception as error:
+            self._decide(error)
+        finally:
+            self._decide(RuntimeError("the handler was cancelled or exited"))
+
+    def _decide(self, error: Exception | None) -> None:
+        if not self._decided.is_set:
+            self._error = error
+            self._decided.set()
+
+    async def _settle(self, session: Session) -> None:
+        if self._error is None:
+            return await session.confirm(Request("DELETE", self.key))
+        message = self._message
+        subject = (
+            f"{self._consumer.path}: attempt {message.attempt} of message {message.id}"
+        )
+        self.context.hooks.report(subject, self._error, self._consumer.on_error)
+        delay = min(2 ** (message.attempt - 1), LONGEST_RETRY_SECONDS)
+        await session.confirm(Request("POST", f"{self.key}/nack", {"delay": delay}))

@@ -1,0 +1,69 @@
+"""Endpoints, namespaces and paths, which mean the same in all SDKs."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+OUTSIDE_NAMESPACES = {
+    "ns",
+    "kv",
+    "watch",
+    "cluster",
+    "me",
+    "namespaces",
+    "stream-tickets",
+}
+
+
+class Endpoint(NamedTuple):
+    scheme: str
+    address: str
+    prefix: str
+
+    @property
+    def url(self) -> str:
+        return f"{self.scheme}://{self.address}{self.prefix}"
+
+
+def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
+    texts = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+    if not texts:
+        raise ValueError("the list of endpoints is empty")
+    return [parse_endpoint(text.strip()) for text in texts]
+
+
+def parse_endpoint(text: str) -> Endpoint:
+    url = urlsplit(text if "://" in text else f"http://{text}")
+    has_address = url.hostname and url.port != 0 and " " not in text
+    if url.scheme not in ("http", "https") or not has_address or url.username:
+        raise ValueError(f"{text!r} is not an endpoint, such as http://n1:2379")
+    return Endpoint(url.scheme, url.netloc, url.path.rstrip("/"))
+
+
+def segment(name: str) -> str:
+    """Encodes a name as one segment of a path."""
+    if not isinstance(name, str):
+        raise TypeError(f"a name must be a str, not {name!r}")
+    if not name:
+        raise ValueError("a name must not be empty")
+    return quote(name, safe="", errors="surrogateescape")
+
+
+def resource_of(path: str) -> str:
+    """Turns a path in a response into the client's form, such as `locks/a%20b`."""
+    kind, name = path.split("/")[-2:]
+    return f"{kind}/{segment(unquote(name))}"
+
+
+def relative_path(path: str) -> str:
+    """Makes a path of the program relative if it belongs to the client's namespace."""
+    path = quote(path, safe="/?&=%:,+").removeprefix("/v1/")
+    first = path.partition("?")[0].partition("/")[0]
+    return f"/v1/{path}" if first in OUTSIDE_NAMESPACES else path
+
+
+def with_query(path: str, **parameters: object) -> str:
+    """Appends the parameters that are not None."""
+    given = {name: value for name, value in parameters.items() if value is not None}
+    query = urlencode(given, quote_via=quote, errors="surrogateescape")
+    return f"{path}?{query}" if query else path

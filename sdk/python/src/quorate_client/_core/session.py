@@ -1,0 +1,293 @@
+"""Sessions. The client counts one as lost before any member can end it.
+
+A member ends a session when the TTL has passed since the last keepalive, or when the
+disconnect grace has passed since its event stream broke. The client may not notice
+that the stream broke, so it counts the grace from the stream's last line.
+"""
+
+import secrets
+from contextlib import aclosing, suppress
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+from ..errors import Problem, QuorateError, Unavailable
+from ..raw import Response, StreamEvent
+from .diagnostics import log
+from .reconcile import Reconciler
+from .retry import RESPONSE_SECONDS, Backoff
+from .runtime import Event, Task, clock, sleep
+from .transport import AttemptFailed, Request
+from .values import format_duration, parse_duration
+
+if TYPE_CHECKING:
+    from .context import Context
+
+GRACE_SAFETY_FACTOR = 5 / 6
+"""The rest of the grace is for a line that was long on its way."""
+
+IDLE_SECONDS = 1.0
+TICK_SECONDS = 0.2
+
+
+class SessionEnded(Unavailable):
+    """The session of a request has ended. The caller continues with a new one."""
+
+
+class Use:
+    """Something that needs a session. A session has one use for each `key`."""
+
+    def __init__(self, context: "Context", key: str | None = None) -> None:
+        self.context = context
+        self.key = key or secrets.token_hex(8)
+        self.token = 0
+        self.session: Session | None = None
+        self.changed = Event(context.runtime)
+
+    async def attach(self, deadline: float, *, dedicated: bool = False) -> "Session":
+        """Returns the open session of this use. A `dedicated` one ends with the use."""
+        while True:
+            if not (self.session and self.session.is_alive()):
+                self.detach()
+                self.bind(self._choose_session(dedicated=dedicated))
+            session = self.session
+            assert session
+            if not session.opened.is_set and not await session.opened.wait(deadline):
+                raise self.context.transport.unavailable()
+            if session.refusal:
+                raise session.refusal
+            if session.is_alive():
+                return session
+
+    def bind(self, session: "Session") -> None:
+        self.session = session
+        session.uses[self.key] = self
+
+    def detach(self) -> None:
+        if session := self.session:
+            self.session = None
+            del session.uses[self.key]
+            session.used_at = clock()
+            if session.is_dedicated:
+                session.end("it is no longer needed")
+
+    def on_session_end(self, reason: str) -> None:
+        self.changed.notify()
+
+    def on_event(self, event: str, data: dict[str, Any]) -> None:
+        """Gets the session's events about the resource `key`."""
+
+    def _choose_session(self, *, dedicated: bool) -> "Session":
+        self.context.check_open()
+        if not dedicated:
+            for session in self.context.sessions:
+                if session.accepts(self.key):
+                    return session
+        return Session(self.context, dedicated=dedicated)
+
+
+class Session:
+    """Opens a session, keeps it alive while it has uses, and deletes it."""
+
+    def __init__(self, context: "Context", *, dedicated: bool) -> None:
+        self.context = context
+        self.id = f"{secrets.randbits(62) | 1 << 62:016x}"
+        self.path = f"sessions/{self.id}"
+        self.is_dedicated = dedicated
+        self.uses: dict[str, Use] = {}
+        self.retired_keys: set[str] = set()
+        self.used_at = clock()
+        self.opened = Event(context.runtime)
+        self.ended = Event(context.runtime)
+        self.refusal: Exception | None = None
+        self.reconciler = Reconciler(self)
+        self._safe_ttl = inf
+        self._grace = inf
+        self._last_keepalive = 0.0
+        self._last_heartbeat = 0.0
+        self._last_disconnect = 0.0
+        self._keepalive: Task | None = None
+        context.sessions.append(self)
+        self.task = context.runtime.spawn(self._run())
+
+    def is_alive(self) -> bool:
+        """Reads the clock, so it is right just after a pause of the process."""
+        return not self.ended.is_set and clock() < self._deadline()
+
+    def accepts(self, key: str) -> bool:
+        is_taken = self.is_dedicated or key in self.uses or key in self.retired_keys
+        return not is_taken and self.is_alive()
+
+    def check(self) -> None:
+        if not self.is_alive():
+            raise SessionEnded("the session has ended")
+
+    async def send(self, request: Request, deadline: float) -> Response:
+        """Sends a request that is pointless after the end of the session."""
+        try:
+            return await self.context.transport.send(request, deadline, self.check)
+        except Problem as problem:
+            if problem.code != "session-not-found":
+                raise
+            self.lose(problem.detail)
+            raise SessionEnded(problem.detail) from problem
+
+    async def try_confirm(self, request: Request, deadline: float) -> None:
+        """Sends a release or an acknowledgement. Raises unless it is confirmed."""
+        try:
+            await self.send(request, deadline)
+        except SessionEnded:
+            pass
+        except Problem as problem:
+            if not problem.code or problem.status not in (404, 412):
+                raise
+
+    async def confirm(self, request: Request) -> None:
+        """Repeats a request until a member confirms it, or the session ends."""
+        await self.context.retry(request.path, lambda: self.try_confirm(request, inf))
+
+    def open_request(self) -> Request:
+        options = self.context.options
+        body = {
+            "name": options.name,
+            "ttl": format_duration(options.ttl),
+            "disconnect_grace": format_duration(options.disconnect_grace),
+        }
+        return Request("PUT", self.path, body)
+
+    def lose(self, reason: str) -> None:
+        if not self.ended.is_set:
+            log.warning("session %s is lost: %s", self.id, reason)
+            self.context.hooks.set_state("lost")
+            self.end(reason)
+
+    def end(self, reason: str) -> None:
+        if not self.ended.is_set:
+            self.ended.set()
+            self.opened.set()
+            for use in list(self.uses.values()):
+                use.on_session_end(reason)
+
+    def _deadline(self, fraction: float = 1.0) -> float:
+        """The time until which no member can end the session, or a fraction of it."""
+        by_ttl = self._last_keepalive + fraction * self._safe_ttl
+        last_contact = max(self._last_keepalive, self._last_heartbeat)
+        by_disconnect = last_contact + fraction * self._grace * GRACE_SAFETY_FACTOR
+        return min(by_ttl, by_disconnect)
+
+    async def _run(self) -> None:
+        request = self.open_request()
+        try:
+            if await self._open(request):
+                await self._supervise()
+            elif not request.outcome_unknown:
+                return
+            await self._delete()
+        finally:
+            self.end("the client stopped")
+            self.context.sessions.remove(self)
+
+    async def _open(self, request: Request) -> bool:
+        def check_needed() -> None:
+            if not self.uses:
+                self.end("it is no longer needed")
+            self.check()
+
+        try:
+            response = await self.context.transport.send(request, inf, check_needed)
+            if response.status != 201:
+                # An earlier attempt opened the session, at an unknown time.
+                request = Request("POST", f"{self.path}/keepalive")
+                await self.send(request, inf)
+            lifetime = response.json()
+            self._last_keepalive = request.sent_at
+            self._safe_ttl = parse_duration(lifetime["client_deadline"])
+            # With a grace below a second, members send no more heartbeats.
+            self._grace = max(parse_duration(lifetime["disconnect_grace"]), 1.0)
+        except SessionEnded:
+            return False
+        except Exception as error:
+            self.refusal = error
+            self.end(str(error))
+            return False
+        self.opened.set()
+        return True
+
+    async def _supervise(self) -> None:
+        """Watches the clock. Requests run in other tasks, since they can hang."""
+        stream = self.context.runtime.spawn(self._follow())
+        while self.is_alive():
+            if not self.uses and clock() > self.used_at + IDLE_SECONDS:
+                self.end("it is no longer needed")
+                break
+            is_due = (
+                clock() >= self._deadline(0.5)
+                or self._last_disconnect > self._last_keepalive
+            )
+            if is_due and (not self._keepalive or self._keepalive.done.is_set):
+                self._keepalive = self.context.runtime.spawn(self._keep_alive())
+            self.reconciler.start_if_due()
+            await self.ended.wait(min(clock() + TICK_SECONDS, self._deadline()))
+        self.lose("no member confirmed it before its deadline")
+        stream.cancel()
+
+    async def _delete(self) -> None:
+        """Spares other clients the wait for the TTL."""
+        deadline = clock() + self.context.options.ttl
+        while clock() < deadline:
+            with suppress(QuorateError, OSError, ValueError):
+                await self.context.transport.send(
+                    Request("DELETE", self.path), deadline, lambda: None
+                )
+                return
+            await sleep(self.context.runtime, RESPONSE_SECONDS)
+
+    async def _keep_alive(self) -> None:
+        backoff = Backoff(longest=0.5)
+        while self.is_alive():
+            request = Request("POST", f"{self.path}/keepalive")
+            try:
+                timeout = max((self._deadline() - clock()) / 2, 0.05)
+                await self.context.transport.attempt(request, timeout)
+                if self.is_alive():
+                    self._last_keepalive = request.sent_at
+                return
+            except Exception as error:
+                self._handle_error(error)
+            await self.ended.wait(clock() + backoff.next())
+
+    async def _follow(self) -> None:
+        silence = min(self._safe_ttl, self._grace / 2, 20.0)
+        backoff = Backoff(longest=1.0)
+        while self.is_alive():
+            request = Request("GET", f"{self.path}/events", poll=silence, pinned=True)
+            # From now on a member may open the stream, and so start the grace again.
+            previous = self._last_heartbeat
+            self._last_heartbeat = min(previous, clock())
+            try:
+                async with aclosing(self.context.transport.stream(request)) as events:
+                    async for event in events:
+                        self._handle_line(event)
+                        backoff.reset()
+            except Exception as error:
+                if not request.outcome_unknown and self.is_alive():
+                    self._last_heartbeat = previous
+                self._handle_error(error)
+            self._last_disconnect = clock()
+            await sleep(self.context.runtime, backoff.next())
+
+    def _handle_line(self, line: StreamEvent | None) -> None:
+        if not self.is_alive():
+            return
+        # A member that ends the stream itself does not start the grace.
+        is_waived = line and line.event in ("goaway", "auth-expired")
+        self._last_heartbeat = inf if is_waived else clock()
+        if line and line.event == "ended":
+            self.lose("a member ended it")
+        elif line:
+            self.reconciler.on_event(line.event, line.data)
+
+    def _handle_error(self, error: Exception) -> None:
+        if isinstance(error, Problem) and error.code == "session-not-found":
+            self.lose(error.detail)
+        elif self.is_alive() and not isinstance(error, AttemptFailed):
+            self.context.hooks.report(f"session {self.id}", error)

@@ -1,0 +1,322 @@
+"""Requests to the members: retries, failover and authentication."""
+
+import json
+import random
+import ssl
+import uuid
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import suppress
+
+from ..errors import Problem, Unavailable
+from ..raw import Response, StreamEvent
+from .diagnostics import Hooks, log, traced
+from .endpoints import Endpoint
+from .options import Options
+from .retry import Backoff
+from .runtime import Event, Exchange, Runtime, clock, sleep
+from .values import encode, parse_duration
+
+ATTEMPT_SECONDS = 3.0
+PARALLEL_REQUESTS = 64
+LOGIN_PATH = "/v3/auth/authenticate"
+
+
+class Request:
+    """A request, and what its attempts have shown so far.
+
+    A relative path is in the client's namespace. `poll` is the time for which a
+    member may hold the request. A `pinned` stream does not follow a failover.
+    """
+
+    def __init__(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        poll: float = 0,
+        pinned: bool = False,
+    ) -> None:
+        self.method = method
+        self.path = path
+        self.poll = poll
+        self.pinned = pinned
+        self.headers = (
+            {name.lower(): value for name, value in headers.items()} if headers else {}
+        )
+        self.body: bytes | None = None
+        self.sent_at = 0.0
+        self.outcome_unknown = False
+        if body is not None:
+            self.body, media_type = encode(body)
+            self.headers.setdefault("content-type", media_type)
+        if method == "POST":
+            self.headers.setdefault("idempotency-key", str(uuid.uuid4()))
+
+
+class AttemptFailed(Unavailable):
+    """One attempt failed. The next one may succeed."""
+
+    retry_after = 0.0
+
+
+class Transport:
+    """Owns the current endpoint and the access token."""
+
+    def __init__(self, runtime: Runtime, options: Options, hooks: Hooks) -> None:
+        self._runtime = runtime
+        self._options = options
+        self._hooks = hooks
+        self._endpoints = deque(
+            random.sample(options.endpoints, len(options.endpoints))
+        )
+        self._last_failure = ""
+        self._movable: dict[Exchange, Endpoint] = {}
+        self._permits = Permits(runtime, PARALLEL_REQUESTS)
+        self._token = options.token if isinstance(options.token, str) else None
+        self._token_permit = Permits(runtime, 1)
+
+    async def send(
+        self, request: Request, deadline: float, check: Callable[[], None]
+    ) -> Response:
+        """Retries until a member responds, the deadline passes, or `check` raises."""
+        backoff = Backoff(longest=1.0)
+        timeout = ATTEMPT_SECONDS
+        was_refused = False
+        with traced(request.method, request.path, request.headers):
+            while clock() < deadline:
+                try:
+                    return await self._attempt_with_permit(
+                        request, timeout, deadline, check
+                    )
+                except AttemptFailed as failure:
+                    if isinstance(failure.__cause__, TimeoutError):
+                        timeout = min(2 * timeout, max(timeout, self._options.timeout))
+                    delay = max(backoff.next(), failure.retry_after)
+                except Problem as problem:
+                    if problem.status != 401 or was_refused:
+                        raise
+                    was_refused = True
+                    continue
+                was_refused = False
+                await sleep(self._runtime, min(delay, deadline - clock()))
+            raise self.unavailable(
+                outcome_unknown=request.outcome_unknown and request.method != "GET"
+            )
+
+    def unavailable(self, *, outcome_unknown: bool = False) -> Unavailable:
+        cause = self._last_failure or "timed out"
+        return Unavailable(f"no member responded in time: {cause}", outcome_unknown)
+
+    async def attempt(self, request: Request, timeout: float) -> Response:
+        """Asks the current endpoint once."""
+        await self._authorize(request, timeout)
+        endpoint = self._endpoints[0]
+        exchange = self._begin(request, endpoint, timeout)
+        try:
+            status, headers = await self._send(exchange, request)
+            response = Response(status, headers, await exchange.read())
+        except OSError as error:
+            raise self._broken(request, endpoint, exchange, error) from error
+        finally:
+            self._end(exchange)
+        self._check_response(request, endpoint, response)
+        return response
+
+    async def stream(
+        self, request: Request
+    ) -> AsyncGenerator[StreamEvent | None, None]:
+        """Reads one connection until `request.poll` of silence. None is a heartbeat."""
+        request.headers["accept"] = "application/x-ndjson"
+        await self._authorize(request, request.poll)
+        endpoint = self._endpoints[0]
+        exchange = self._begin(request, endpoint, request.poll)
+        try:
+            status, headers = await self._send(exchange, request)
+            body = b"" if status == 200 else await exchange.read()
+            self._check_response(request, endpoint, Response(status, headers, body))
+            if "ndjson" not in headers.get("content-type", ""):
+                raise ValueError(f"{request.path} is not an event stream")
+            request.outcome_unknown = True
+            rest = b""
+            while chunk := await exchange.read_chunk():
+                *lines, rest = (rest + chunk).split(b"\n")
+                for line in lines:
+                    yield parse_line(line)
+        except OSError as error:
+            raise self._broken(request, endpoint, exchange, error) from error
+        finally:
+            self._end(exchange)
+
+    def abort_waits(self, endpoint: Endpoint | None = None) -> None:
+        """Makes long polls and streams start again: those at one endpoint, or all."""
+        for exchange, target in list(self._movable.items()):
+            if endpoint in (None, target):
+                del self._movable[exchange]
+                exchange.abort()
+
+    async def _attempt_with_permit(
+        self,
+        request: Request,
+        timeout: float,
+        deadline: float,
+        check: Callable[[], None],
+    ) -> Response:
+        needs_permit = not request.poll
+        if needs_permit:
+            await self._permits.acquire(deadline)
+        try:
+            check()
+            remaining = max(deadline - clock(), 0.001)
+            return await self.attempt(request, min(timeout + request.poll, remaining))
+        finally:
+            if needs_permit:
+                self._permits.release()
+
+    def _begin(self, request: Request, endpoint: Endpoint, timeout: float) -> Exchange:
+        exchange = self._runtime.exchange(endpoint, timeout, is_long=request.poll > 0)
+        if request.poll and not request.pinned:
+            self._movable[exchange] = endpoint
+        return exchange
+
+    async def _send(
+        self, exchange: Exchange, request: Request
+    ) -> tuple[int, dict[str, str]]:
+        path = request.path
+        if not path.startswith("/"):
+            path = f"{self._options.base}/{path}"
+        request.sent_at = clock()
+        return await exchange.send(request.method, path, request.headers, request.body)
+
+    def _end(self, exchange: Exchange) -> None:
+        self._movable.pop(exchange, None)
+        exchange.close()
+
+    def _broken(
+        self, request: Request, endpoint: Endpoint, exchange: Exchange, error: OSError
+    ) -> AttemptFailed:
+        request.outcome_unknown |= exchange.may_be_sent
+        if request.poll and not request.pinned and exchange not in self._movable:
+            return AttemptFailed("the client aborted the request")
+        failure = self._fail_over(endpoint, str(error) or type(error).__name__)
+        if isinstance(error, ssl.SSLCertVerificationError):
+            raise error
+        if isinstance(error, TimeoutError):
+            self.abort_waits(endpoint)
+        return failure
+
+    def _check_response(
+        self, request: Request, endpoint: Endpoint, response: Response
+    ) -> None:
+        status = response.status
+        if status < 300 or status == 304:
+            return self._connected()
+        problem = problem_of(response)
+        if (
+            status == 401
+            and request.headers.get("authorization") == f"Bearer {self._token}"
+        ):
+            self._token = None
+        is_temporary = status >= 500 or status in (408, 429)
+        if not problem.document.get("retryable", is_temporary):
+            if problem.code:
+                self._connected()
+            raise problem
+        request.outcome_unknown |= not problem.code or "outcome" in problem.document
+        failure = self._fail_over(endpoint, problem.detail)
+        failure.retry_after = parse_duration(problem.document.get("retry_after", 0))
+        if problem.code and status in (503, 504):
+            self.abort_waits(endpoint)
+        raise failure from problem
+
+    def _connected(self) -> None:
+        self._last_failure = ""
+        self._hooks.set_state("connected")
+
+    def _fail_over(self, endpoint: Endpoint, reason: str) -> AttemptFailed:
+        failure = f"{endpoint.address}: {reason}"
+        if endpoint == self._endpoints[0]:
+            self._endpoints.rotate(-1)
+            if failure != self._last_failure:
+                log.warning(
+                    "%s; failing over to %s", failure, self._endpoints[0].address
+                )
+            self._last_failure = failure
+            self._hooks.set_state("suspended")
+        return AttemptFailed(failure)
+
+    async def _authorize(self, request: Request, timeout: float) -> None:
+        if request.path == LOGIN_PATH:
+            return
+        if self._token is None:
+            await self._token_permit.acquire(clock() + timeout)
+            try:
+                self._token = self._token or await self._new_token(timeout)
+            finally:
+                self._token_permit.release()
+        if self._token:
+            request.headers["authorization"] = f"Bearer {self._token}"
+
+    async def _new_token(self, timeout: float) -> str:
+        options = self._options
+        if options.user:
+            login = {"name": options.user, "password": options.password}
+            response = await self.attempt(Request("POST", LOGIN_PATH, login), timeout)
+            return str(response.json()["token"])
+        if not callable(options.token):
+            return options.token or ""
+        token = str(await self._runtime.call(options.token)).strip()
+        if not token:
+            raise ValueError("the token function returned an empty token")
+        return token
+
+
+class Permits:
+    """A FIFO semaphore."""
+
+    def __init__(self, runtime: Runtime, count: int) -> None:
+        self._runtime = runtime
+        self._free = count
+        self._queue = deque[Event]()
+
+    async def acquire(self, deadline: float) -> None:
+        if self._free:
+            self._free -= 1
+            return
+        granted = Event(self._runtime)
+        self._queue.append(granted)
+        try:
+            if not await granted.wait(deadline):
+                raise AttemptFailed("earlier requests of this client are still open")
+        except BaseException:
+            if granted.is_set:
+                self.release()
+            else:
+                self._queue.remove(granted)
+            raise
+
+    def release(self) -> None:
+        if self._queue:
+            self._queue.popleft().set()
+        else:
+            self._free += 1
+
+
+def problem_of(response: Response) -> Problem:
+    if response.headers.get("content-type", "").startswith("application/problem+json"):
+        with suppress(ValueError, KeyError, TypeError):
+            document = response.json()
+            return Problem(
+                document["detail"], document["code"], response.status, document
+            )
+    text = " ".join(response.body[:200].decode(errors="replace").split())
+    return Problem(f"status {response.status}: {text}", status=response.status)
+
+
+def parse_line(line: bytes) -> StreamEvent | None:
+    if not line.strip():
+        return None
+    event = json.loads(line.decode())
+    return StreamEvent(event["event"], event.get("data"), event.get("id"))

@@ -1,0 +1,56 @@
+"""Durations and values, as the REST API writes them."""
+
+import base64
+import json
+from collections.abc import Mapping
+from math import ceil, inf
+from typing import Any
+
+
+def check_seconds(**durations: float | None) -> None:
+    for name, seconds in durations.items():
+        if not isinstance(seconds, int | float | None) or isinstance(seconds, bool):
+            raise TypeError(f"{name} must be a number of seconds, not {seconds!r}")
+        if seconds is not None and not 0 <= seconds < inf:
+            raise ValueError(f"{name} must be finite and at least 0, not {seconds}")
+
+
+def check_counts(**counts: int | None) -> None:
+    for name, count in counts.items():
+        if count is not None and (not isinstance(count, int) or count < 1):
+            raise ValueError(f"{name} must be an integer of at least 1, not {count!r}")
+
+
+def format_duration(seconds: float | None) -> str | None:
+    return None if seconds is None else f"{ceil(seconds * 1000)}ms"
+
+
+def parse_duration(duration: str | float) -> float:
+    return float(str(duration).removesuffix("s"))
+
+
+def fields(**values: object) -> dict[str, Any]:
+    """Builds a JSON object of the values that are not None."""
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def encode(value: object) -> tuple[bytes, str]:
+    """Returns the bytes and the media type of a body."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value), "application/octet-stream"
+    if isinstance(value, str):
+        return value.encode(), "text/plain; charset=utf-8"
+    return json.dumps(value).encode(), "application/json"
+
+
+def decode(text: str, encoding: str | None) -> bytes:
+    return base64.b64decode(text) if encoding == "base64" else text.encode()
+
+
+def value_of(document: Mapping[str, Any]) -> bytes:
+    return decode(document["value"], document.get("encoding"))
+
+
+def as_text(data: bytes) -> str:
+    """Decodes UTF-8, and keeps other bytes, as Python does for names of files."""
+    return data.decode(errors="surrogateescape")

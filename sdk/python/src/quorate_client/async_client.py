@@ -1,0 +1,312 @@
+"""The client for asyncio."""
+
+import os
+import ssl
+from collections.abc import (
+    AsyncGenerator,
+    Callable,
+    Coroutine,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from typing import Any, TypeVar, overload
+
+from ._core.consumer import Work
+from ._core.diagnostics import OnError, log
+from ._core.endpoints import relative_path
+from ._core.runtime import Runtime
+from ._core.schedule import Schedule
+from .barrier import (
+    AsyncBarrier,
+    AsyncCyclicBarrier,
+    AsyncDoubleBarrier,
+    AsyncLatch,
+)
+from .base_client import BaseClient
+from .config import Settings, _Follower, _publish, _Subscription
+from .counter import AsyncCounter
+from .election import AsyncElection
+from .errors import (
+    LockHeld,
+)
+from .group import AsyncGroup
+from .kv import AsyncKV
+from .lock import (
+    Acquisition,
+    AsyncHeld,
+    AsyncReadWriteLock,
+    AsyncSemaphore,
+    _lock,
+    _lock_set,
+)
+from .queue import AsyncHandler, AsyncQueue
+from .raw import Response, StreamEvent
+from .worker import AsyncWorker
+
+T = TypeVar("T")
+
+
+class AsyncQuorate(BaseClient):
+    """The client for asyncio, with the calls and errors of `Quorate`.
+
+    Create it anywhere, also at module level. It belongs to the event loop of its
+    first use. Each call can be cancelled, and then leaves no claim behind.
+
+        async with AsyncQuorate() as q, q.lock("nightly") as held:
+            await pay_invoices(held.token)
+    """
+
+    def lock(
+        self,
+        name: str,
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+        reentrant: bool = False,
+        meta: Mapping[str, Any] | None = None,
+    ) -> Acquisition:
+        """As `Quorate.lock`, for `async with` or `await`. The owner is the task."""
+        return _lock(self._context, name, wait, hold_at_most, meta, reentrant=reentrant)
+
+    async def try_lock(
+        self,
+        name: str,
+        *,
+        hold_at_most: float | None = None,
+        reentrant: bool = False,
+        meta: Mapping[str, Any] | None = None,
+    ) -> AsyncHeld | None:
+        """As `Quorate.try_lock`."""
+        try:
+            return await self.lock(
+                name, wait=0, hold_at_most=hold_at_most, reentrant=reentrant, meta=meta
+            )
+        except LockHeld:
+            return None
+
+    def locks(
+        self,
+        names: Iterable[str],
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+    ) -> Acquisition:
+        """As `Quorate.locks`, for `async with` or `await`."""
+        return _lock_set(self._context, names, wait, hold_at_most)
+
+    def rw_lock(self, name: str) -> AsyncReadWriteLock:
+        """Returns the read-write lock of this name."""
+        return AsyncReadWriteLock(self._context, name)
+
+    def semaphore(self, name: str, limit: int) -> AsyncSemaphore:
+        """Returns the semaphore of this name. All clients give the same `limit`."""
+        return AsyncSemaphore(self._context, name, limit)
+
+    def election(self, name: str) -> AsyncElection:
+        """Returns the election of this name."""
+        return AsyncElection(self._context, name)
+
+    def barrier(self, name: str) -> AsyncBarrier:
+        """Returns the barrier of this name."""
+        return AsyncBarrier(self._context, name)
+
+    def double_barrier(self, name: str, parties: int) -> AsyncDoubleBarrier:
+        """Returns the double barrier of this name."""
+        return AsyncDoubleBarrier(self._context, name, parties)
+
+    def cyclic_barrier(self, name: str, parties: int) -> AsyncCyclicBarrier:
+        """Returns the cyclic barrier of this name."""
+        return AsyncCyclicBarrier(self._context, name, parties)
+
+    def latch(self, name: str, count: int) -> AsyncLatch:
+        """Returns the latch of this name. All clients give the same `count`."""
+        return AsyncLatch(self._context, name, count)
+
+    def counter(self, name: str) -> AsyncCounter:
+        """Returns the counter of this name."""
+        return AsyncCounter(self._context, name)
+
+    def group(self, name: str) -> AsyncGroup:
+        """Returns the group of this name."""
+        return AsyncGroup(self._context, name)
+
+    def queue(self, name: str) -> AsyncQueue:
+        """Returns the queue of this name."""
+        return AsyncQueue(self._context, name)
+
+    @overload
+    def every(
+        self,
+        name: str,
+        cron: str,
+        handler: AsyncHandler,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Coroutine[Any, Any, AsyncWorker]: ...
+
+    @overload
+    def every(
+        self,
+        name: str,
+        cron: str,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Callable[[AsyncHandler], AsyncHandler]: ...
+
+    def every(
+        self,
+        name: str,
+        cron: str,
+        handler: AsyncHandler | None = None,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Coroutine[Any, Any, AsyncWorker] | Callable[[AsyncHandler], AsyncHandler]:
+        """As `Quorate.every`. With a handler, await it.
+
+        The decorator is for module level: its schedule starts at `async with q`.
+        After that, the decorator raises `RuntimeError`.
+        """
+
+        def create(handler: AsyncHandler) -> Schedule:
+            work = Work(handler, 1, max_attempts, timeout, on_error)
+            return Schedule(self._context, name, cron, time_zone, work)
+
+        async def start(schedule: Schedule) -> AsyncWorker:
+            await schedule.store_and_start()
+            return AsyncWorker(schedule)
+
+        def decorate(handler: AsyncHandler) -> AsyncHandler:
+            if self._is_entered:
+                raise RuntimeError("now write `await q.every(name, cron, handler)`")
+            self._declared.append(create(handler))
+            return handler
+
+        return decorate if handler is None else start(create(handler))
+
+    @overload
+    async def config(
+        self,
+        name: str,
+        *,
+        model: type[T],
+        apply: Callable[[T], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[T]: ...
+
+    @overload
+    async def config(
+        self,
+        name: str,
+        *,
+        apply: Callable[[Mapping[str, Any]], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[Mapping[str, Any]]: ...
+
+    async def config(
+        self,
+        name: str,
+        *,
+        model: type[Any] | None = None,
+        apply: Callable[[Any], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[Any]:
+        """As `Quorate.config`. `apply` may be an `async def`."""
+        subscription = _Subscription(
+            name,
+            model,
+            apply,
+            secrets,
+            cache,
+            label,
+            cluster,
+            layers,
+            client_labels or {},
+        )
+        return await _Follower(self._context, subscription).load_and_start()
+
+    async def publish(
+        self,
+        name: str,
+        changes: Mapping[str, Any],
+        *,
+        message: str | None = None,
+        rollout: Mapping[str, Any] | None = None,
+    ) -> int:
+        """As `Quorate.publish`."""
+        return await _publish(self._context, name, changes, message, rollout)
+
+    @property
+    def kv(self) -> AsyncKV:
+        """Keys and watches."""
+        return AsyncKV(self._context)
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        wait: float = 0,
+    ) -> Response:
+        """As `Quorate.request`."""
+        return await self._request(method, path, body, headers, wait)
+
+    def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
+        """As `Quorate.events`."""
+        return self._context.events(relative_path(path))
+
+    async def close(self, drain: float = 30) -> None:
+        """As `Quorate.close`. It cancels the handlers that outlast `drain`."""
+        if self._declared and not self._is_entered:
+            log.warning("the schedules of @q.every never ran: they need `async with q`")
+        await self._context.close(drain)
+
+    async def __aenter__(self) -> "AsyncQuorate":
+        self._context.check_open()
+        self._is_entered = True
+        try:
+            while self._declared:
+                await self._declared.pop(0).store_and_start()
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self.close()
+
+    def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime:
+        # Programs with threads should not pay for the import of aiohttp.
+        from ._core.asyncio_runtime import AsyncioRuntime
+
+        return AsyncioRuntime(tls)
+
+    def _set_up(self) -> None:
+        self._declared: list[Schedule] = []
+        self._is_entered = False

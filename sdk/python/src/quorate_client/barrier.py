@@ -1,0 +1,289 @@
+"""Barriers and latches."""
+
+from ._core.context import Context
+from ._core.endpoints import segment, with_query
+from ._core.retry import Backoff, Wait
+from ._core.runtime import clock, sleep
+from ._core.session import Use
+from ._core.thread_runtime import ThreadRuntime
+from ._core.transport import Request
+from ._core.values import check_counts, fields, format_duration
+from .errors import Problem, WaitTimeout
+
+
+class Barrier:
+    """A gate at which clients wait while it is held.
+
+    For example:
+
+        q.barrier("migration").wait()
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncBarrier") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def hold(self) -> None:
+        """Closes the barrier. It stays closed, also if this client dies."""
+        self._runtime.run(self._inner.hold())
+
+    def release(self) -> None:
+        """Opens the barrier. Any client may do so."""
+        self._runtime.run(self._inner.release())
+
+    def wait(self, wait: float | None = None) -> None:
+        """Waits while it is held. Raises `WaitTimeout` after `wait` seconds."""
+        self._runtime.run(self._inner.wait(wait))
+
+
+class AsyncBarrier:
+    """`Barrier` for asyncio."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._context = context
+        self._path = f"barriers/{segment(name)}"
+
+    async def hold(self) -> None:
+        """As `Barrier.hold`."""
+        await self._context.call("PUT", self._path)
+
+    async def release(self) -> None:
+        """As `Barrier.release`."""
+        await self._context.call("DELETE", self._path)
+
+    async def wait(self, wait: float | None = None) -> None:
+        """As `Barrier.wait`."""
+        await _wait_while(self._context, self._path, "held", Wait.of(wait))
+
+
+class Latch:
+    """Opens for good after `count` count-downs.
+
+    For example:
+
+        q.latch("shards", count=8).count_down(by="shard-3")
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncLatch") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def count_down(self, by: str | None = None) -> int:
+        """Counts down, and returns the rest. Each name in `by` counts only once."""
+        return self._runtime.run(self._inner.count_down(by))
+
+    def wait(self, wait: float | None = None) -> None:
+        """Waits until it is open. Raises `WaitTimeout` after `wait` seconds."""
+        self._runtime.run(self._inner.wait(wait))
+
+    def delete(self) -> None:
+        """Deletes the latch, so that its next use starts at `count` again."""
+        self._runtime.run(self._inner.delete())
+
+
+class AsyncLatch:
+    """`Latch` for asyncio."""
+
+    def __init__(self, context: Context, name: str, count: int) -> None:
+        check_counts(count=count)
+        self._context = context
+        self._path = f"latches/{segment(name)}"
+        self._count = count
+
+    async def count_down(self, by: str | None = None) -> int:
+        """As `Latch.count_down`."""
+        deadline = self._context.deadline()
+        await self._create(deadline)
+        latch = await self._context.call(
+            "POST", f"{self._path}/count-downs", fields(by=by), deadline=deadline
+        )
+        return int(latch["remaining"])
+
+    async def wait(self, wait: float | None = None) -> None:
+        """As `Latch.wait`."""
+        limits = Wait.of(wait)
+        await self._create(limits.deadline)
+        await _wait_while(self._context, self._path, "remaining", limits)
+
+    async def delete(self) -> None:
+        """As `Latch.delete`."""
+        await self._context.call("DELETE", self._path)
+
+    async def _create(self, deadline: float) -> None:
+        await self._context.call(
+            "PUT", self._path, {"count": self._count}, deadline=deadline
+        )
+
+
+class DoubleBarrier:
+    """One of several parties that begin together and end together.
+
+    A block that fails leaves without waiting for the others.
+
+        with q.double_barrier("step", parties=8):
+            ...
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncDoubleBarrier") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def enter(self, wait: float | None = None) -> None:
+        """Waits for all parties. After `wait` seconds, withdraws with `WaitTimeout`."""
+        self._runtime.run(self._inner.enter(wait))
+
+    def leave(self, wait: float | None = None) -> None:
+        """Waits for all to leave. Raises `WaitTimeout` after `wait` seconds."""
+        self._runtime.run(self._inner.leave(wait))
+
+    def __enter__(self) -> None:
+        self.enter()
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        self._runtime.run(self._inner.__aexit__(kind, error, trace))
+
+
+class AsyncDoubleBarrier:
+    """`DoubleBarrier` for asyncio."""
+
+    def __init__(self, context: Context, name: str, parties: int) -> None:
+        check_counts(parties=parties)
+        self._context = context
+        self._party = Use(context, f"double-barriers/{segment(name)}")
+        self._parties = parties
+        self._generation = 0
+
+    async def enter(self, wait: float | None = None) -> None:
+        """As `DoubleBarrier.enter`."""
+        if self._party.session:
+            raise RuntimeError("this party has entered; each needs a double_barrier()")
+        try:
+            self._generation = await _arrive(
+                self._party, {"parties": self._parties}, Wait.of(wait)
+            )
+        except BaseException:
+            self._party.detach()
+            raise
+
+    async def leave(self, wait: float | None = None) -> None:
+        """As `DoubleBarrier.leave`."""
+        party = self._party
+        if not party.session:
+            raise RuntimeError("this party has not entered")
+        path = f"{party.key}/parties/{party.session.id}"
+        limits = Wait.of(wait)
+        try:
+            while True:
+                poll = limits.next_poll()
+                query = with_query(
+                    path, generation=self._generation, wait=format_duration(poll)
+                )
+                response = await self._context.send(
+                    Request("DELETE", query, poll=poll), limits.deadline
+                )
+                if response.status == 204:
+                    return
+                _check_time(party.key, limits)
+        finally:
+            party.detach()
+
+    async def __aenter__(self) -> None:
+        await self.enter()
+
+    async def __aexit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        if error is None:
+            await self.leave()
+        else:
+            self._party.detach()
+
+
+class CyclicBarrier:
+    """A meeting point of exactly `parties` callers, round after round.
+
+    For example:
+
+        generation = q.cyclic_barrier("round", parties=8).wait()
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncCyclicBarrier") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def wait(self, wait: float | None = None) -> int:
+        """Waits for all parties, and returns the number of the round, from 1.
+
+        After `wait` seconds, it withdraws and raises `WaitTimeout`.
+        """
+        return self._runtime.run(self._inner.wait(wait))
+
+
+class AsyncCyclicBarrier:
+    """`CyclicBarrier` for asyncio."""
+
+    def __init__(self, context: Context, name: str, parties: int) -> None:
+        check_counts(parties=parties)
+        self._context = context
+        self._path = f"cyclic-barriers/{segment(name)}"
+        self._parties = parties
+
+    async def wait(self, wait: float | None = None) -> int:
+        """As `CyclicBarrier.wait`."""
+        limits = Wait.of(wait)
+        # With the generation, a retry cannot count as an arrival in the next round.
+        state = await self._context.call("GET", self._path, deadline=limits.deadline)
+        body = {"parties": self._parties, "generation": state["generation"]}
+        party = Use(self._context, self._path)
+        try:
+            return await _arrive(party, body, limits)
+        finally:
+            party.detach()
+
+
+async def _wait_while(context: Context, path: str, field: str, wait: Wait) -> None:
+    while True:
+        poll = wait.next_poll()
+        request = Request(
+            "GET", with_query(path, wait=format_duration(poll)), poll=poll
+        )
+        if not (await context.send(request, wait.deadline)).json()[field]:
+            return
+        _check_time(path, wait)
+
+
+async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
+    """Waits for the other parties, and returns the generation."""
+    backoff = Backoff(longest=1.0)
+    while True:
+        session = await party.attach(wait.deadline, dedicated=True)
+        poll = wait.next_poll()
+        request = Request(
+            "PUT",
+            f"{party.key}/parties/{session.id}",
+            {**body, "wait": format_duration(poll)},
+            poll=poll,
+        )
+        try:
+            response = await party.context.send(request, wait.deadline)
+            if response.status == 200:
+                return int(response.json()["generation"])
+        except Problem as problem:
+            if problem.code == "session-not-found":
+                session.lose(problem.detail)
+            elif problem.code in ("barrier-full", "claim-lost"):
+                await sleep(party.context.runtime, backoff.next())
+            else:
+                raise
+        if clock() >= wait.until:
+            # The caller may come again at once, and must not meet its own ghost.
+            party.detach()
+            await session.task.done.wait(wait.deadline)
+        _check_time(party.key, wait)
+
+
+def _check_time(path: str, wait: Wait) -> None:
+    if clock() >= wait.until:
+        raise WaitTimeout(f"{path} did not open in time")

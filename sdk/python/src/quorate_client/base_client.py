@@ -1,0 +1,112 @@
+"""The options that both clients share."""
+
+import os
+import socket
+import ssl
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from ._core.context import Context
+from ._core.diagnostics import OnError, OnState
+from ._core.endpoints import parse_endpoints, relative_path
+from ._core.options import Options
+from ._core.runtime import Runtime
+from ._core.transport import Request
+from ._core.values import check_seconds
+from .raw import Response
+
+
+class BaseClient(ABC):
+    """The options of `Quorate` and `AsyncQuorate`."""
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None = None,
+        *,
+        namespace: str | None = None,
+        token: str | Callable[[], str | Awaitable[str]] | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        tls: ssl.SSLContext | None = None,
+        name: str | None = None,
+        ttl: float = 10,
+        disconnect_grace: float = 5,
+        timeout: float = 30,
+        on_state: OnState | None = None,
+        on_error: OnError | None = None,
+    ) -> None:
+        """Creates a client. It connects on its first use. Durations are seconds.
+
+        Args:
+            endpoints: All members, as a list or with commas. Default: the variable
+                `QUORATE`, else `http://127.0.0.1:2379`.
+            namespace: Default: `QUORATE_NAMESPACE`, else that of the access token,
+                else `default`.
+            token: An access token, or a function that returns one. The client calls
+                it again when a member refuses the token. Default: `QUORATE_TOKEN`.
+            user: A user of the cluster, in place of a token.
+            password: The password of `user`.
+            ca_file: A PEM file of trusted CAs. Default: `QUORATE_CA_FILE`, else
+                those of the system.
+            tls: In place of `ca_file`, for mTLS.
+            name: What others see as the holder of locks. Default: the host name.
+            ttl: How long locks stay taken after this machine or its network fails.
+            disconnect_grace: How long locks stay taken after this process dies. To
+                keep locks through an outage, raise it together with `ttl`. With 0,
+                another client can hold a lock a second before this one notices.
+            timeout: The deadline of calls that do not wait for other clients.
+            on_state: Gets `connected`, `suspended` (a request failed, and locks are
+                still held) and `lost` (a session ended with its locks).
+            on_error: Gets the errors of background work, which the client also logs.
+
+        Raises:
+            ValueError: An option is invalid.
+            OSError: `ca_file` cannot be read.
+        """
+        check_seconds(ttl=ttl, disconnect_grace=disconnect_grace, timeout=timeout)
+        if (tls and ca_file) or (token and user):
+            raise ValueError("give only one of tls and ca_file, and of token and user")
+        if endpoints is None:
+            endpoints = os.environ.get("QUORATE") or "http://127.0.0.1:2379"
+        members = parse_endpoints(endpoints)
+        if not tls and (ca_file or any(member.scheme == "https" for member in members)):
+            tls = ssl.create_default_context(
+                cafile=ca_file or os.environ.get("QUORATE_CA_FILE")
+            )
+        options = Options(
+            endpoints=members,
+            namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
+            token=None if user else token or os.environ.get("QUORATE_TOKEN", ""),
+            user=user,
+            password=password,
+            name=name or socket.gethostname(),
+            ttl=ttl,
+            disconnect_grace=min(disconnect_grace, ttl),
+            timeout=timeout,
+            on_state=on_state,
+            on_error=on_error,
+        )
+        runtime = self._create_runtime(tls)
+        for hook in filter(None, (on_state, on_error)):
+            runtime.check_callable(hook)
+        self._context = Context(runtime, options)
+        self._set_up()
+
+    @abstractmethod
+    def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime: ...
+
+    @abstractmethod
+    def _set_up(self) -> None: ...
+
+    async def _request(
+        self,
+        method: str,
+        path: str,
+        body: object,
+        headers: Mapping[str, str] | None,
+        wait: float,
+    ) -> Response:
+        check_seconds(wait=wait)
+        request = Request(method.upper(), relative_path(path), body, headers, poll=wait)
+        return await self._context.send(request, self._context.deadline() + wait)

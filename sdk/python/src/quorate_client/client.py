@@ -1,0 +1,382 @@
+"""The client for threads and gevent."""
+
+import os
+import ssl
+from collections.abc import (
+    Callable,
+    Generator,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from typing import Any, TypeVar, overload
+
+from ._core import fork
+from ._core.consumer import Work
+from ._core.diagnostics import OnError
+from ._core.endpoints import relative_path
+from ._core.runtime import Runtime
+from ._core.schedule import Schedule
+from ._core.thread_runtime import ThreadRuntime
+from .barrier import (
+    AsyncBarrier,
+    AsyncCyclicBarrier,
+    AsyncDoubleBarrier,
+    AsyncLatch,
+    Barrier,
+    CyclicBarrier,
+    DoubleBarrier,
+    Latch,
+)
+from .base_client import BaseClient
+from .config import Settings, _Follower, _publish, _Subscription
+from .counter import AsyncCounter, Counter
+from .election import AsyncElection, Election
+from .errors import (
+    LockHeld,
+)
+from .group import AsyncGroup, Group
+from .kv import KV, AsyncKV
+from .lock import (
+    AsyncReadWriteLock,
+    AsyncSemaphore,
+    Held,
+    ReadWriteLock,
+    Semaphore,
+    _lock,
+    _lock_set,
+)
+from .queue import AsyncQueue, Handler, Queue
+from .raw import Response, StreamEvent
+from .worker import AsyncWorker, Worker
+
+T = TypeVar("T")
+
+
+class Quorate(BaseClient):
+    """The client for threads and gevent. One is enough for a process.
+
+    `BaseClient` describes the options. Each call that sends a request can raise
+    `Unavailable`, `Problem`, `Closed` and `ssl.SSLCertVerificationError`.
+
+        with Quorate() as q, q.lock("nightly") as held:
+            pay_invoices(held.token)
+    """
+
+    def lock(
+        self,
+        name: str,
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+        reentrant: bool = False,
+        meta: Mapping[str, Any] | None = None,
+    ) -> Held:
+        """Takes a lock. Release it with a `with` block, or with `release`.
+
+        Args:
+            name: Any text that is not empty.
+            wait: The longest wait in seconds; 0 tries once. None also waits through
+                an outage.
+            hold_at_most: Seconds after which the lock is lost and released.
+            reentrant: Lets the thread that holds the lock take it again.
+            meta: JSON that others see beside the holder, up to 4096 bytes.
+
+        Raises:
+            LockHeld: The lock was not free within `wait`.
+            Unavailable: No member responded within `wait` + 1 s, or at least 3 s.
+            RuntimeError: This thread holds the lock, and would wait for itself.
+        """
+        acquisition = _lock(
+            self._context, name, wait, hold_at_most, meta, reentrant=reentrant
+        )
+        return acquisition._block(self._runtime)
+
+    def try_lock(
+        self,
+        name: str,
+        *,
+        hold_at_most: float | None = None,
+        reentrant: bool = False,
+        meta: Mapping[str, Any] | None = None,
+    ) -> Held | None:
+        """As `lock`, but returns None at once if the lock is taken."""
+        try:
+            return self.lock(
+                name, wait=0, hold_at_most=hold_at_most, reentrant=reentrant, meta=meta
+            )
+        except LockHeld:
+            return None
+
+    def locks(
+        self,
+        names: Iterable[str],
+        *,
+        wait: float | None = None,
+        hold_at_most: float | None = None,
+    ) -> Held:
+        """As `lock`, for 1 to 64 locks: all or none, and without a deadlock."""
+        return _lock_set(self._context, names, wait, hold_at_most)._block(self._runtime)
+
+    def rw_lock(self, name: str) -> ReadWriteLock:
+        """Returns the read-write lock of this name."""
+        return ReadWriteLock(self._runtime, AsyncReadWriteLock(self._context, name))
+
+    def semaphore(self, name: str, limit: int) -> Semaphore:
+        """Returns the semaphore of this name. All clients give the same `limit`."""
+        return Semaphore(self._runtime, AsyncSemaphore(self._context, name, limit))
+
+    def election(self, name: str) -> Election:
+        """Returns the election of this name."""
+        return Election(self._runtime, AsyncElection(self._context, name))
+
+    def barrier(self, name: str) -> Barrier:
+        """Returns the barrier of this name."""
+        return Barrier(self._runtime, AsyncBarrier(self._context, name))
+
+    def double_barrier(self, name: str, parties: int) -> DoubleBarrier:
+        """Returns the double barrier of this name."""
+        return DoubleBarrier(
+            self._runtime, AsyncDoubleBarrier(self._context, name, parties)
+        )
+
+    def cyclic_barrier(self, name: str, parties: int) -> CyclicBarrier:
+        """Returns the cyclic barrier of this name."""
+        return CyclicBarrier(
+            self._runtime, AsyncCyclicBarrier(self._context, name, parties)
+        )
+
+    def latch(self, name: str, count: int) -> Latch:
+        """Returns the latch of this name. All clients give the same `count`."""
+        return Latch(self._runtime, AsyncLatch(self._context, name, count))
+
+    def counter(self, name: str) -> Counter:
+        """Returns the counter of this name."""
+        return Counter(self._runtime, AsyncCounter(self._context, name))
+
+    def group(self, name: str) -> Group:
+        """Returns the group of this name."""
+        return Group(self._runtime, AsyncGroup(self._context, name))
+
+    def queue(self, name: str) -> Queue:
+        """Returns the queue of this name."""
+        return Queue(self._runtime, AsyncQueue(self._context, name))
+
+    @overload
+    def every(
+        self,
+        name: str,
+        cron: str,
+        handler: Handler,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Worker: ...
+
+    @overload
+    def every(
+        self,
+        name: str,
+        cron: str,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Callable[[Handler], Handler]: ...
+
+    def every(
+        self,
+        name: str,
+        cron: str,
+        handler: Handler | None = None,
+        *,
+        time_zone: str = "UTC",
+        max_attempts: int | None = 3,
+        timeout: float | None = None,
+        on_error: OnError | None = None,
+    ) -> Worker | Callable[[Handler], Handler]:
+        """Runs a job at fixed times, once for all clients that use this name.
+
+        Without `handler`, it is a decorator:
+
+            @q.every("invoices", "0 3 * * *", time_zone="Europe/Berlin")
+            def invoices(tick): ...
+
+        `cron` is as in crontab(5), with optional seconds first. `time_zone` is an
+        IANA name. The other options are those of `Queue.work`.
+
+        Raises:
+            Problem: A member rejected the schedule. In an outage the call succeeds,
+                and the client keeps trying.
+        """
+
+        def start(handler: Handler) -> Worker:
+            work = Work(handler, 1, max_attempts, timeout, on_error)
+            schedule = Schedule(self._context, name, cron, time_zone, work)
+            self._runtime.run(schedule.store_and_start())
+            return Worker(self._runtime, AsyncWorker(schedule))
+
+        def decorate(handler: Handler) -> Handler:
+            start(handler)
+            return handler
+
+        return decorate if handler is None else start(handler)
+
+    @overload
+    def config(
+        self,
+        name: str,
+        *,
+        model: type[T],
+        apply: Callable[[T], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[T]: ...
+
+    @overload
+    def config(
+        self,
+        name: str,
+        *,
+        apply: Callable[[Mapping[str, Any]], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[Mapping[str, Any]]: ...
+
+    def config(
+        self,
+        name: str,
+        *,
+        model: type[Any] | None = None,
+        apply: Callable[[Any], object] | None = None,
+        secrets: bool = False,
+        cache: str | os.PathLike[str] | None = None,
+        label: str | None = None,
+        cluster: str | None = None,
+        layers: Sequence[str] | None = None,
+        client_labels: Mapping[str, str] | None = None,
+    ) -> Settings[Any]:
+        """Reads a configuration, and follows its releases until the client closes.
+
+        Call it once, at the start:
+
+            settings = q.config("shop/prod", model=Shop)
+            settings.current.pool_size
+
+        Args:
+            name: The application and the environment.
+            model: A dataclass or a pydantic model. The item `pool.size` fills the
+                field `pool_size`.
+            apply: Gets each release, the first too. If it raises, the old values
+                stay, and a rollout counts a failure.
+            secrets: Reads secrets too.
+            cache: A file for the last good release, without secrets. A start uses it
+                if no member responds within 1 s, or if the live release is refused.
+            label: Follows this label in place of `live`.
+            cluster: Puts the environment `ENV.CLUSTER` on top.
+            layers: The environments to merge, lowest first.
+            client_labels: What the selectors of a rollout see of this client.
+
+        Raises:
+            ConfigError: A field is missing, has a wrong type, or is a hidden secret.
+            Problem: With `config-not-found`, there is no release yet.
+        """
+        subscription = _Subscription(
+            name,
+            model,
+            apply,
+            secrets,
+            cache,
+            label,
+            cluster,
+            layers,
+            client_labels or {},
+        )
+        return self._runtime.run(
+            _Follower(self._context, subscription).load_and_start()
+        )
+
+    def publish(
+        self,
+        name: str,
+        changes: Mapping[str, Any],
+        *,
+        message: str | None = None,
+        rollout: Mapping[str, Any] | None = None,
+    ) -> int:
+        """Publishes the live release with changes, and returns the new version.
+
+        Args:
+            name: The configuration, such as `shop/prod`.
+            changes: New values by key. None deletes an item.
+            message: A description for people.
+            rollout: A plan, such as `{"steps": [{"percent": 10}, {"percent": 100}]}`.
+
+        Raises:
+            Problem: For example `schema-violation` or `rollout-active`.
+        """
+        return self._runtime.run(
+            _publish(self._context, name, changes, message, rollout)
+        )
+
+    @property
+    def kv(self) -> KV:
+        """Keys and watches."""
+        return KV(self._runtime, AsyncKV(self._context))
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        wait: float = 0,
+    ) -> Response:
+        """Sends any other request of the REST API, with retries and failover.
+
+        Args:
+            method: The HTTP method. A POST gets an `Idempotency-Key`.
+            path: `queues/emails` and `/v1/queues/emails` are both in the client's
+                namespace.
+            body: Bytes stay as they are, text becomes UTF-8, and all else JSON.
+            headers: Further headers.
+            wait: For a long poll, the seconds that its path or body asks for.
+        """
+        return self._runtime.run(self._request(method, path, body, headers, wait))
+
+    def events(self, path: str) -> Generator[StreamEvent, None, None]:
+        """Follows a stream such as `locks/job/events`, until the client closes."""
+        return self._runtime.iterate(self._context.events(relative_path(path)))
+
+    def close(self, drain: float = 30) -> None:
+        """Takes no new work, waits for running work, and releases everything.
+
+        It waits up to `drain` seconds for handlers, leaders, and the locks of other
+        threads. These can still use the client. Other waiting calls raise `Closed`.
+        """
+        self._runtime.run(self._context.close(drain))
+
+    def __enter__(self) -> "Quorate":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def _create_runtime(self, tls: ssl.SSLContext | None) -> Runtime:
+        self._runtime = ThreadRuntime(tls)
+        return self._runtime
+
+    def _set_up(self) -> None:
+        fork.contexts.add(self._context)

@@ -1,0 +1,53 @@
+"""Counters."""
+
+from ._core.context import Context
+from ._core.endpoints import segment
+from ._core.thread_runtime import ThreadRuntime
+
+
+class Counter:
+    """A signed integer of 64 bits that many clients change. It starts at 0.
+
+    For example:
+
+        number = q.counter("invoices").add(1)
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncCounter") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def add(self, by: int = 1) -> int:
+        """Adds `by`, once in spite of retries, and returns the new value."""
+        return self._runtime.run(self._inner.add(by))
+
+    def get(self) -> int:
+        """Returns the value."""
+        return self._runtime.run(self._inner.get())
+
+    def set(self, value: int) -> None:
+        """Replaces the value."""
+        self._runtime.run(self._inner.set(value))
+
+
+class AsyncCounter:
+    """`Counter` for asyncio."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._context = context
+        self._path = f"counters/{segment(name)}"
+
+    async def add(self, by: int = 1) -> int:
+        """As `Counter.add`."""
+        counter = await self._context.call(
+            "POST", f"{self._path}/increments", {"by": by}
+        )
+        return int(counter["value"])
+
+    async def get(self) -> int:
+        """As `Counter.get`."""
+        return int((await self._context.call("GET", self._path))["value"])
+
+    async def set(self, value: int) -> None:
+        """As `Counter.set`."""
+        await self._context.call("PUT", self._path, {"value": value})

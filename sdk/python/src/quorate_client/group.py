@@ -1,0 +1,133 @@
+"""Groups: lists of the clients that are running."""
+
+from collections.abc import AsyncGenerator, Generator
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Any
+
+from ._core.context import Context
+from ._core.endpoints import segment
+from ._core.retry import SHORTEST_CALL_SECONDS
+from ._core.runtime import clock
+from ._core.service import Service
+from ._core.session import Use
+from ._core.thread_runtime import ThreadRuntime
+from ._core.transport import Request
+from ._core.values import as_text, value_of
+
+
+@dataclass(frozen=True)
+class GroupMember:
+    """A member of a group: the value with which it joined, and its session."""
+
+    value: str
+    session: str
+
+
+class Group:
+    """The clients that are running, for service discovery.
+
+    For example:
+
+        q.group("api").join("10.0.0.7:8080")
+    """
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncGroup") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def join(self, value: str) -> "Membership":
+        """Joins with a value such as an address, and again after a lost session."""
+        return Membership(self._runtime, self._runtime.run(self._inner.join(value)))
+
+    def members(self) -> list[GroupMember]:
+        """Returns the members, in the order in which they joined."""
+        return self._runtime.run(self._inner.members())
+
+    def observe(self) -> Generator[list[GroupMember], None, None]:
+        """Yields the members now and after each change, until the client closes."""
+        return self._runtime.iterate(self._inner.observe())
+
+
+class Membership:
+    """Keeps a client in a group, until `leave` or the client's `close`."""
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncMembership") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def leave(self) -> None:
+        """Leaves the group. In an outage, the client retries in the background."""
+        self._runtime.run(self._inner.leave())
+
+
+class AsyncGroup:
+    """`Group` for asyncio."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._context = context
+        self._path = f"groups/{segment(name)}"
+
+    async def join(self, value: str) -> "AsyncMembership":
+        """As `Group.join`."""
+        presence = _Presence(self._context, self._path, value)
+        try:
+            await presence.join()
+            presence.start()
+        except BaseException:
+            presence.use.detach()
+            raise
+        return AsyncMembership(presence)
+
+    async def members(self) -> list[GroupMember]:
+        """As `Group.members`."""
+        return _members_of(await self._context.call("GET", self._path))
+
+    async def observe(self) -> AsyncGenerator[list[GroupMember], None]:
+        """As `Group.observe`."""
+        async with aclosing(self._context.events(f"{self._path}/events")) as events:
+            async for event in events:
+                if event.event == "members":
+                    yield _members_of(event.data)
+
+
+class AsyncMembership:
+    """`Membership` for asyncio."""
+
+    def __init__(self, presence: Service) -> None:
+        self._presence = presence
+
+    async def leave(self) -> None:
+        """As `Membership.leave`."""
+        await self._presence.stop(0)
+
+
+class _Presence(Service):
+    """Joins the group in each new session."""
+
+    def __init__(self, context: Context, path: str, value: str) -> None:
+        super().__init__(context, path)
+        self.use = Use(context, path)
+        self._value = value
+
+    async def join(self) -> None:
+        deadline = self.context.deadline()
+        session = await self.use.attach(deadline, dedicated=True)
+        path = f"{self.use.key}/members/{session.id}"
+        await session.send(Request("PUT", path, {"value": self._value}), deadline)
+        self._joined = session
+
+    async def step(self) -> None:
+        await self._joined.ended.wait()
+        await self.join()
+
+    async def finish(self) -> None:
+        self.use.detach()
+        await self._joined.task.done.wait(clock() + SHORTEST_CALL_SECONDS)
+
+
+def _members_of(group: dict[str, Any]) -> list[GroupMember]:
+    return [
+        GroupMember(as_text(value_of(member)), member["session"])
+        for member in group["members"]
+    ]

@@ -1,0 +1,33 @@
+"""Fixtures, which pytest finds when this package is installed."""
+
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from .client import Quorate
+from .testing import Member
+
+
+@pytest.fixture(scope="session")
+def _quorate_process() -> Iterator[Member]:
+    with Member() as member:
+        yield member
+
+
+@pytest.fixture
+def quorate_member(_quorate_process: Member, monkeypatch: pytest.MonkeyPatch) -> Member:
+    """A member with an empty namespace. New clients without options connect to it."""
+    _quorate_process.namespace = f"test-{uuid.uuid4().hex}"
+    monkeypatch.setenv("QUORATE", _quorate_process.url)
+    monkeypatch.setenv("QUORATE_NAMESPACE", _quorate_process.namespace)
+    monkeypatch.delenv("QUORATE_TOKEN", raising=False)
+    return _quorate_process
+
+
+@pytest.fixture
+def quorate(quorate_member: Member) -> Iterator[Quorate]:
+    """A client of `quorate_member`."""
+    client = quorate_member.client()
+    yield client
+    client.close(drain=0)

@@ -1,0 +1,30 @@
+"""Handles of work in the background: queues, schedules and elections."""
+
+from ._core.service import Service
+from ._core.thread_runtime import ThreadRuntime
+
+
+class Worker:
+    """Runs a function in the background, until `stop` or the client's `close`."""
+
+    def __init__(self, runtime: ThreadRuntime, inner: "AsyncWorker") -> None:
+        self._runtime = runtime
+        self._inner = inner
+
+    def stop(self, drain: float = 30) -> bool:
+        """Takes no new work, and waits up to `drain` seconds for running functions.
+
+        Returns false if they took longer. Their messages then go to other workers.
+        """
+        return self._runtime.run(self._inner.stop(drain))
+
+
+class AsyncWorker:
+    """`Worker` for asyncio."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+
+    async def stop(self, drain: float = 30) -> bool:
+        """As `Worker.stop`. It cancels the handlers that outlast `drain`."""
+        return await self._service.stop(drain)

@@ -1,0 +1,21 @@
+"""A WSGI application whose client is busy when gunicorn forks."""
+
+import json
+from typing import Any
+
+from quorate_client import Quorate
+
+q = Quorate(ttl=120, disconnect_grace=120)
+settings = q.config("shop/prod")
+inherited = q.lock("master")
+
+
+def app(environment: Any, start_response: Any) -> list[bytes]:
+    with q.lock("request") as held:
+        body = {
+            "token": held.token,
+            "version": settings.version,
+            "lost": inherited.lost.is_set(),
+        }
+    start_response("200 OK", [])
+    return [json.dumps(body).encode()]

@@ -1,0 +1,70 @@
+"""What is special about the client for asyncio."""
+
+import asyncio
+
+import pytest
+
+from quorate_client import AsyncQuorate, LockLost, Message
+from quorate_client.testing import Member
+
+
+@pytest.fixture
+def q(quorate_member: Member) -> AsyncQuorate:
+    return AsyncQuorate(ttl=120, disconnect_grace=120)
+
+
+def test_a_loss_cancels_the_block(q: AsyncQuorate, quorate_member: Member) -> None:
+    async def main() -> None:
+        async with q, q.lock("x"):
+            await asyncio.to_thread(quorate_member.lose_lock, "x")
+            await asyncio.sleep(60)
+            pytest.fail("the block went on")
+
+    with pytest.raises(LockLost):
+        asyncio.run(main())
+
+
+def test_a_cancellation_at_any_step_leaves_no_claim(q: AsyncQuorate) -> None:
+    async def cycle(name: str) -> None:
+        async with q.lock(name):
+            pass
+
+    async def main() -> None:
+        names = [f"x{number}" for number in range(30)]
+        other = AsyncQuorate(ttl=120, disconnect_grace=120)
+        async with q, other, q.lock("keeps-the-session"):
+            for number, name in enumerate(names):
+                task = asyncio.create_task(cycle(name))
+                await asyncio.sleep(number / 2000)
+                task.cancel()
+            await (await other.locks(names, wait=60)).release()
+
+    asyncio.run(main())
+
+
+def test_a_schedule_needs_no_loop_to_be_declared(
+    q: AsyncQuorate, quorate_member: Member
+) -> None:
+    ticks = asyncio.Queue[Message]()
+    q.every("nightly", "0 3 * * *")(ticks.put)
+    quorate_member.fire_tick("nightly")
+
+    async def main() -> Message:
+        async with q:
+            return await asyncio.wait_for(ticks.get(), 60)
+
+    assert asyncio.run(main()).attempt == 1
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_a_loop_can_end_while_a_worker_runs(q: AsyncQuorate) -> None:
+    async def main() -> bytes:
+        messages = asyncio.Queue[Message]()
+        await q.election("x").run("me", lambda term: term.lost.wait())
+        await q.queue("jobs").work(messages.put)
+        await q.queue("jobs").send("one")
+        return (await messages.get()).value
+
+    assert asyncio.run(main()) == b"one"
+    with pytest.raises(RuntimeError, match="event loop"):
+        asyncio.run(q.counter("n").get())

@@ -1,0 +1,110 @@
+"""What is special about the client for threads. sdk/tests has the shared behaviour."""
+
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
+from typing import Any
+from unittest.mock import create_autospec
+
+import pytest
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+from quorate_client import Held, LockHeld, LockLost, Message, Quorate, Settings
+from quorate_client.testing import Member
+
+
+def test_a_coroutine_is_no_handler(q: Quorate) -> None:
+    async def handle(message: Message) -> None:
+        pass
+
+    def disguised(message: Message) -> Any:
+        return handle(message)
+
+    with pytest.raises(TypeError, match="AsyncQuorate"):
+        q.queue("jobs").work(handle)  # type: ignore[arg-type]
+    errors = SimpleQueue[Exception]()
+    q.queue("jobs").send("one")
+    worker = q.queue("jobs").work(disguised, on_error=errors.put)
+    assert isinstance(errors.get(timeout=60), TypeError)
+    assert worker.stop()
+    assert q.request("GET", "queues/jobs").json()["messages"] == 1
+
+
+def test_threads_exclude_each_other(q: Quorate) -> None:
+    def increment(_: int) -> None:
+        with q.lock("x"):
+            q.counter("n").set(q.counter("n").get() + 1)
+
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(increment, range(24)))
+    assert q.counter("n").get() == 24
+
+
+def test_a_block_ends_in_the_loss_of_its_lock(
+    q: Quorate, quorate_member: Member
+) -> None:
+    with pytest.raises(LockLost), q.lock("x") as held:
+        quorate_member.lose_lock("x")
+        assert held.lost.wait(60)
+
+
+def test_a_released_lock_opens_no_second_block(q: Quorate) -> None:
+    held = q.lock("x")
+    held.release()
+    with pytest.raises(LockLost), held:
+        pytest.fail("the block ran without the lock")
+
+
+def test_the_helper_deposes_a_leader(q: Quorate, quorate_member: Member) -> None:
+    term = q.election("x").campaign("me")
+    quorate_member.lose_leadership("x")
+    assert term.lost.wait(60)
+
+
+def test_the_helper_fires_a_tick(quorate: Quorate, quorate_member: Member) -> None:
+    ticks = SimpleQueue[Message]()
+    quorate.every("nightly", "0 3 * * *")(ticks.put)
+    quorate_member.fire_tick("nightly")
+    assert ticks.get(timeout=60).text.endswith("Z")
+
+
+def test_a_group_can_be_observed(q: Quorate) -> None:
+    states = q.group("api").observe()
+    assert next(states) == []
+    membership = q.group("api").join("a")
+    assert [member.value for member in next(states)] == ["a"]
+    membership.leave()
+    assert next(states) == []
+    states.close()
+
+
+def test_a_watch_begins_with_a_snapshot_of_several_parts(q: Quorate) -> None:
+    for number in range(3):
+        q.kv.put(f"/large/{number}", b"x" * 700_000)
+    changes = q.kv.watch("/large/")
+    assert [next(changes).key for _ in range(3)] == [
+        entry.key for entry in q.kv.list("/large/")
+    ]
+    changes.close()
+
+
+def test_only_the_requests_of_a_call_have_spans(q: Quorate) -> None:
+    exporter = InMemorySpanExporter()
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    trace.set_tracer_provider(provider)
+    with provider.get_tracer("test").start_as_current_span("job"), q.lock("x"):
+        pass
+    spans = exporter.get_finished_spans()
+    assert [span.name for span in spans] == ["quorate PUT", "quorate DELETE", "job"]
+    assert spans[0].parent == spans[2].context
+
+
+def test_users_can_build_and_mock_the_public_types() -> None:
+    assert pickle.loads(pickle.dumps(LockHeld("taken", "b"))).holder == "b"
+    assert Message(b"[1]").json() == [1]
+    assert Settings({"pool.size": 5})["pool.size"] == 5
+    assert {"token", "lost", "release"} <= set(dir(create_autospec(Held)))
