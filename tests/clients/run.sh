@@ -15,7 +15,8 @@ cd "$(dirname "$0")/../.."
 # come first.
 suites='
 console      | !console.sh        | node             | the console in Chromium
-sdk          | !sdk.sh all        | python3 node     | all SDKs on the same locks
+sdk          | !sdk.sh all        | npm go mvn ruff  | the shared scenarios, with mixed SDKs
+services     | !sdk.sh services   | npm go mvn nginx | rolling restarts of the example services
 aetcd        | aetcd.sh           | python3          | aetcd (Python), its own tests
 etcd3-python | etcd3_python.sh    | python3          | etcd3 (Python), its own tests
 tooz         | tooz.sh            | python3          | tooz (Python) on etcd3gw, its own tests
@@ -26,10 +27,10 @@ etcd-client  | etcd_client.sh     | etcdctl protoc   | etcd-client (Rust), its o
 etcd3gw      | etcd3gw.sh         | python3          | etcd3gw (Python), its own tests
 go           | go.sh              | go               | client v3 and concurrency (Go)
 generated    | @generated.sh      | python3 npm      | generated clients (TypeScript, Python)
-sdk-java     | @sdk.sh java       | mvn              | the SDK for Java, its own tests
-sdk-go       | @sdk.sh go         | go               | the SDK for Go, its own tests
-sdk-node     | @sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
-sdk-python   | @sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
+sdk-java     | !sdk.sh java       | mvn              | the SDK for Java, its own tests
+sdk-go       | !sdk.sh go         | go               | the SDK for Go, its own tests
+sdk-node     | !sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
+sdk-python   | !sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
 flags        | @flags.sh          | node             | feature flags, compared with flagd
 etcd3-node   | etcd3_node.sh      | npm              | etcd3 (npm)
 tls          | !tls.sh            | etcdctl          | etcdctl and curl over TLS

@@ -125,13 +125,20 @@ final class Claim {
     onGone(granted - 1, "a newer claim has replaced it");
   }
 
-  /** Notes that no claim of the session with a token up to this one holds the resource. */
+  /** Notes that the session has no claim with a token up to this one. A waiter asks again. */
   synchronized void onGone(long upToToken, String reason) {
+    onHolderGone(upToToken, reason);
+    news.complete(null);
+  }
+
+  /**
+   * Notes the end of a claim that held. To a waiter, that is only the echo of an earlier release.
+   */
+  synchronized void onHolderGone(long upToToken, String reason) {
     goneUpTo = Math.max(goneUpTo, upToToken);
     if (token != 0 && token <= upToToken) {
       lose(reason);
     }
-    news.complete(null);
   }
 
   synchronized void onReleaseRequested(String reason) {
@@ -175,7 +182,19 @@ final class Claim {
     if (!call.await(nextNews, call.waitEnd())) {
       throw Locks.heldBy(resource, response);
     }
-    return acceptGrantSince(response.number("revision"));
+    return acceptGrantSince(lowestOwnToken(response));
+  }
+
+  /**
+   * Returns a token above those of the session's earlier grants. The response's revision always is,
+   * but after concurrent writes it also exceeds this claim's token, which costs a request. If there
+   * is a single holder, earlier grants came before it.
+   */
+  private long lowestOwnToken(Json queued) {
+    Json holder = queued.object("holder");
+    return resource.kind().equals("locks") && holder.has("token")
+        ? holder.number("token") + 1
+        : queued.number("revision");
   }
 
   private synchronized boolean acceptGrantSince(long revision) {

@@ -86,7 +86,11 @@ final class SessionStream implements Runnable {
 
   private static void onLost(Claim claim, Json data) {
     String reason = data.text("reason") + (data.has("detail") ? ": " + data.text("detail") : "");
-    claim.onGone(data.has("token") ? data.number("token") : 0, reason);
+    if (data.has("token")) {
+      claim.onHolderGone(data.number("token"), reason);
+    } else {
+      claim.onGone(0, reason);
+    }
   }
 
   private Optional<Claim> claimOf(Json data) {

@@ -177,10 +177,7 @@ final class Transport {
       request.isOutcomeUnknown |=
           !(e instanceof ConnectException || e instanceof UnknownHostException);
       call.check();
-      // An attempt that its caller's deadline cut short says nothing about the member.
-      boolean isCutShort =
-          call.remainingMs() <= 0 && call.deadline() - exchange.sentAt < timeoutMs / 2;
-      throw isCutShort ? new AttemptException(url, e, 0) : connectionFailure(exchange, e);
+      throw connectionFailure(exchange, e);
     }
   }
 
