@@ -8,7 +8,8 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 WITH_TOOLS := . tests/clients/tools.sh &&
 
 .PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: sim bugs kills fuzz upgrade macos kubernetes proto openapi cluster-version-log bench dist dist-check clean
+.PHONY: scenarios restarts
+.PHONY: sim bugs kills fuzz upgrade macos kubernetes proto openapi cluster-version-log bench bench-sdk dist dist-check clean
 
 help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
@@ -23,7 +24,7 @@ test: ## All that must pass: installs its tools, then lints, Rust tests and real
 	$(MAKE) --jobs=2 --keep-going --output-sync=target test-rust clients
 
 test-long: ## The long campaigns, and the check for macOS
-	$(MAKE) --keep-going macos upgrade kills fuzz sim bugs SEEDS=2000
+	$(MAKE) --keep-going macos upgrade scenarios restarts kills fuzz sim bugs SEEDS=2000
 
 tools: ## Installs what the tests need beyond Rust, into the user's cache
 	tests/clients/install.sh
@@ -72,6 +73,13 @@ upgrade: ## A rolling upgrade of three members under load, a rollback, and the u
 	QUORATE_PREVIOUS="$(TARGET_DIR)/previous-release" \
 		$(CARGO) test --workspace --features next-release --test it cluster::upgrade -- --nocapture
 
+scenarios: tools test-build ## Each scenario of sdk/tests with each SDK
+	tests/clients/sdk.sh each "$(TARGET_DIR)/debug/quorate"
+
+restarts: ROUNDS ?= 10
+restarts: tools test-build ## Restarts three replicas of each example service under load, ROUNDS=n times
+	ROUNDS=$(ROUNDS) tests/clients/sdk.sh services "$(TARGET_DIR)/debug/quorate"
+
 macos: ## Checks that the program compiles for macOS
 	tests/macos.sh
 
@@ -90,6 +98,9 @@ cluster-version-log: ## Records the log that later releases must replay, until t
 bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes ARGS
 	$(CARGO) build --profile dist
 	$(CARGO) run --release -p bench -- --quorate "$(TARGET_DIR)/dist/quorate" $(ARGS)
+
+bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside Curator and redis-py; takes PROGRAM and ARGS
+	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
 
 dist: ## Writes archives, an OCI image and checksums to dist/; DIST_PROFILE=release is quicker
 	deploy/dist.sh

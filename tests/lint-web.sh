@@ -13,7 +13,7 @@ if [ ! -x "$bin/prettier" ]; then
 fi
 
 "$bin/prettier" "${1:---check}" --log-level warn \
-    src/rest/console 'src/rest/src/**/*.html' tests/clients/node examples/javascript
+    src/rest/console 'src/rest/src/**/*.html' tests/clients/node examples/fencing bench/sdk/contender.mjs
 
 # With the API's own types, tsc notices when the console reads a field that has been renamed.
 "$bin/openapi-typescript" openapi/openapi.json --output src/rest/console/openapi.d.ts >/dev/null

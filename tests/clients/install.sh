@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what the tests need besides Rust: install.sh [shellcheck|cargo-deny]
+# Installs what the tests need besides Rust: install.sh [shellcheck|cargo-deny|bench]
 #
 # Test tools and client libraries go into the cache that tools.sh names, without root. Only missing
 # runtimes and the browser are system packages, which the script announces first. With
@@ -32,12 +32,18 @@ main() {
         has cargo-deny || from_conda "cargo-deny=$version" cargo-deny ||
             cargo install --quiet --debug --locked --root "$tools" "cargo-deny@$version"
         ;;
+    bench)
+        has redis-server || from_conda redis-server=8 redis-server ||
+            from_debian redis-server redis-server || missing+=(redis-server)
+        python_environment bench
+        ;;
     all)
         system_packages
         test_tools
         python_packages
         node_packages
         go_packages
+        java_packages
         ;;
     *) sed -n 2p "$0" >&2 && exit 2 ;;
     esac
@@ -79,6 +85,7 @@ apt_install() { # PACKAGE...
 
 test_tools() {
     has strace || from_conda strace strace || from_debian strace strace || missing+=(strace)
+    has nginx || from_conda nginx=1.31.1 nginx || from_debian nginx nginx || missing+=(nginx)
     # Debian's Go is too old for etcd's client.
     has go || from_conda go-nocgo go gofmt || missing+=("Go 1.25 or later")
     # Debian 12 has a later patch release than conda-forge. Debian 13 has etcd 3.5.
@@ -100,7 +107,7 @@ from_conda() { # PACKAGE PROGRAM...
     "$conda" create --quiet --yes --prefix "$into" --override-channels --channel conda-forge "$1" ||
         return 1
     for program in "${@:2}"; do
-        ln -sf "$into/bin/$program" "$tools/bin/"
+        ln -sf "$(program_in "$into" "$program")" "$tools/bin/"
     done
 }
 
@@ -120,7 +127,13 @@ from_debian() { # PACKAGE PROGRAM
         dpkg-deb --extract "$archive" "$into" || return 1
     done
     rm -r "$into/apt"
-    launcher "$2" env "LD_LIBRARY_PATH=$into/usr/lib/$(uname -m)-linux-gnu" "$into/usr/bin/$2"
+    launcher "$2" env "LD_LIBRARY_PATH=$into/usr/lib/$(uname -m)-linux-gnu" \
+        "$(program_in "$into/usr" "$2")"
+}
+
+# Prints the path of an installed program. Servers are in sbin.
+program_in() { # PREFIX PROGRAM
+    if [ -x "$1/sbin/$2" ]; then echo "$1/sbin/$2"; else echo "$1/bin/$2"; fi
 }
 
 # Puts a command on the PATH under this name.
@@ -135,6 +148,8 @@ python_packages() {
     python_environment clients
     python_environment etcd3
     python_environment openapi
+    python_environment scenarios
+    python_environment sdk
     python_environment tools
     python_sources aetcd 1.0.0
     python_sources etcd3 0.12.0
@@ -180,7 +195,7 @@ node_packages() {
 go_packages() {
     has go || return 0
     local module etcd
-    for module in "$here/go" "$sdk/go/gocron"; do
+    for module in "$here/go" "$sdk/go" "$sdk/go/gocron"; do
         # Go has no setting for retries.
         go -C "$module" mod download || go -C "$module" mod download
     done
@@ -190,6 +205,17 @@ go_packages() {
     else
         missing+=("a Go that compiles etcd 3.6")
     fi
+}
+
+java_packages() {
+    has mvn || return 0
+    # Later releases need JDK 21.
+    local version=1.28.0
+    local jar=$tools/java/google-java-format-$version-all-deps.jar
+    [ -e "$jar" ] || mvn --batch-mode --quiet \
+        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
+        "-Dartifact=com.google.googlejavaformat:google-java-format:$version:jar:all-deps"
+    launcher google-java-format java -XX:TieredStopAtLevel=1 -jar "$jar"
 }
 
 main "$@"

@@ -1,60 +1,71 @@
 #!/usr/bin/env bash
 # Tests the SDKs in sdk/.
 #
-#     sdk.sh LANGUAGE URL   runs the tests of one SDK and its adapters with the member at URL
-#     sdk.sh all PROGRAM    plays the scenarios of sdk/tests, with all SDKs on the same locks
+#     sdk.sh LANGUAGE PROGRAM   lints and tests one SDK and its adapters
+#     sdk.sh all PROGRAM        runs each scenario of sdk/tests once, with mixed SDKs
+#     sdk.sh each PROGRAM       runs each scenario with each SDK
+#     sdk.sh services PROGRAM   restarts the replicas of each example service, ROUNDS times
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-[ "$1" = all ] || export QUORATE=$2
+export QUORATE_PROGRAM=$2
+languages=(python typescript go java)
+drivers=("${languages[@]}" python-threads)
 
 case $1 in
 all)
-    packages=(python typescript rust)
-    ! has go || packages+=(go)
-    ! has mvn || packages+=(java)
-    sdk/tests/run.py --program "$2" --mixed "${packages[@]}"
-    # A run without one of the SDKs does not count as passed.
-    need go mvn
+    ruff format --check --no-cache sdk/tests bench/sdk
+    (cd sdk/tests && ruff check --no-cache)
+    sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
+    ;;
+each)
+    sdk/tests/run.sh --quiet "${drivers[@]/#/--sdk=}"
+    ;;
+services)
+    sdk/tests/run.sh services --numprocesses=0 --rounds "${ROUNDS:-1}" "${languages[@]/#/--service=}"
     ;;
 python)
+    python=$tools/python-sdk/bin/python
+    example=$PWD/examples/python
     cd sdk/python
-    ruff format --check --no-cache src tests
-    mypy --cache-dir "$work"
-    python3 tests/test_client.py
+    ruff format --check --no-cache src tests "$example"
+    ruff check --no-cache src tests
+    ruff check --no-cache --isolated "$example"
+    mypy --cache-dir "$work/mypy" --python-executable "$python" src tests "$example"
+    # The tests use the installed package. pip writes into its sources, so it gets a copy.
+    cp -r . "$work/sources"
+    "$python" -m pip install --quiet --no-index --no-deps --no-build-isolation \
+        --target "$work/site" "$work/sources"
+    export PYTHONPATH=$work/site
+    "$python" -m pdoc -d google -o "$work/reference" quorate_client quorate_client.testing
+    "$python" -m pytest --quiet -p no:cacheprovider tests
     ;;
 typescript)
-    cd sdk/typescript
-    npm install --silent --ignore-scripts --no-audit --no-fund --prefer-offline
-    npm test
+    tests/clients/typescript_build.sh
+    cd sdk/typescript/tests
+    npm run --silent lint
+    npm run --silent docs -- --out "$work/reference"
+    npm test --silent
     ;;
 go)
+    gofmt -d sdk/go examples/go bench/sdk/go | diff /dev/null -
+    go -C examples/go vet ./...
     for module in sdk/go sdk/go/gocron; do
         go -C "$module" vet ./...
+        go -C "$module" doc -all >"$work/reference"
         CGO_ENABLED=1 go -C "$module" test -race -count=1 ./...
     done
     ;;
 java)
-    # The suite "all" compiles in sdk/java at the same time, so this one takes a copy. In one build,
-    # the adapter finds the SDK without an installation into the user's Maven repository.
-    mkdir -p "$work/client" "$work/shedlock"
-    cp -r sdk/java/{pom.xml,src} "$work/client"
-    cp -r sdk/java/shedlock/{pom.xml,src} "$work/shedlock"
-    cat >"$work/pom.xml" <<XML
-<project>
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>quorate</groupId>
-  <artifactId>tests</artifactId>
-  <version>0</version>
-  <packaging>pom</packaging>
-  <modules>
-    <module>client</module>
-    <module>shedlock</module>
-  </modules>
-</project>
-XML
-    mvn --batch-mode --no-transfer-progress --file "$work" test
+    find sdk/java examples/java bench/sdk -name '*.java' \
+        -exec google-java-format --dry-run --set-exit-if-changed {} +
+    tests/clients/java_build.sh
+    cd sdk/java/tests/target
+    # These tests start a member of their own, with the SDK's helper.
+    QUORATE='' java -XX:TieredStopAtLevel=1 -cp "test-classes:$(cat classpath)" \
+        org.junit.platform.console.ConsoleLauncher execute --scan-classpath --fail-if-no-tests \
+        --disable-banner --disable-ansi-colors
     ;;
 *) echo "no such SDK: $1" >&2 && exit 2 ;;
 esac

@@ -1,0 +1,235 @@
+"""Compares the lock cycles of each SDK with its rival and its bare HTTP library."""
+
+import argparse
+import os
+import select
+import signal
+import sys
+import tempfile
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median
+from subprocess import PIPE
+
+import servers
+from servers import HERE, TIMEOUT
+
+
+@dataclass
+class Language:
+    command: list
+    # For each load, the lowest ratio that the SDK should reach beside other libraries.
+    targets: dict[str, dict[str, float]]
+    # Seconds for each load and library, until a JIT compiler has done its work.
+    warm_up: float
+
+
+BARE = {"bare": 0.8}
+LANGUAGES = {
+    "java": Language(
+        servers.java("bench.Contender"),
+        {
+            "own 16": {"curator": 1, **BARE},
+            "contended 8": {"curator": 1},
+            "own 1": {"curator": 0.8, **BARE},
+        },
+        warm_up=8,
+    ),
+    "python": Language(
+        [sys.executable, HERE / "contender.py"],
+        {"own 1": {"redis-py": 0.45, **BARE}, "own 64": {"redis-py": 0.5, **BARE}},
+        warm_up=0.3,
+    ),
+    "typescript": Language(
+        ["node", HERE / "contender.mjs"], {"own 64": BARE, "own 1": BARE}, warm_up=2
+    ),
+    "go": Language(
+        [HERE / "go/contender"], {"own 64": BARE, "own 1": BARE}, warm_up=0.3
+    ),
+}
+
+# Lets the holder and the waiter open their streams, and become idle.
+SETTLE_SECONDS = 0.3
+
+
+class Contender:
+    """A process that uses one library. README.md has its commands."""
+
+    def __init__(self, process):
+        self.process = process
+
+    def ask(self, command):
+        print(command, file=self.process.stdin, flush=True)
+        if not select.select([self.process.stdout], [], [], 2 * TIMEOUT)[0]:
+            raise TimeoutError(f"no response to {command!r}")
+        return int(self.process.stdout.readline())
+
+    def rate(self, load, seconds):
+        began = time.monotonic()
+        cycles = self.ask(f"{load} {round(seconds * 1000)}")
+        return cycles / (time.monotonic() - began)
+
+
+class Comparison:
+    def __init__(self, options, quorate, rivals):
+        self.options = options
+        self.quorate = quorate
+        self.rivals = rivals
+        self.session = servers.rest(quorate, "sessions", {"ttl": "1h"})["id"]
+
+    @contextmanager
+    def start(self, language, library):
+        address = self.rivals.get(library, self.quorate)
+        with servers.process(
+            [*LANGUAGES[language].command, library, address],
+            stdin=PIPE,
+            stdout=PIPE,
+            text=True,
+            env=os.environ | {"SESSION": self.session},
+        ) as process:
+            yield Contender(process)
+
+    def print_cycles(self, language):
+        targets = LANGUAGES[language].targets
+        warm_up = 0.1 if self.options.quick else LANGUAGES[language].warm_up
+        with ExitStack() as stack:
+            contenders = {
+                library: stack.enter_context(self.start(language, library))
+                for library in {"sdk"}.union(*targets.values())
+            }
+            for load, others in targets.items():
+                for library in ["sdk", *others]:
+                    contenders[library].rate(load, warm_up)
+            for load, others in targets.items():
+                rates = {library: [] for library in ["sdk", *others]}
+                for _ in range(self.options.rounds):
+                    for library, samples in rates.items():
+                        samples.append(
+                            contenders[library].rate(load, self.options.seconds)
+                        )
+                for library, target in others.items():
+                    row(
+                        language,
+                        load,
+                        library,
+                        *judge(rates["sdk"], rates[library], target),
+                    )
+
+    def print_hand_off(self, language):
+        def long_poll(name):
+            servers.rest(self.quorate, f"locks/{name}/claims", {"ttl": 60, "wait": 30})
+
+        by_sdk = []
+        by_poll = []
+        with self.start(language, "sdk") as waiter:
+
+            def hold(name):
+                waiter.ask(f"hold {name}")
+
+            # The first hand-off loads the waiter's code.
+            self.hand_off(language, hold)
+            for _ in range(self.options.rounds):
+                by_sdk.append(self.hand_off(language, hold))
+                by_poll.append(self.hand_off(language, long_poll))
+        row(language, spread(by_sdk), spread(by_poll))
+
+    def hand_off(self, language, take):
+        """Returns the milliseconds from the holder's SIGKILL until `take` returns."""
+        name = uuid.uuid4().hex
+        with ThreadPoolExecutor() as threads, self.start(language, "sdk") as holder:
+            holder.ask(f"hold {name}")
+            taken = threads.submit(take, name)
+            servers.wait_until(
+                lambda: servers.rest(self.quorate, f"locks/{name}")["waiting"],
+                "the waiter",
+            )
+            time.sleep(SETTLE_SECONDS)
+            if taken.done():
+                raise RuntimeError(
+                    "the holder lost its lock early: is the machine busy?"
+                )
+            began = time.monotonic()
+            holder.process.kill()
+            taken.result()
+            return (time.monotonic() - began) * 1000
+
+
+def judge(ours, theirs, target):
+    ratios = [sdk / other for sdk, other in zip(ours, theirs, strict=True)]
+    verdict = "met" if median(ratios) >= target else "MISSED"
+    return round(median(ours)), round(median(theirs)), spread(ratios), target, verdict
+
+
+def spread(samples):
+    return f"{median(samples):.2f} ({min(samples):.2f} to {max(samples):.2f})"
+
+
+def row(*cells):
+    print("|", " | ".join(map(str, cells)), "|", flush=True)
+
+
+def table(title, *columns):
+    print(f"\n## {title}\n")
+    row(*columns)
+    row(*["---"] * len(columns))
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", help="the absolute path of quorate")
+    parser.add_argument(
+        "--languages", nargs="+", choices=LANGUAGES, default=list(LANGUAGES)
+    )
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=1.5, help="of each sample")
+    parser.add_argument(
+        "--data-root", default="/var/tmp", help="must be on a real disk"
+    )
+    parser.add_argument("--quick", action="store_true", help="only show that it works")
+    options = parser.parse_args()
+    if options.quick:
+        options.rounds = 1
+        options.seconds = 0.2
+    return options
+
+
+def main():
+    options = parse_options()
+    # Ends the servers after a SIGTERM, too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.1f}.")
+    with (
+        tempfile.TemporaryDirectory(dir=Path(options.data_root).resolve()) as folder,
+        servers.quorate(options.program, Path(folder)) as quorate,
+        servers.zookeeper(Path(folder)) as zookeeper,
+        servers.redis(Path(folder)) as redis,
+    ):
+        comparison = Comparison(
+            options, quorate, {"curator": zookeeper, "redis-py": redis}
+        )
+        table(
+            "Lock cycles a second",
+            "language",
+            "load",
+            "beside",
+            "SDK",
+            "other",
+            "ratio",
+            "target",
+            "verdict",
+        )
+        for language in options.languages:
+            comparison.print_cycles(language)
+        table(
+            "Hand-off after kill -9, in ms", "language", "SDK waits", "long poll waits"
+        )
+        for language in options.languages:
+            comparison.print_hand_off(language)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,70 @@
+// Lock cycles with the SDK, or with node:http alone. See README.md.
+import http from "node:http";
+import { createInterface } from "node:readline";
+import { Quorate } from "../../sdk/typescript/dist/index.js";
+
+const [library, address] = process.argv.slice(2);
+
+function sdk() {
+  const client = new Quorate({ endpoints: address });
+  return async (name) => (await client.lock(name)).release();
+}
+
+function bare() {
+  const [host, port] = address.split(":");
+  const agent = new http.Agent({ keepAlive: true });
+  const session = process.env.SESSION;
+  const send = (method, path, headers, body) =>
+    new Promise((resolve, reject) => {
+      const request = http.request({
+        host,
+        port,
+        agent,
+        method,
+        path,
+        headers,
+      });
+      request.on("response", (response) => {
+        let text = "";
+        response.on("data", (chunk) => (text += chunk));
+        response.on("end", () =>
+          response.statusCode < 300 ? resolve(text) : reject(new Error(text)),
+        );
+      });
+      request.on("error", reject).end(body);
+    });
+  return async (name) => {
+    const path = `/v1/locks/${name}/claims/${session}`;
+    const claim = await send(
+      "PUT",
+      path,
+      { "content-type": "application/json" },
+      '{"hold":"bare","keep_position":true}',
+    );
+    await send("DELETE", path, { "if-match": `"${JSON.parse(claim).token}"` });
+  };
+}
+
+async function run(cycle, workers, millis) {
+  const end = performance.now() + millis;
+  let cycles = 0;
+  const loops = Array.from({ length: workers }, async (_, worker) => {
+    while (performance.now() < end) {
+      await cycle(`own-${worker}`);
+      cycles += 1;
+    }
+  });
+  await Promise.all(loops);
+  return cycles;
+}
+
+const cycle = { sdk, bare }[library]();
+for await (const line of createInterface({ input: process.stdin })) {
+  const [command, ...words] = line.split(" ");
+  if (command === "hold") {
+    const holder = new Quorate({ endpoints: address, disconnectGraceMs: 0 });
+    console.log(String((await holder.lock(words[0])).token));
+  } else {
+    console.log(String(await run(cycle, ...words.map(Number))));
+  }
+}

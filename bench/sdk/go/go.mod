@@ -1,0 +1,13 @@
+module quorate/bench
+
+go 1.25.0
+
+require quorate/sdk/go v0.0.0
+
+require (
+	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	go.opentelemetry.io/otel v1.43.0 // indirect
+	go.opentelemetry.io/otel/trace v1.43.0 // indirect
+)
+
+replace quorate/sdk/go => ../../../sdk/go

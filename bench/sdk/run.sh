@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Installs the rivals, builds the contenders and compares them: run.sh PROGRAM [OPTION...]
+set -euo pipefail
+program=$(realpath "${1:?usage: run.sh PROGRAM [OPTION...]}")
+cd "$(dirname "$0")/../.."
+. tests/clients/tools.sh
+
+{
+    tests/clients/install.sh bench
+    # This also downloads ZooKeeper, whose jar has the server.
+    mvn --batch-mode --quiet --file sdk/java --activate-profiles bench \
+        --projects :quorate-bench --also-make package
+    tests/clients/typescript_build.sh
+    go build -C bench/sdk/go -o contender .
+} >&2
+PYTHONPATH=$PWD/sdk/python/src exec "$tools/python-bench/bin/python" bench/sdk/compare.py \
+    "$program" "${@:2}"

@@ -1,0 +1,100 @@
+"""The servers under test: one process each, with a sync before each response."""
+
+import json
+import socket
+import subprocess
+import time
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+HERE = Path(__file__).parent
+TIMEOUT = 60
+
+
+@contextmanager
+def process(command, **options):
+    with subprocess.Popen(command, **options) as child:
+        try:
+            yield child
+        finally:
+            child.kill()
+
+
+def java(*arguments):
+    target = HERE / "java/target"
+    classpath = f"{target / 'classes'}:{(target / 'classpath').read_text()}"
+    quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+    return ["java", quiet, "-cp", classpath, *arguments]
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {TIMEOUT} s for {what}")
+        time.sleep(0.02)
+
+
+def rest(address, path, body=None):
+    """Sends a GET to Quorate, or a POST if there is a body."""
+    request = urllib.request.Request(
+        f"http://{address}/v1/{path}",
+        body and json.dumps(body).encode(),
+        {"Content-Type": "application/json"},
+    )
+    with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
+        return json.load(response)
+
+
+def quorate(program, folder):
+    port = _free_port()
+    command = [
+        program,
+        "--data-dir=quorate",
+        f"--listen-client-urls=http://127.0.0.1:{port}",
+        "--listen-peer-urls=http://127.0.0.1:0",
+    ]
+    return _serve(command, port, folder)
+
+
+def zookeeper(folder):
+    port = _free_port()
+    (folder / "zoo.cfg").write_text(
+        f"dataDir={folder}\nclientPortAddress=127.0.0.1\nclientPort={port}\n"
+        "forceSync=yes\nadmin.enableServer=false\n"
+    )
+    command = java("org.apache.zookeeper.server.ZooKeeperServerMain", "zoo.cfg")
+    return _serve(command, port, folder)
+
+
+def redis(folder):
+    port = _free_port()
+    (folder / "redis.conf").write_text(
+        f'bind 127.0.0.1\nport {port}\nappendonly yes\nappendfsync always\nsave ""\n'
+    )
+    return _serve(["redis-server", "redis.conf"], port, folder)
+
+
+@contextmanager
+def _serve(command, port, folder):
+    """Runs a server, and gives its address once it listens."""
+    log = folder / f"{port}.log"
+
+    def is_listening():
+        if server.poll() is not None:
+            raise RuntimeError(f"{command[0]} has ended:\n{log.read_text()}")
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with (
+        log.open("w") as output,
+        process(command, cwd=folder, stdout=output, stderr=output) as server,
+    ):
+        wait_until(is_listening, command[0])
+        yield f"127.0.0.1:{port}"
+
+
+def _free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
