@@ -6,8 +6,9 @@ from typing import Any
 from quorate_client import Quorate
 
 q = Quorate(ttl=120, disconnect_grace=120)
-settings = q.config("shop/prod")
 inherited = q.lock("master")
+# Last, so that the fork comes while its background tasks start.
+settings = q.config("shop/prod")
 
 
 def app(environment: Any, start_response: Any) -> list[bytes]:

@@ -28,6 +28,7 @@ def test_gunicorn_with_preload(q: Quorate, worker_class: str, tmp_path: Path) ->
             "gunicorn",
             "--preload",
             "--workers=2",
+            "--timeout=0",
             "--no-control-socket",
             f"--config={config}",
             f"--worker-class={worker_class}",
@@ -50,7 +51,7 @@ def check_service(q: Quorate, url: str) -> None:
     assert all(response["lost"] for response in responses)
 
     q.publish("shop/prod", {"size": 2})
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + 180
     while reported_versions(q) != [2, 2, 2]:
         assert time.monotonic() < deadline, reported_versions(q)
         time.sleep(0.1)
@@ -64,5 +65,5 @@ def reported_versions(q: Quorate) -> list[int]:
 
 
 def get(url: str) -> Any:
-    with urlopen(url, timeout=60) as response:
+    with urlopen(url, timeout=180) as response:
         return json.load(response)

@@ -278,7 +278,7 @@ async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
             else:
                 raise
         if clock() >= wait.until:
-            # The caller may come again at once, and must not meet its own ghost.
+            # The caller may come again at once, and must not count twice.
             party.detach()
             await session.task.done.wait(wait.deadline)
         _check_time(party.key, wait)

@@ -41,7 +41,9 @@ class ThreadRuntime:
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine of the protocol on this thread."""
-        with self.lock:
+        lock = self.lock
+        with lock:
+            self._halt_if_forked(lock)
             try:
                 coroutine.send(None)
             except StopIteration as end:
@@ -126,6 +128,7 @@ class ThreadRuntime:
             return function()
         finally:
             lock.acquire()
+            self._halt_if_forked(lock)
 
     def block(self, function: Callable[[], T], interrupt: Callable[[], None]) -> T:
         """Runs a blocking function, which a cancellation ends through `interrupt`."""
@@ -137,10 +140,7 @@ class ThreadRuntime:
             return function()
         finally:
             task.interrupt = None
-            if lock is not self.lock:
-                # Unlike a thread, a greenlet survives a fork. It must not continue
-                # the work of the parent, nor clean up after it.
-                threading.Event().wait()
+            self._halt_if_forked(lock)
             task.raise_if_cancelled()
 
     def reset_after_fork(self) -> None:
@@ -149,6 +149,14 @@ class ThreadRuntime:
         self.run(self.close())
         while self.exchanges:
             self.exchanges.pop().disown()
+
+    def _halt_if_forked(self, lock: object) -> None:
+        """Unlike a thread, a greenlet survives a fork, and still has the old lock.
+
+        It must not continue the work of the parent, nor clean up after it.
+        """
+        if lock is not self.lock:
+            threading.Event().wait()
 
 
 class ThreadTask:
