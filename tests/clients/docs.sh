@@ -4,4 +4,7 @@ set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 [ "$(id -u)" = 0 ] || unshare --map-root-user --net true ||
     skip "needs user namespaces: allow them, as tests/clients/README.md describes"
+"$here/typescript_build.sh"
+# This Python has the dependencies of the SDK.
+export PATH=$tools/python-sdk/bin:$PATH
 exec "$here/docs/run.py" "$@"

@@ -10,7 +10,7 @@ set -euo pipefail
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export QUORATE_PROGRAM=$2
-languages=(python typescript go java)
+languages=(python typescript go java rust)
 drivers=("${languages[@]}" python-threads)
 
 case $1 in

@@ -26,7 +26,7 @@ from pathlib import Path
 from pages import FILES, INSTEAD, NOT_RUN, PROGRAMS, SETTINGS
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGES = ["README.md", "examples/README.md", *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md"))]
+PAGES = ["README.md", "examples/README.md", "sdk/python/README.md", "sdk/typescript/README.md", *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md"))]
 AS_ROOT = ["--map-root-user"] if os.geteuid() else []
 COMMAND_SECONDS_MAX = 30
 END = "-- end of the command, with status "

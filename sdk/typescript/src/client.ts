@@ -1,0 +1,258 @@
+// The client: the entry to all recipes.
+
+import {
+    type Barrier,
+    barrier,
+    type CyclicBarrier,
+    cyclicBarrier,
+    type DoubleBarrier,
+    doubleBarrier,
+    type Latch,
+    latch,
+} from "./barrier.js";
+import {
+    type ConfigOptions,
+    Follower,
+    publish,
+    type PublishOptions,
+    type Settings,
+} from "./config.js";
+import { Context } from "./core/context.js";
+import { withDefaults } from "./core/defaults.js";
+import { relativePath, segment } from "./core/endpoints.js";
+import { Request } from "./core/request.js";
+import { follow } from "./core/stream.js";
+import { DRAIN_MS, within } from "./core/time.js";
+import { checkDurations, checkHandler } from "./core/values.js";
+import { type Counter, counter } from "./counter.js";
+import { type Election, election } from "./election.js";
+import { LockHeld } from "./errors.js";
+import { type Group, group } from "./group.js";
+import { type KV, kv } from "./kv.js";
+import {
+    type AcquireOptions,
+    type Held,
+    hold,
+    type LockOptions,
+    lockSet,
+    type ReadWriteLock,
+    rwLock,
+    type Semaphore,
+    semaphore,
+} from "./lock.js";
+import type { Model, Values } from "./model.js";
+import type { CallOptions, ClientOptions, DrainOptions } from "./options.js";
+import { type Queue, queue } from "./queue.js";
+import type { RawResponse, RequestOptions, StreamEvent } from "./raw.js";
+import { Schedule, type ScheduleOptions } from "./schedule.js";
+import type { Handler, Worker } from "./worker.js";
+
+/**
+ * The client. One is enough for a process. Each call that sends a request can
+ * throw {@link Unavailable}, {@link Problem}, {@link Closed}, and Node's error
+ * for an untrusted certificate.
+ * @example
+ * const q = new Quorate();
+ * await q.withLock("nightly", (held) => payInvoices(held.token));
+ */
+export class Quorate implements AsyncDisposable {
+    /** Keys and watches. */
+    readonly kv: KV;
+    readonly #context: Context;
+
+    /** Checks the options. The client connects on its first use. */
+    constructor(options: ClientOptions = {}) {
+        this.#context = new Context(withDefaults(options));
+        this.kv = kv(this.#context);
+    }
+
+    /**
+     * Takes a lock. Release it with `await using`, or with `release`.
+     * @throws LockHeld if the lock was not free within `waitMs`.
+     * @throws TypeError if the caller runs inside `withLock` for this lock.
+     * @example
+     * await using held = await q.lock("job", { waitMs: 5000 });
+     */
+    async lock(name: string, options?: LockOptions): Promise<Held> {
+        const body = { meta: options?.meta };
+        return hold(this.#context, `locks/${segment(name)}`, body, options);
+    }
+
+    /**
+     * Holds a lock while a function runs, and returns the function's result.
+     * @throws LockLost if the lock was lost meanwhile, and as {@link lock}.
+     */
+    async withLock<T>(
+        name: string,
+        work: (held: Held) => T | Promise<T>,
+        options?: LockOptions,
+    ): Promise<T> {
+        checkHandler(work);
+        return (await this.lock(name, options)).run(work);
+    }
+
+    /** As {@link lock}, but returns null at once if the lock is taken. */
+    async tryLock(
+        name: string,
+        options?: Omit<LockOptions, "waitMs">,
+    ): Promise<Held | null> {
+        if (typeof options === "function")
+            throw new TypeError("expected options");
+        try {
+            return await this.lock(name, { ...options, waitMs: 0 });
+        } catch (error) {
+            if (error instanceof LockHeld) return null;
+            throw error;
+        }
+    }
+
+    /** As {@link lock}, for 1 to 64 locks: all or none, without a deadlock. */
+    locks(names: readonly string[], options?: AcquireOptions): Promise<Held> {
+        return lockSet(this.#context, names, options);
+    }
+
+    /** Returns the read-write lock of this name. */
+    rwLock(name: string): ReadWriteLock {
+        return rwLock(this.#context, name);
+    }
+
+    /** Returns the semaphore of this name. All clients give the same limit. */
+    semaphore(name: string, limit: number): Semaphore {
+        return semaphore(this.#context, name, limit);
+    }
+
+    /** Returns the election of this name. */
+    election(name: string): Election {
+        return election(this.#context, name);
+    }
+
+    /** Returns the barrier of this name. */
+    barrier(name: string): Barrier {
+        return barrier(this.#context, name);
+    }
+
+    /** Returns the double barrier of this name. */
+    doubleBarrier(name: string, parties: number): DoubleBarrier {
+        return doubleBarrier(this.#context, name, parties);
+    }
+
+    /** Returns the cyclic barrier of this name. */
+    cyclicBarrier(name: string, parties: number): CyclicBarrier {
+        return cyclicBarrier(this.#context, name, parties);
+    }
+
+    /** Returns the latch of this name. All clients give the same count. */
+    latch(name: string, count: number): Latch {
+        return latch(this.#context, name, count);
+    }
+
+    /** Returns the counter of this name. */
+    counter(name: string): Counter {
+        return counter(this.#context, name);
+    }
+
+    /** Returns the group of this name. */
+    group(name: string): Group {
+        return group(this.#context, name);
+    }
+
+    /** Returns the queue of this name. */
+    queue(name: string): Queue {
+        return queue(this.#context, name);
+    }
+
+    /**
+     * Runs a job at fixed times, once for all clients that use this name. In an
+     * outage the call succeeds, and the client keeps trying.
+     * @param cron As in crontab(5), with optional seconds first.
+     * @throws Problem if a member rejects the schedule.
+     * @example
+     * await q.every("invoices", "0 3 * * *", sendInvoices);
+     */
+    async every(
+        name: string,
+        cron: string,
+        handler: Handler,
+        options?: ScheduleOptions,
+    ): Promise<Worker> {
+        const schedule = new Schedule(
+            this.#context,
+            name,
+            cron,
+            handler,
+            options,
+        );
+        return schedule.storeAndStart();
+    }
+
+    /**
+     * Reads a configuration, and follows its releases until the client closes.
+     * @throws ConfigError if a field is missing, mistyped or a hidden secret.
+     * @throws Problem `config-not-found` if there is no release yet.
+     * @example
+     * const shop = await q.config("shop/prod", { model: { poolSize: "integer" } });
+     * shop.current.poolSize;
+     */
+    async config<const M extends Model = Model>(
+        name: string,
+        options: ConfigOptions<M> = {},
+    ): Promise<Settings<Values<M>>> {
+        return new Follower(this.#context, name, options).loadAndStart();
+    }
+
+    /**
+     * Publishes the live release with changes, and returns the new version.
+     * @param changes New values by key. `null` deletes an item.
+     * @throws Problem, such as `schema-violation` or `rollout-active`.
+     */
+    publish(
+        name: string,
+        changes: Record<string, unknown>,
+        options?: PublishOptions,
+    ): Promise<number> {
+        return publish(this.#context, name, changes, options);
+    }
+
+    /**
+     * Sends any other request of the REST API, with retries and failover.
+     * @param path `queues/x` and `/v1/queues/x` are in the client's namespace.
+     */
+    async request(
+        method: string,
+        path: string,
+        options: RequestOptions = {},
+    ): Promise<RawResponse> {
+        const { body, headers, waitMs = 0, signal } = options;
+        checkDurations({ waitMs });
+        const request = new Request(method.toUpperCase(), relativePath(path), {
+            body,
+            headers,
+            pollMs: waitMs,
+        });
+        const limit = within(this.#context.options.timeoutMs + waitMs, signal);
+        return this.#context.send(request, limit);
+    }
+
+    /** Follows a stream such as `locks/job/events`, until the client closes. */
+    events<T = unknown>(
+        path: string,
+        options?: CallOptions,
+    ): AsyncGenerator<StreamEvent<T>, void> {
+        return follow(this.#context, relativePath(path), options);
+    }
+
+    /**
+     * Takes no new work, waits for handlers, leaders and held locks, and releases
+     * everything. Meanwhile, handlers and the functions of `withLock` can make all
+     * calls. Other calls that wait throw {@link Closed}.
+     */
+    async close({ drainMs = DRAIN_MS }: DrainOptions = {}): Promise<void> {
+        checkDurations({ drainMs });
+        await this.#context.close(drainMs);
+    }
+
+    /** Calls {@link close}. */
+    [Symbol.asyncDispose](): Promise<void> {
+        return this.close();
+    }
+}

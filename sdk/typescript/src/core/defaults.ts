@@ -1,0 +1,50 @@
+// Checks the options of a client, and fills in their defaults.
+
+import { readFileSync } from "node:fs";
+import { hostname } from "node:os";
+import type { ClientOptions, Logger } from "../options.js";
+import { parseEndpoints, segment } from "./endpoints.js";
+import { checkDurations } from "./values.js";
+
+export interface Options extends ClientOptions {
+    urls: URL[];
+    /** The path of the namespace. Without one, the access token decides. */
+    base: string;
+    name: string;
+    ttlMs: number;
+    disconnectGraceMs: number;
+    timeoutMs: number;
+    logger: Logger;
+}
+
+export function withDefaults(options: ClientOptions): Options {
+    if (typeof options !== "object" || Array.isArray(options)) {
+        throw new TypeError("write new Quorate({ endpoints })");
+    }
+    if (options.token && options.user) {
+        throw new TypeError("give only one of token and user");
+    }
+    const {
+        ttlMs = 10_000,
+        disconnectGraceMs = 5000,
+        timeoutMs = 30_000,
+    } = options;
+    checkDurations({ ttlMs, disconnectGraceMs, timeoutMs });
+    const { env } = process;
+    const namespace = options.namespace || env.QUORATE_NAMESPACE;
+    const caFile = options.caFile || env.QUORATE_CA_FILE;
+    return {
+        ...options,
+        urls: parseEndpoints(
+            options.endpoints ?? (env.QUORATE || "127.0.0.1:2379"),
+        ),
+        base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
+        token: options.token || env.QUORATE_TOKEN,
+        tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
+        name: options.name || hostname(),
+        ttlMs,
+        disconnectGraceMs: Math.min(disconnectGraceMs, ttlMs),
+        timeoutMs,
+        logger: options.logger ?? console,
+    };
+}

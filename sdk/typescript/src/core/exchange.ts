@@ -1,0 +1,132 @@
+// One HTTP request. `fetch` would cost about three times the CPU of node:http.
+
+import http from "node:http";
+import https from "node:https";
+import type { SecureContextOptions, TLSSocket } from "node:tls";
+import { urlToHttpOptions } from "node:url";
+import { RawResponse } from "../raw.js";
+import type { Request } from "./request.js";
+import { clock, onAbort } from "./time.js";
+
+/** Members and proxies may close connections that are idle for longer. */
+const IDLE_CONNECTION_MS = 15_000;
+
+/** A member or a proxy, with its pool of connections. */
+export class Endpoint {
+    readonly address: string;
+    readonly agent: http.Agent;
+    readonly #module: typeof http | typeof https;
+    readonly #location: http.RequestOptions;
+    readonly #prefix: string;
+
+    constructor(url: URL, tls?: SecureContextOptions) {
+        this.address = url.host;
+        this.#module = url.protocol === "https:" ? https : http;
+        this.#location = urlToHttpOptions(url);
+        this.#prefix = url.pathname.replace(/\/+$/, "");
+        this.agent = new this.#module.Agent({
+            ...tls,
+            keepAlive: true,
+            timeout: IDLE_CONNECTION_MS,
+        });
+    }
+
+    open({ method, headers }: Request, path: string): http.ClientRequest {
+        const { hostname, port } = this.#location;
+        return this.#module.request({
+            hostname,
+            port,
+            method,
+            headers,
+            path: this.#prefix + path,
+            agent: this.agent,
+        });
+    }
+}
+
+export class Exchange {
+    /** Why the client ended the exchange, if it did. */
+    ending?: "timeout" | "abort";
+    readonly response: Promise<http.IncomingMessage>;
+    readonly #outgoing: http.ClientRequest;
+    readonly #unsubscribe: () => void;
+    #timer?: NodeJS.Timeout;
+    #isComplete = false;
+
+    constructor(
+        readonly endpoint: Endpoint,
+        readonly request: Request,
+        path: string,
+        private readonly timeoutMs: number,
+        readonly signal?: AbortSignal,
+    ) {
+        signal?.throwIfAborted();
+        request.sentAt = clock();
+        this.#outgoing = endpoint.open(request, path);
+        this.response = new Promise((resolve, reject) => {
+            this.#outgoing
+                .on("response", resolve)
+                .on("error", reject)
+                .end(request.body);
+        });
+        this.#startTimer();
+        this.#unsubscribe = onAbort(signal, () => this.end("abort"));
+    }
+
+    get hasBadCertificate(): boolean {
+        return Boolean(
+            (this.#outgoing.socket as TLSSocket | null)?.authorizationError,
+        );
+    }
+
+    async read(): Promise<RawResponse> {
+        const response = await this.response;
+        const chunks: Buffer[] = [];
+        await new Promise((resolve, reject) => {
+            if (response.destroyed) reject(new Error("the connection broke"));
+            response
+                .on("data", (chunk) => chunks.push(chunk))
+                .on("end", resolve)
+                .on("error", reject);
+        });
+        if (this.ending) throw new Error("the body may be incomplete");
+    this.#isComplete = true;
+        return new RawResponse(
+            response.statusCode ?? 0,
+            response.headers,
+            Buffer.concat(chunks),
+        );
+    }
+
+    /** The timeout limits each silence, but not the time of the reader. */
+    async *lines(): AsyncGenerator<string> {
+        let rest = "";
+        for await (const chunk of (await this.response).setEncoding("utf8")) {
+            clearTimeout(this.#timer);
+            const lines = (rest + chunk).split("\n");
+            rest = lines.pop() ?? "";
+            yield* lines;
+            this.#startTimer();
+        }
+    }
+
+    end(ending: "timeout" | "abort"): void {
+        this.ending ??= ending;
+        // Without an error: after a complete response, Node would emit it on a
+    // socket that has no listener, and so end the process.
+    this.#outgoing.destroy();
+    }
+
+    close(): void {
+        clearTimeout(this.#timer);
+        this.#unsubscribe();
+        if (!this.#isComplete) this.#outgoing.destroy();
+    }
+
+    #startTimer(): void {
+        this.#timer = setTimeout(
+            () => this.end("timeout"),
+            Math.ceil(this.timeoutMs),
+        );
+    }
+}

@@ -1,0 +1,49 @@
+// A request, and what its attempts have shown so far.
+
+import { randomUUID } from "node:crypto";
+import { Unavailable } from "../errors.js";
+import { encode } from "./values.js";
+
+export interface RequestParts {
+    body?: unknown;
+    headers?: Record<string, string | undefined>;
+    /** How long a member may hold the request, or a stream may be silent. */
+    pollMs?: number;
+    /** A pinned stream does not follow a failover. */
+    pinned?: boolean;
+}
+
+/** A relative path is in the client's namespace. */
+export class Request {
+    readonly headers: Record<string, string> = {};
+    readonly body?: Buffer;
+    readonly pollMs: number;
+    readonly isMovable: boolean;
+    sentAt = 0;
+    outcomeUnknown = false;
+
+    constructor(
+        readonly method: string,
+        readonly path: string,
+        { body, headers = {}, pollMs = 0, pinned = false }: RequestParts = {},
+    ) {
+        this.pollMs = pollMs;
+        this.isMovable = pollMs > 0 && !pinned;
+        for (const [name, value] of Object.entries(headers)) {
+            if (value !== undefined) this.headers[name.toLowerCase()] = value;
+        }
+        if (body !== undefined) {
+            const { bytes, mediaType } = encode(body);
+            this.body = bytes;
+            this.headers["content-type"] ??= mediaType;
+            this.headers["content-length"] = String(bytes.length);
+        }
+        if (method === "POST") this.headers["idempotency-key"] ??= randomUUID();
+    }
+}
+
+/** One attempt failed. The next one may succeed. */
+export class AttemptFailed extends Unavailable {
+    retryAfterMs = 0;
+    timedOut = false;
+}

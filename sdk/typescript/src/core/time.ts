@@ -1,0 +1,155 @@
+// The clock, deadlines, waits and backoff. All times are milliseconds.
+
+import type { WaitOptions } from "../options.js";
+import { checkDurations } from "./values.js";
+
+/** Long polls are short, because a load balancer can hide a paused member. */
+export const POLL_MS = 5000;
+/** A single try survives an election in the cluster. */
+export const SHORTEST_CALL_MS = 3000;
+/** The time for a last response, after a wait or for a release. */
+export const RESPONSE_MS = 1000;
+export const DRAIN_MS = 30_000;
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
+
+let wallOffset = Date.now() - performance.now();
+let slept = 0;
+
+/** A monotonic clock that also counts the time in which the machine sleeps. */
+export function clock(): number {
+    const monotonic = performance.now();
+    const offset = Date.now() - monotonic;
+    // Only a jump of the wall clock shows a sleep. A pause between the two reads
+    // would look the same.
+    if (performance.now() - monotonic < 100) {
+        if (offset - wallOffset > 500) slept += offset - wallOffset;
+        wallOffset = offset;
+    }
+    return monotonic + slept;
+}
+
+/** What ends a call early. */
+export interface Limit {
+    deadline: number;
+    signal?: AbortSignal;
+}
+
+export const FOREVER: Limit = { deadline: Infinity };
+
+export function within(ms: number, signal?: AbortSignal): Limit {
+    return { deadline: clock() + ms, signal };
+}
+
+/** A call waits for other clients `until`, and for members to its `deadline`. */
+export class Wait implements Limit {
+    readonly until: Limit;
+    readonly deadline: number;
+    readonly signal?: AbortSignal;
+
+    constructor({ waitMs = Infinity, signal }: WaitOptions = {}) {
+        checkDurations({ waitMs });
+        this.until = within(waitMs, signal);
+        this.deadline =
+            clock() + Math.max(waitMs + RESPONSE_MS, SHORTEST_CALL_MS);
+        this.signal = signal;
+    }
+
+    get isOver(): boolean {
+        return clock() >= this.until.deadline;
+    }
+
+    nextPoll(): number {
+        return Math.max(0, Math.min(this.until.deadline - clock(), POLL_MS));
+    }
+}
+
+/** Lets tasks wait until something is true. */
+export class Condition {
+    readonly #waiters = new Set<() => void>();
+
+    notify(): void {
+        for (const wake of this.#waiters) wake();
+    }
+
+    /** Returns false at the deadline, and throws if the signal aborts. */
+    async waitFor(
+        isMet: () => unknown,
+        { deadline, signal } = FOREVER,
+    ): Promise<boolean> {
+        while (!isMet()) {
+            signal?.throwIfAborted();
+            const remaining = deadline - clock();
+            if (remaining <= 0) return false;
+            await new Promise<void>((resolve) => {
+                const wake = () => {
+                    clearTimeout(timer);
+                    unsubscribe();
+                    this.#waiters.delete(wake);
+                    resolve();
+                };
+                const timer = setTimeout(
+                    wake,
+                    Math.min(remaining, LONGEST_TIMER_MS),
+                );
+                const unsubscribe = onAbort(signal, wake);
+                this.#waiters.add(wake);
+            });
+        }
+        return true;
+    }
+}
+
+/** Something that happens once. */
+export class Flag {
+    isSet = false;
+    readonly #changed = new Condition();
+
+    set(): void {
+        this.isSet = true;
+        this.#changed.notify();
+    }
+
+    wait(limit?: Limit): Promise<boolean> {
+        return this.#changed.waitFor(() => this.isSet, limit);
+    }
+}
+
+/** Returns early, and without an error, if the signal aborts. */
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    await new Condition().waitFor(() => signal?.aborted, within(ms, signal));
+}
+
+const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Shares one listener, because Node warns of a signal with more than ten. */
+export function onAbort(
+    signal: AbortSignal | undefined,
+    listener: () => void,
+): () => void {
+    if (!signal) return () => {};
+    const listeners = abortListeners.get(signal) ?? new Set();
+    if (!abortListeners.has(signal)) {
+        abortListeners.set(signal, listeners);
+        signal.addEventListener("abort", () =>
+            listeners.forEach((call) => call()),
+        );
+    }
+    listeners.add(listener);
+    return () => listeners.delete(listener);
+}
+
+/** Exponential backoff with jitter. */
+export class Backoff {
+    #failures = 0;
+
+    constructor(readonly longestMs = 5000) {}
+
+    reset(): void {
+        this.#failures = 0;
+    }
+
+    next(): number {
+        const limit = this.longestMs * Math.min(2 ** this.#failures++ / 20, 1);
+        return (limit * (1 + Math.random())) / 2;
+    }
+}

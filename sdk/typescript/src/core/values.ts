@@ -1,0 +1,87 @@
+// Checks of arguments, and values as the REST API writes them.
+
+import { types } from "node:util";
+import { Problem } from "../errors.js";
+
+export interface Encoded {
+    value: string;
+    encoding?: string;
+}
+
+export function checkDurations(
+    values: Record<string, number | undefined>,
+): void {
+    for (const [name, ms] of Object.entries(values)) {
+        if (ms !== undefined && !(typeof ms === "number" && ms >= 0)) {
+            throw new RangeError(
+                `${name} must be a number of at least 0, not ${ms}`,
+            );
+        }
+    }
+}
+
+export function checkCounts(values: Record<string, number | undefined>): void {
+    for (const [name, count] of Object.entries(values)) {
+        if (count !== undefined && !(Number.isInteger(count) && count >= 1)) {
+            throw new RangeError(
+                `${name} must be a positive integer, not ${count}`,
+            );
+        }
+    }
+}
+
+export function checkHandler(handler: unknown): void {
+    if (typeof handler !== "function" || types.isGeneratorFunction(handler)) {
+        throw new TypeError("a handler must be a function, and no generator");
+    }
+}
+
+export function formatDuration(ms: number | undefined): string | undefined {
+    return ms === undefined ? undefined : `${Math.ceil(ms)}ms`;
+}
+
+export function parseDuration(seconds: unknown): number {
+    return parseFloat(String(seconds)) * 1000;
+}
+
+export function encode(value: unknown): { bytes: Buffer; mediaType: string } {
+    const view = types.isAnyArrayBuffer(value) ? new Uint8Array(value) : value;
+    if (ArrayBuffer.isView(view)) {
+        const bytes = Buffer.from(
+            view.buffer,
+            view.byteOffset,
+            view.byteLength,
+        );
+        return { bytes, mediaType: "application/octet-stream" };
+    }
+    if (typeof value === "string") {
+        return {
+            bytes: Buffer.from(value),
+            mediaType: "text/plain; charset=utf-8",
+        };
+    }
+    return {
+        bytes: Buffer.from(JSON.stringify(value)),
+        mediaType: "application/json",
+    };
+}
+
+export function decode({ value, encoding }: Encoded): Buffer {
+    return Buffer.from(value, encoding === "base64" ? "base64" : "utf8");
+}
+
+export function hasCode(error: unknown, ...codes: string[]): error is Problem {
+    return error instanceof Problem && codes.includes(error.code);
+}
+
+export function hasStatus(
+    error: unknown,
+    ...statuses: number[]
+): error is Problem {
+    return error instanceof Problem && statuses.includes(error.status);
+}
+
+export function messageOf(error: unknown): string {
+    const { message, code } = Object(error);
+    return String(message || code || error);
+}

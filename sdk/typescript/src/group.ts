@@ -1,0 +1,111 @@
+// Groups: lists of the clients that are running.
+
+import type { Context } from "./core/context.js";
+import { segment } from "./core/endpoints.js";
+import { Request } from "./core/request.js";
+import { Service } from "./core/service.js";
+import { type Session, Use } from "./core/session.js";
+import { follow } from "./core/stream.js";
+import { type Limit, SHORTEST_CALL_MS, within } from "./core/time.js";
+import { decode, type Encoded } from "./core/values.js";
+import type { CallOptions } from "./options.js";
+
+/** A member of a group: the value with which it joined, and its session. */
+export interface GroupMember {
+    value: string;
+    session: string;
+}
+
+/**
+ * The clients that are running, for service discovery.
+ * @example
+ * await q.group("api").join("10.0.0.7:8080");
+ */
+export interface Group {
+    /** Joins with a value such as an address, and again after a lost session. */
+    join(value: string, options?: CallOptions): Promise<Membership>;
+    /** Returns the members, in the order in which they joined. */
+    members(options?: CallOptions): Promise<GroupMember[]>;
+    /** Yields the members now and after each change, until the client closes. */
+    observe(options?: CallOptions): AsyncGenerator<GroupMember[], void>;
+}
+
+/** Keeps a client in a group, until `leave` or the client's `close`. */
+export interface Membership extends AsyncDisposable {
+    /** Leaves the group. In an outage, the client retries in the background. */
+    leave(): Promise<void>;
+}
+
+interface GroupDocument {
+    members: (GroupMember & Encoded)[];
+}
+
+/** @internal */
+export function group(context: Context, name: string): Group {
+    const path = `groups/${segment(name)}`;
+    return {
+        async join(value, options) {
+            const presence = new Presence(context, path, value);
+            try {
+                await presence.join(context.limit(options));
+                const leave = async () => void (await worker.stop());
+                const worker = presence.start();
+                return { leave, [Symbol.asyncDispose]: leave };
+            } catch (error) {
+                presence.use.detach();
+                throw error;
+            }
+        },
+        members: async (options) =>
+            membersOf(await context.call("GET", path, options)),
+        async *observe(options) {
+            const events = follow<GroupDocument>(
+                context,
+                `${path}/events`,
+                options,
+            );
+            for await (const { event, data } of events) {
+                if (event === "members") yield membersOf(data);
+            }
+        },
+    };
+}
+
+/** Joins the group in each new session. */
+class Presence extends Service {
+    readonly use = new Use(this.context, this.path, "dedicated");
+    #joined?: Session;
+
+    constructor(
+        context: Context,
+        path: string,
+        private readonly value: string,
+    ) {
+        super(context, path);
+    }
+
+    async join(limit: Limit): Promise<void> {
+        const session = await this.use.attach(limit);
+        const path = `${this.path}/members/${session.id}`;
+        const body = { value: this.value };
+        await session.send(new Request("PUT", path, { body }), limit);
+        this.#joined = session;
+    }
+
+    protected async step(): Promise<void> {
+        await this.#joined?.ended.wait(within(Infinity, this.signal));
+        await this.join(this.context.limit(this));
+    }
+
+    protected override async finish(): Promise<void> {
+        this.use.detach();
+        await this.#joined?.deleted.wait(within(SHORTEST_CALL_MS));
+    }
+}
+
+function membersOf({ members }: GroupDocument): GroupMember[] {
+    return members.map((member) => ({
+        value: decode(member).toString(),
+        session: member.session,
+    }));
+}

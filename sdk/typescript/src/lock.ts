@@ -1,0 +1,204 @@
+// Locks, lock sets, read-write locks and semaphores.
+
+import { createHash } from "node:crypto";
+import { acquire, type Claim, type Target } from "./core/claim.js";
+import { type Context, scope } from "./core/context.js";
+import { segment } from "./core/endpoints.js";
+import { Wait } from "./core/time.js";
+import { checkCounts, checkHandler } from "./core/values.js";
+import { LockLost } from "./errors.js";
+import type { WaitOptions } from "./options.js";
+
+/** Options of all kinds of locks. `signal` ends only the wait. */
+export interface AcquireOptions extends WaitOptions {
+    /** After this time, the lock is lost and released. */
+    holdAtMostMs?: number;
+}
+
+/** Options of a plain lock. */
+export interface LockOptions extends AcquireOptions {
+    /** Lets the function of `withLock` or `held.run` take its lock again. */
+    reentrant?: boolean;
+    /** JSON that others see beside the holder, up to 4096 bytes. */
+    meta?: Record<string, unknown>;
+}
+
+/** A lock, a permit or a leadership. `await using` releases it. */
+export interface Held extends AsyncDisposable {
+    /**
+     * The fencing token, which rises with each holder. Store it with your data,
+     * and refuse writes with a lower one. Only that stops a paused holder.
+     */
+    readonly token: number;
+    /** Aborts when this is lost. A release does not abort it. */
+    readonly signal: AbortSignal;
+    /** @throws LockLost if this is released, or another client may hold it. */
+    check(): void;
+    /** Calls the hook when a client asks for the lock. */
+    onReleaseRequest(hook: (reason: string) => unknown): void;
+    /**
+     * Lets the next client have the lock. A second call does nothing. If no member
+     * confirms within a second, the client retries in the background.
+     * @throws LockLost if it was lost, so the work was not protected to its end.
+     */
+    release(): Promise<void>;
+    /** Runs a function as the holder, and then releases, also after an error. */
+    run<T>(work: (held: Held) => T | Promise<T>): Promise<T>;
+}
+
+/**
+ * Many readers or one writer, in order of arrival. Each concurrent reader of
+ * one client needs a session, and so a connection.
+ * @example
+ * await using held = await q.rwLock("catalog").read();
+ */
+export interface ReadWriteLock {
+    /** Waits for all earlier writers. Throws as {@link Quorate.lock}. */
+    read(options?: AcquireOptions): Promise<Held>;
+    /** Waits for all earlier readers and writers. */
+    write(options?: AcquireOptions): Promise<Held>;
+}
+
+/**
+ * Permits that all clients share. The first `acquire` stores the limit. Each
+ * concurrent holder of one client needs a session, and so a connection.
+ * @example
+ * await using permit = await q.semaphore("gpu", 4).acquire();
+ */
+export interface Semaphore {
+    /** Waits for all `permits`, by default 1. Throws as {@link Quorate.lock}. */
+    acquire(options?: AcquireOptions & { permits?: number }): Promise<Held>;
+}
+
+/** @internal One hold on a claim. */
+export class Hold implements Held {
+    readonly token: number;
+    readonly #claim: Claim;
+    readonly #controller: AbortController;
+    #isReleased = false;
+
+    constructor(claim: Claim, controller = claim.loss) {
+        this.token = claim.token;
+        this.#claim = claim;
+        this.#controller = controller;
+    }
+
+    /** The header that makes a write depend on a lock or a leadership. */
+    static ifLock(fence: Held): string {
+        if (!(fence instanceof Hold) || fence.#claim.hasManyHolders) {
+            throw new TypeError(
+                "a fence must be a lock, a lock set or a leadership",
+            );
+        }
+        const { document, target, isElection } = fence.#claim;
+        // Only the response knows the namespace if it comes from the access token.
+        const namespace = document?.etcd_key.split("/")[1];
+        const name = decodeURIComponent(target.gates[0]?.split("/")[1] ?? "");
+        const kind = isElection ? ';kind="election"' : "";
+        return `${JSON.stringify(name)}${kind};token=${fence.token};ns="${namespace}"`;
+    }
+
+    get signal(): AbortSignal {
+        return this.#controller.signal;
+    }
+
+    check(): void {
+        this.#claim.check();
+        if (this.#isReleased)
+            throw new LockLost(`${this.#claim.name} was released`);
+    }
+
+    onReleaseRequest(hook: (reason: string) => unknown): void {
+        checkHandler(hook);
+        this.#claim.onReleaseRequest(hook);
+    }
+
+    async release(): Promise<void> {
+        if (this.#isReleased) return;
+        this.#isReleased = true;
+        await this.#claim.release();
+    }
+
+    async run<T>(work: (held: Held) => T | Promise<T>): Promise<T> {
+        this.check();
+        const { service, claims = [] } = scope.getStore() ?? {};
+        const outer = claims.filter((claim) => claim.session);
+        let result: T;
+        try {
+            result = await scope.run(
+                { service, claims: [...outer, this.#claim] },
+                work,
+                this,
+            );
+        } catch (error) {
+            // The function's own error takes precedence over a loss.
+            await this.release().catch(() => {});
+            throw error;
+        }
+        await this.release();
+        return result;
+    }
+
+    [Symbol.asyncDispose](): Promise<void> {
+        return this.release();
+    }
+}
+
+/** @internal */
+export async function hold(
+    context: Context,
+    resource: string,
+    body: Target["body"],
+    options?: LockOptions,
+    wait?: Wait,
+): Promise<Held> {
+    const target = { resource, gates: [resource], body };
+    return new Hold(await acquire(context, target, options, wait));
+}
+
+/** @internal */
+export async function lockSet(
+    context: Context,
+    names: readonly string[],
+    options?: AcquireOptions,
+): Promise<Held> {
+    if (typeof names === "string") throw new TypeError("locks takes an array");
+    const locks = [...new Set(names)].sort();
+    const gates = locks.map((name) => `locks/${segment(name)}`);
+    const digest = createHash("sha256").update(locks.join("\n")).digest("hex");
+    const resource = `lock-sets/${digest.slice(0, 32)}`;
+    return new Hold(
+        await acquire(context, { resource, gates, body: { locks } }, options),
+    );
+}
+
+/** @internal */
+export function rwLock(context: Context, name: string): ReadWriteLock {
+    const path = `rw-locks/${segment(name)}`;
+    return {
+        read: (options) => hold(context, path, { mode: "shared" }, options),
+        write: (options) => hold(context, path, { mode: "exclusive" }, options),
+    };
+}
+
+/** @internal */
+export function semaphore(
+    context: Context,
+    name: string,
+    limit: number,
+): Semaphore {
+    checkCounts({ limit });
+    const path = `semaphores/${segment(name)}`;
+    let isStored = false;
+    return {
+        async acquire(options = {}) {
+            const { permits = 1 } = options;
+            checkCounts({ permits });
+            const wait = new Wait(options);
+            if (!isStored)
+                await context.call("PUT", path, wait, { body: { limit } });
+            isStored = true;
+            return hold(context, path, { permits }, options, wait);
+        },
+    };
+}

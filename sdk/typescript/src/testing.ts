@@ -1,0 +1,136 @@
+/**
+ * A real, throwaway member for the tests of your service.
+ * @module
+ */
+
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { Quorate } from "./client.js";
+import { segment } from "./core/endpoints.js";
+import type { ClientOptions } from "./options.js";
+
+/**
+ * A member on a free port of 127.0.0.1. Its methods use the namespace `default`.
+ * @example
+ * await using member = await Member.start();
+ * const held = await member.client().lock("job");
+ * await member.loseLock("job");
+ */
+export class Member implements AsyncDisposable {
+    readonly #clients: Quorate[] = [];
+    readonly #admin: Quorate;
+
+    private constructor(
+        /** Its endpoint. */
+        readonly url: string,
+        private readonly stop: () => Promise<void>,
+    ) {
+        this.#admin = this.client();
+    }
+
+    /** Starts `program`, else `QUORATE_PROGRAM`, else `quorate` from the PATH. */
+    static async start(
+        program = process.env.QUORATE_PROGRAM || "quorate",
+    ): Promise<Member> {
+        const folder = await mkdtemp(join(tmpdir(), "quorate-"));
+        // The settings of a real cluster must not reach this member.
+        const env = Object.fromEntries(
+            Object.entries(process.env).filter(
+                ([name]) => !/^(QUORATE|ETCD)/.test(name),
+            ),
+        );
+        const child = spawn(
+            program,
+            [
+                `--data-dir=${folder}/data`,
+                "--listen-client-urls=http://127.0.0.1:0",
+            ],
+            { env },
+        );
+        const closed = new Promise((resolve) => child.on("close", resolve));
+        const stop = async () => {
+            if (child.pid) child.kill("SIGKILL");
+            await closed;
+            await rm(folder, { recursive: true, force: true });
+        };
+        try {
+            return new Member(await servedUrl(child), stop);
+        } catch (cause) {
+            await stop();
+            throw new Error(
+                `cannot start ${program}; QUORATE_PROGRAM names another program`,
+                { cause },
+            );
+        }
+    }
+
+    /** Returns a new client, which closes with the member. */
+    client(options?: ClientOptions): Quorate {
+        const client = new Quorate({
+            endpoints: this.url,
+            namespace: "default",
+            ...options,
+        });
+        this.#clients.push(client);
+        return client;
+    }
+
+    /** Takes a lock from its holder. Throws if it is free. */
+    async loseLock(name: string): Promise<void> {
+        const path = `locks/${segment(name)}`;
+        const session = await this.#sessionOf(path, "holder");
+        await this.#admin.request(
+            "DELETE",
+            `${path}/claims/${session}?force=true`,
+        );
+    }
+
+    /** Deposes the leader of an election. Throws if there is none. */
+    async loseLeadership(name: string): Promise<void> {
+        const path = `elections/${segment(name)}`;
+        const session = await this.#sessionOf(path, "leader");
+        await this.#admin.request("DELETE", `${path}/candidates/${session}`);
+    }
+
+    /** Makes a schedule run now. It does not wait for the handler. */
+    async fireTick(name: string): Promise<void> {
+        await this.#admin.queue(name).send(new Date().toISOString());
+    }
+
+    /** Closes its clients, ends the member, and deletes its data. */
+    async close(): Promise<void> {
+        await Promise.all(this.#clients.map((q) => q.close({ drainMs: 0 })));
+        await this.stop();
+    }
+
+    /** Calls {@link close}. */
+    [Symbol.asyncDispose](): Promise<void> {
+        return this.close();
+    }
+
+    async #sessionOf(path: string, role: string): Promise<string> {
+        const response = await this.#admin.request("GET", path);
+        const holder =
+            response.json<Record<string, { session: string }>>()[role];
+        if (!holder) throw new Error(`${path} has no ${role}`);
+        return holder.session;
+    }
+}
+
+function servedUrl(child: ChildProcessWithoutNullStreams): Promise<string> {
+    return new Promise((resolve, reject) => {
+        let lastLine = "";
+        child
+            .on("error", reject)
+            .on("close", () => reject(new Error(lastLine)));
+        child.stdout.resume();
+        createInterface(child.stderr).on("line", (line) => {
+            lastLine = line;
+            const url = /ready to serve .*urls=(http[^\s,]+)/.exec(line)?.[1];
+            if (url) resolve(url);
+        });
+    });
+}

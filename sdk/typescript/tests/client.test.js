@@ -1,0 +1,131 @@
+// What is special about this SDK, in Jest with its default settings.
+// sdk/tests has the shared behaviour.
+
+const { once } = require("node:events");
+const { schedule, setRunCoordinator } = require("node-cron");
+const { z } = require("zod");
+const { ConfigError, LockLost } = require("..");
+const { runCoordinator } = require("../dist/node-cron.js");
+const { Member } = require("../dist/testing.js");
+
+// These sessions survive the stalls of a busy machine.
+const OPTIONS = {
+  ttlMs: 120_000,
+  disconnectGraceMs: 120_000,
+  logger: { warn() {} },
+};
+
+let member;
+let q;
+
+beforeAll(async () => {
+  member = await Member.start();
+  q = member.client(OPTIONS);
+});
+
+afterAll(() => member.close());
+
+test("withLock releases after an error, and passes the error on", async () => {
+  const failing = q.withLock("a", () => Promise.reject(new Error("mine")));
+  await expect(failing).rejects.toThrow("mine");
+  expect(await member.client(OPTIONS).withLock("a", () => 7)).toBe(7);
+});
+
+test("withLock ends in the loss of its lock", async () => {
+  const work = ({ signal }) =>
+    Promise.all([once(signal, "abort"), member.loseLock("b")]);
+  await expect(q.withLock("b", work)).rejects.toThrow(LockLost);
+});
+
+test("the helper deposes a leader", async () => {
+  const term = await q.election("e").campaign("me");
+  await Promise.all([once(term.signal, "abort"), member.loseLeadership("e")]);
+  expect(() => term.check()).toThrow(LockLost);
+});
+
+test("the helper fires a tick", async () => {
+  await member.fireTick("nightly");
+  const tick = await new Promise((resolve) =>
+    q.every("nightly", "0 3 * * *", resolve),
+  );
+  expect(Date.parse(tick.text)).toBeGreaterThan(0);
+});
+
+test("the helper names a missing program", async () => {
+  await expect(Member.start("no-such-program")).rejects.toThrow("no-such");
+});
+
+test("misuse throws", async () => {
+  await expect(q.lock(undefined)).rejects.toThrow(TypeError);
+  await expect(q.lock("c", () => {})).rejects.toThrow("withLock");
+  await expect(q.lock("c", { waitMs: "5s" })).rejects.toThrow(RangeError);
+  expect(() => q.queue("c").work()).toThrow(TypeError);
+});
+
+test("an abort at any step leaves no claim", async () => {
+  const keepsTheSession = await q.lock("d");
+  const names = Array.from({ length: 30 }, (_, number) => `d${number}`);
+  for (const [number, name] of names.entries()) {
+    const signal = AbortSignal.timeout(number);
+    await q
+      .withLock(name, () => {}, { signal })
+      .catch((error) => expect(error).toBe(signal.reason));
+  }
+  await member.client(OPTIONS).locks(names, { waitMs: 60_000 });
+  await keepsTheSession.release();
+});
+
+test("a model has simple types and schemas", async () => {
+  await q.publish("shop/prod", { "pool.size": 40 });
+  const model = { poolSize: "integer", hosts: z.array(z.string()).default([]) };
+  const { current } = await q.config("shop/prod", { model });
+  expect(current).toEqual({ poolSize: 40, hosts: [] });
+  expect(Object.isFrozen(current)).toBe(true);
+  for (const poolSize of ["string", z.number().max(10)]) {
+    const settings = q.config("shop/prod", { model: { poolSize } });
+    await expect(settings).rejects.toThrow(ConfigError);
+  }
+});
+
+test("a group can be observed", async () => {
+  const states = q.group("api").observe();
+  expect((await states.next()).value).toEqual([]);
+  await q.group("api").join("a");
+  expect((await states.next()).value).toMatchObject([{ value: "a" }]);
+  await states.return();
+});
+
+test("a watch begins with a snapshot of several parts", async () => {
+  for (const key of "abc") await q.kv.put(`/big/${key}`, "x".repeat(700_000));
+  const keys = [];
+  for await (const { key } of q.kv.watch("/big/")) {
+    if (keys.push(key) === 3) break;
+  }
+  expect(keys).toEqual((await q.kv.list("/big/")).map(({ key }) => key));
+});
+
+test("node-cron runs a tick in one of two replicas", async () => {
+  setRunCoordinator(runCoordinator(q));
+  const runs = [];
+  const options = { name: "invoices", distributed: true };
+  const tasks = [1, 2].map(() =>
+    schedule("* * * * * *", ({ date }) => runs.push(date.getTime()), options),
+  );
+  const first = (event) =>
+    new Promise((resolve) => tasks.forEach((task) => task.on(event, resolve)));
+  const [skipped] = await Promise.all([
+    first("execution:skipped"),
+    first("execution:finished"),
+  ]);
+  await Promise.all(tasks.map((task) => task.destroy()));
+  expect(skipped.reason).toBe("not-elected");
+  expect(new Set(runs).size).toBe(runs.length);
+});
+
+test("node-cron keeps namespaces apart", async () => {
+  const shouldRun = (namespace) =>
+    runCoordinator(member.client({ namespace })).shouldRun("job", 120_000);
+  expect(await shouldRun("prod")).toBe(true);
+  expect(await shouldRun("staging")).toBe(true);
+  expect(await shouldRun("prod")).toBe(false);
+});

@@ -1,0 +1,337 @@
+// Maps lines of JSON to calls of the SDK, as sdk/tests/README.md describes.
+
+import { context, propagation } from "@opentelemetry/api";
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { createInterface } from "node:readline";
+import { Quorate, QuorateError } from "../dist/index.js";
+
+const ERRORS = { WaitTimeout: "Timeout", ConfigError: "Invalid" };
+
+const made = new Map();
+const gates = new Map();
+const running = new Map();
+let q;
+let traceparent;
+let tracerProvider;
+
+const ms = (seconds) => (seconds == null ? undefined : seconds * 1000);
+const bytes = (data) => Buffer.from(data, "base64");
+const base64 = (value) => value?.toString("base64") ?? null;
+const valuesOf = (current) =>
+  "poolSize" in current ? { "pool.size": current.poolSize } : current;
+
+class Command {
+  controller = new AbortController();
+
+  constructor(fields) {
+    this.id = fields.id;
+    this.options = {
+      signal: this.controller.signal,
+      waitMs: ms(fields.wait),
+      holdAtMostMs: ms(fields.hold_at_most),
+      meta: fields.meta,
+      permits: fields.permits,
+    };
+    const parent = propagation.extract(context.active(), { traceparent });
+    this.done = context
+      .with(parent, async () => this[fields.do](fields))
+      .catch((error) => this.fail(error));
+  }
+
+  emit(is, fields) {
+    console.log(JSON.stringify({ id: this.id, is, at: Date.now(), ...fields }));
+  }
+
+  fail(error) {
+    if (error === this.controller.signal.reason) return;
+    const { name, message, code, holder } = error;
+    const kind =
+      error instanceof QuorateError ? (ERRORS[name] ?? name) : "Invalid";
+    this.emit("error", { error: kind, message, code, holder });
+  }
+
+  async open(fields) {
+    const { endpoints, namespace, name, user, password, token_file } = fields;
+    traceparent = fields.traceparent;
+    if (traceparent && !tracerProvider) {
+      const tracing = await import("@opentelemetry/sdk-trace-node");
+      tracerProvider = new tracing.NodeTracerProvider();
+      tracerProvider.register();
+    }
+    q = new Quorate({
+      endpoints,
+      namespace,
+      name,
+      user,
+      password,
+      caFile: fields.ca,
+      token: token_file && (() => readFile(token_file, "utf8")),
+      ttlMs: ms(fields.ttl),
+      disconnectGraceMs: ms(fields.disconnect_grace),
+      timeoutMs: ms(fields.timeout),
+      onState: (state) => this.emit("state", { state }),
+    });
+    this.emit("open");
+  }
+
+  async close({ drain }) {
+    await q.close({ drainMs: ms(drain) });
+    this.emit("closed");
+  }
+
+  async cancel() {
+    const command = running.get(this.id);
+    command.controller.abort();
+    await command.done;
+    this.emit("cancelled");
+  }
+
+  async request({ method, path, body }) {
+    const response = await q.request(method, path, { body });
+    this.emit("response", { status: response.status, body: response.json() });
+  }
+
+  async events({ path }) {
+    for await (const { event, data } of q.events(path, this.options)) {
+      this.emit("event", { event, body: data });
+    }
+  }
+
+  hold(held, fields) {
+    if (!held) return this.emit("busy");
+    made.set(this.id, held);
+    this.emit("held", { token: held.token, ...fields });
+    held.signal.addEventListener("abort", () => this.emit("lost"));
+    held.onReleaseRequest((reason) =>
+      this.emit("release_requested", { reason }),
+    );
+  }
+
+  async lock({ name }) {
+    this.hold(await q.lock(name, this.options));
+  }
+
+  async try_lock({ name }) {
+    this.hold(await q.tryLock(name));
+  }
+
+  async lock_twice({ name, reentrant }) {
+    await q.withLock(name, async (outer) => {
+      const inner = await q.lock(name, { reentrant });
+      await inner.release();
+      this.hold(outer, { inner_token: inner.token });
+      await once(outer.signal, "abort");
+    });
+  }
+
+  async locks({ names }) {
+    this.hold(await q.locks(names, this.options));
+  }
+
+  async rw_lock({ name, mode }) {
+    this.hold(await q.rwLock(name)[mode](this.options));
+  }
+
+  async semaphore({ name, limit }) {
+    this.hold(await q.semaphore(name, limit).acquire(this.options));
+  }
+
+  async elect({ name, value }) {
+    this.hold(await q.election(name).campaign(value, this.options));
+  }
+
+  check() {
+    made.get(this.id).check();
+    this.emit("holds");
+  }
+
+  async release() {
+    const held = made.get(this.id);
+    await (held.leave ? held.leave() : held.release());
+    this.emit("released");
+  }
+
+  run_election({ name, value }) {
+    const worker = q.election(name).run(value, async ({ token, signal }) => {
+      this.emit("leading", { token });
+      await once(signal, "abort");
+      this.emit("deposed");
+    });
+    made.set(this.id, worker);
+  }
+
+  async leader({ name }) {
+    this.emit("leader", (await q.election(name).leader()) ?? { value: null });
+  }
+
+  async observe({ name }) {
+    for await (const leader of q.election(name).observe(this.options)) {
+      this.emit("leader", leader ?? { value: null });
+    }
+  }
+
+  async join({ name, value }) {
+    made.set(this.id, await q.group(name).join(value));
+    this.emit("joined");
+  }
+
+  async members({ name }) {
+    const members = await q.group(name).members();
+    this.emit("members", { values: members.map(({ value }) => value) });
+  }
+
+  async barrier_hold({ name }) {
+    await q.barrier(name).hold();
+    this.emit("done");
+  }
+
+  async barrier_release({ name }) {
+    await q.barrier(name).release();
+    this.emit("done");
+  }
+
+  async barrier_wait({ name }) {
+    await q.barrier(name).wait(this.options);
+    this.emit("passed");
+  }
+
+  async enter({ name, parties }) {
+    made.set(this.id, await q.doubleBarrier(name, parties).enter(this.options));
+    this.emit("entered");
+  }
+
+  async leave() {
+    await made.get(this.id).leave();
+    this.emit("left");
+  }
+
+  async arrive({ name, parties }) {
+    await q.cyclicBarrier(name, parties).wait(this.options);
+    this.emit("passed");
+  }
+
+  async count_down({ name, count }) {
+    await q.latch(name, count).countDown();
+    this.emit("done");
+  }
+
+  async latch_wait({ name, count }) {
+    await q.latch(name, count).wait(this.options);
+    this.emit("passed");
+  }
+
+  async counter_add({ name, by }) {
+    this.emit("counter", { value: await q.counter(name).add(by) });
+  }
+
+  async counter_get({ name }) {
+    this.emit("counter", { value: await q.counter(name).get() });
+  }
+
+  async send({ queue, data, delay, idempotency_key }) {
+    const options = { delayMs: ms(delay), idempotencyKey: idempotency_key };
+    await q.queue(queue).send(bytes(data), options);
+    this.emit("sent");
+  }
+
+  work({ queue, mode, ...fields }) {
+    const worker = q
+      .queue(queue)
+      .work(this.handler(mode), this.workOptions(fields));
+    made.set(this.id, worker);
+    this.emit("working");
+  }
+
+  async every({ name, cron, mode, ...fields }) {
+    const options = { ...this.workOptions(fields), timeZone: fields.time_zone };
+    made.set(this.id, await q.every(name, cron, this.handler(mode), options));
+    this.emit("working");
+  }
+
+  workOptions({ workers, max_attempts, timeout }) {
+    return {
+      workers,
+      maxAttempts: max_attempts,
+      timeoutMs: ms(timeout),
+      onError: ({ message }) => this.emit("on_error", { message }),
+    };
+  }
+
+  handler(mode) {
+    const gate = new Promise((resolve) => gates.set(this.id, resolve));
+    return async ({ value, attempt, token, signal }) => {
+      this.emit("message", { data: base64(value), attempt, token });
+      if (mode === "gate") {
+        await Promise.race([gate, once(signal, "abort")]);
+        if (signal.aborted) this.emit("aborted");
+        signal.throwIfAborted();
+      } else if (mode === "fail" || (mode === "fail-first" && attempt === 1)) {
+        throw new Error("refused");
+      }
+    };
+  }
+
+  finish() {
+    gates.get(this.id)();
+  }
+
+  async stop() {
+    await made.get(this.id).stop();
+    this.emit("stopped");
+  }
+
+  async config({ set, cache, secrets, model }) {
+    const settings = await q.config(set, {
+      cache,
+      secrets,
+      model: model ? { poolSize: "integer" } : undefined,
+      apply: (current) => {
+        if (current.refuse) throw new Error("refused");
+        this.emit("applied", { values: valuesOf(current) });
+      },
+    });
+    made.set(this.id, settings);
+    this.settings({ event: "ready" });
+  }
+
+  settings({ event = "settings" }) {
+    const { version, current } = made.get(this.id);
+    this.emit(event, { version, values: valuesOf(current) });
+  }
+
+  async publish({ set, values }) {
+    this.emit("published", { version: await q.publish(set, values) });
+  }
+
+  async kv_get({ key }) {
+    const entry = await q.kv.get(key);
+    this.emit("entry", {
+      data: base64(entry?.value),
+      revision: entry?.revision,
+    });
+  }
+
+  async kv_put({ key, data, if_revision, fence }) {
+    const options = { ifRevision: if_revision, fence: made.get(fence) };
+    this.emit("written", {
+      revision: await q.kv.put(key, bytes(data), options),
+    });
+  }
+
+  async kv_delete({ key }) {
+    await q.kv.delete(key);
+    this.emit("done");
+  }
+
+  async kv_watch({ prefix }) {
+    for await (const { key, value } of q.kv.watch(prefix, this.options)) {
+      this.emit("change", { key, data: base64(value) });
+    }
+  }
+}
+
+for await (const line of createInterface(process.stdin)) {
+  const command = new Command(JSON.parse(line));
+  if (!running.has(command.id)) running.set(command.id, command);
+}
