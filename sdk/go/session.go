@@ -215,6 +215,8 @@ func (s *session) close() {
 	s.locked(func() { hasWorked = s.hasWorked })
 	if hasWorked {
 		// If this fails, a message that no handler saw loses one attempt.
+		ctx, cancel := context.WithTimeout(ctx, minCallTime)
+		defer cancel()
 		_ = s.reconcile(ctx)
 	}
 	s.confirm(ctx, s.request("DELETE", "", nil))

@@ -61,13 +61,14 @@ class Member:
 class Cluster:
     """Members on the loopback interface. `start` starts them, `close` ends them."""
 
-    def __init__(self, directory, size=3, scheme="http"):
+    def __init__(self, directory, size=3, scheme="http", flags=()):
         self.members = [Member(directory / f"n{n}", scheme) for n in range(size)]
         peers = ",".join(f"{each.name}={each.peer_url}" for each in self.members)
         key = directory / "secrets.key"
         key.touch(0o600)
         key.write_text(secrets.token_hex(32))
         self._flags = [f"--initial-cluster={peers}", f"--config-secret-key-file={key}"]
+        self._flags.extend(flags)
         self.urls = [member.url for member in self.members]
         self.ca = None
         self.tls = None

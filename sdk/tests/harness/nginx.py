@@ -42,6 +42,7 @@ class Nginx:
         file.write_text(_CONFIGURATION.format(user=user, port=port, servers=servers))
         command = ["nginx", "-p", directory, "-c", file, "-e", "stderr"]
         self._process = Process(command, directory / "error.log")
+        self.access_log = directory / "access.log"
         self.url = f"http://127.0.0.1:{port}"
 
     def assert_running(self):

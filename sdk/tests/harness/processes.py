@@ -32,12 +32,12 @@ class Process(subprocess.Popen):
         self.log = log
         with open(log, "ab") as output:
             options.setdefault("stdout", output)
-            super().__init__(command, stderr=output, start_new_session=True, **options)
+            super().__init__(command, stderr=output, process_group=0, **options)
         # The guard acts when its input closes, so also if the runner is killed.
         self._guard = subprocess.Popen(
             ["sh", "-c", f"read -r _; kill -s KILL -- -{self.pid} 2>/dev/null"],
             stdin=subprocess.PIPE,
-            start_new_session=True,
+            process_group=0,
         )
 
     def assert_running(self):

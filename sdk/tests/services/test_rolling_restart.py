@@ -3,14 +3,47 @@
 One nginx is in front of the replicas, and another one between them and the members.
 """
 
+import re
 from contextlib import ExitStack, closing
 
 import pytest
 
+from harness.cluster import Cluster
 from harness.nginx import Nginx
 from harness.processes import Program
 from harness.shop import Journal, Load, Replica
 from harness.waiting import eventually
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    # No member fails here, so a stall of the machine should start no election.
+    flags = ["--election-timeout=5000", "--heartbeat-interval=500"]
+    with closing(Cluster(tmp_path_factory.mktemp("members"), flags=flags)) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def gateway(cluster, tmp_path):
+    with closing(Nginx(tmp_path / "back", cluster.members)) as nginx:
+        yield nginx
+
+
+@pytest.fixture
+def stop(gateway, api):
+    """Ends a replica with SIGTERM.
+
+    If the members stall meanwhile, it rightly leaves its session to expire. The test
+    does not wait for that, but repeats each deletion that got no response or a 5xx.
+    """
+    failed_deletion = re.compile(r'"DELETE (\S+/sessions/\w+) \S+" (?:499|5\d\d) ')
+
+    def stop(replica):
+        replica.terminate()
+        for path in set(failed_deletion.findall(gateway.access_log.read_text())):
+            api.attempt("DELETE", path)
+
+    return stop
 
 
 @pytest.fixture
@@ -19,14 +52,13 @@ def journal(tmp_path):
 
 
 @pytest.fixture
-def replicas(service, cluster, api, journal, tmp_path):
+def replicas(service, gateway, api, journal):
     """Three replicas that have waited at the barrier, and now serve."""
     api.publish({"greeting": "Hello", "work.millis": 150})
     api.request("PUT", "barriers/migration")
     with ExitStack() as stack:
-        nginx = stack.enter_context(closing(Nginx(tmp_path / "back", cluster.members)))
         env = {
-            "QUORATE": nginx.url,
+            "QUORATE": gateway.url,
             "QUORATE_NAMESPACE": api.namespace,
             # No expiry hides a forgotten claim, and no stall loses a lock.
             "SESSION_TTL": "600",
@@ -38,7 +70,7 @@ def replicas(service, cluster, api, journal, tmp_path):
         ]
 
         def all_wait():
-            nginx.assert_running()
+            gateway.assert_running()
             for replica in replicas:
                 replica.process.assert_running()
             return len(journal.events("waiting")) >= len(replicas)
@@ -51,7 +83,7 @@ def replicas(service, cluster, api, journal, tmp_path):
         yield replicas
 
 
-def test_rolling_restart(replicas, api, journal, tmp_path, pytestconfig):
+def test_rolling_restart(replicas, stop, api, journal, tmp_path, pytestconfig):
     with closing(Nginx(tmp_path / "front", replicas)) as nginx:
         with closing(Load([nginx.url])) as probe:
             eventually(lambda: probe.accepted_orders, "an order through nginx")
@@ -59,12 +91,12 @@ def test_rolling_restart(replicas, api, journal, tmp_path, pytestconfig):
         urls = [nginx.url] * 2 + [replica.url for replica in replicas]
         with closing(Load(urls)) as load:
             for number in range(pytestconfig.option.rounds):
-                restart_all(replicas, api, journal, f"Round {number}")
+                restart_all(replicas, stop, api, journal, f"Round {number}")
 
     api.expect("queues/orders", {"messages": 0})
     api.expect("locks/stock", {"holder": None, "waiting": 0})
     for replica in replicas:
-        replica.terminate()
+        stop(replica)
     api.expect("elections/reporter", {"leader": None, "waiting": 0})
     assert api.get("queues/orders.dead")["messages"] == 0
 
@@ -77,13 +109,13 @@ def test_rolling_restart(replicas, api, journal, tmp_path, pytestconfig):
     print(f"{len(handled)} orders, {repeated} not at their first attempt")
 
 
-def restart_all(replicas, api, journal, greeting):
+def restart_all(replicas, stop, api, journal, greeting):
     api.publish({"greeting": greeting})
     for replica in replicas:
         replica.await_greeting(greeting)
         journal.await_next("order")
         journal.await_next("restock-began")
-        replica.terminate()
+        stop(replica)
         replica.start()
         replica.await_greeting(greeting)
 
