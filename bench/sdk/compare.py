@@ -28,6 +28,7 @@ class Language:
     warm_up: float
 
 
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 BARE = {"bare": 0.8}
 LANGUAGES = {
     "java": Language(
@@ -49,6 +50,11 @@ LANGUAGES = {
     ),
     "go": Language(
         [HERE / "go/contender"], {"own 64": BARE, "own 1": BARE}, warm_up=0.3
+    ),
+    "rust": Language(
+        [TARGET / "release/examples/contender"],
+        {"own 64": BARE, "own 1": BARE},
+        warm_up=0.3,
     ),
 }
 

@@ -12,6 +12,7 @@ cd "$(dirname "$0")/../.."
         --projects :quorate-bench --also-make package
     tests/clients/typescript_build.sh
     go build -C bench/sdk/go -o contender .
+    cargo build --quiet --release --package quorate-client --example contender
 } >&2
 PYTHONPATH=$PWD/sdk/python/src exec "$tools/python-bench/bin/python" bench/sdk/compare.py \
     "$program" "${@:2}"
