@@ -62,10 +62,10 @@ pub(crate) struct RestoreFlags {
     #[arg(long, env = "ETCD_NAME", default_value = "default")]
     name: String,
     /// New data directory, empty or missing [default: NAME.quorate]
-    #[arg(long)]
+    #[arg(long, env = "ETCD_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// New directory of the write-ahead log, empty or missing [default: wal in the data directory]
-    #[arg(long)]
+    #[arg(long, env = "ETCD_WAL_DIR")]
     wal_dir: Option<PathBuf>,
     /// URLs at which the other members reach this one; the member's id is derived from them
     /// [default: its URLs in --initial-cluster, or <http://localhost:2380>]

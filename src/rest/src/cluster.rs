@@ -326,6 +326,7 @@ pub(crate) async fn show(
         alarms: &alarms,
         store: &store,
         commits: survey.commits,
+        observer: &format!("{:x}", header.member_id.get()),
     };
     let alarms = alarms.iter().map(|alarm| AlarmDocument {
         alarm: alarm.kind.to_string(),

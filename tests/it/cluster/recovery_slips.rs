@@ -36,13 +36,14 @@ fn save(cluster: &Cluster, consistency: &str) -> Result<PathBuf, String> {
     Ok(file)
 }
 
-/// Replaces the data of a stopped member. Its name and the list come from the environment.
+/// Replaces the data of a stopped member. Its settings come from the environment.
 fn restore(cluster: &Cluster, number: usize, file: &Path, list: &str, flags: &[&str]) {
     let member = &cluster.members[number];
     std::fs::remove_dir_all(&member.data).expect("a folder of its own");
-    let mut command = snapshot(&["restore", "--data-dir"]);
-    command.arg(&member.data).arg(file).args(flags);
+    let mut command = snapshot(&["restore"]);
+    command.arg(file).args(flags);
     command
+        .env("ETCD_DATA_DIR", &member.data)
         .env("ETCD_NAME", &member.name)
         .env("ETCD_INITIAL_CLUSTER", list);
     let output = run(&mut command);

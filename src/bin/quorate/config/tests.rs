@@ -914,3 +914,11 @@ fn peers_are_identified_by_their_hosts_or_by_their_common_names() {
     ];
     assert!(refusal(&with(&both)).contains("exclude each other"));
 }
+
+#[test]
+fn zero_means_the_default_as_in_etcd() {
+    let flags = ["--snapshot-count=0", "--warning-unary-request-duration=0s"];
+    let node = settings(&flags).expect("valid flags").node;
+    assert_eq!(node.snapshot_count, 100_000);
+    assert_eq!(node.slow_request_threshold.as_millis(), 300);
+}

@@ -122,7 +122,8 @@ impl Handle {
             let target = format!("{:x}", id.get());
             match moved {
                 Ok(()) => tracing::info!(target, "handed the leadership over"),
-                Err(error) => tracing::warn!(%error, target, "could not hand the leadership over"),
+                // The target may be stopping too. If it has failed, its heartbeats cause a warning.
+                Err(error) => tracing::info!(%error, target, "could not hand the leadership over"),
             }
             tried.push(id);
         }

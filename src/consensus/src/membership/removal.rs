@@ -117,8 +117,8 @@ impl RemovalTask {
         if voters - names.len() < quorum(voters) && lost.is_due() {
             tracing::error!(
                 "{} of {voters} voters have lost their data ({}), so there can be no majority. \
-                 Start this member once with --force-new-cluster (or run: quorate recover), or \
-                 restore a backup",
+                 Start this member once with --force-new-cluster (or run: quorate recover \
+                 --data-dir DIR), or restore a backup",
                 names.len(),
                 names.join(", ")
             );

@@ -85,8 +85,8 @@ impl LostMajority {
             if let Some(reason) = self.objection(&of_voters, &of_listed) {
                 tracing::warn!(
                     "--force-new-cluster has no effect, and this member starts as usual: \
-                     {reason}. To continue alone, stop the other members, run `quorate recover`, \
-                     and restart this one"
+                     {reason}. To continue alone, stop the other members, run `quorate recover \
+                     --data-dir DIR`, and restart this one"
                 );
                 return false;
             }

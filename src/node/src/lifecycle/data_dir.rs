@@ -136,7 +136,7 @@ impl DataDir<'_> {
         if was_forced && has_flag {
             tracing::warn!(
                 "--force-new-cluster counts only at the first start with it: remove it. To \
-                 continue alone now, run `quorate recover`, and restart this member"
+                 continue alone now, run `quorate recover --data-dir DIR`, and restart this member"
             );
         } else if was_forced {
             fs::remove_file(self.at(FORCED))?;

@@ -64,6 +64,8 @@ pub(super) struct Observations<'a> {
     pub(super) store: &'a StoreDocument,
     /// Whether a test write succeeded.
     pub(super) commits: bool,
+    /// Id of the member that observes.
+    pub(super) observer: &'a str,
 }
 
 impl Observations<'_> {
@@ -110,7 +112,17 @@ impl Observations<'_> {
             );
             return Some(("No quorum", summary));
         }
-        let (headline, summary) = if self
+        let is_stalled = self
+            .members
+            .iter()
+            .any(|member| member.id == self.observer && member.stall.is_some());
+        // A stalled member cannot store a vote, so it does not learn of a new leader.
+        let (headline, summary) = if is_stalled && !self.commits {
+            (
+                "Member stalled",
+                "Writes through this member fail. Ask another member about the cluster.",
+            )
+        } else if self
             .members
             .iter()
             .all(|member| member.role != Role::Leader)
@@ -206,7 +218,8 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
     } else if !member.reachable {
         findings.push(Finding::critical(
             format!("{name} does not respond"),
-            "Check the process, the machine and the network",
+            "Check the process, the machine and the network. If it runs, read the logs of all \
+             members: it may have lost its data or changed its address",
         ));
     }
     if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX) {
@@ -328,6 +341,7 @@ mod tests {
             alarms: alarm.as_slice(),
             store: &cluster.store,
             commits: cluster.commits,
+            observer: "1",
         };
         observations.health()
     }
@@ -349,6 +363,11 @@ mod tests {
             cluster.alarm = Some(AlarmKind::Corrupt)
         });
         check("No leader", |cluster| cluster.members[0].role = Role::Voter);
+        check("Member stalled", |cluster| {
+            cluster.commits = false;
+            cluster.members[0].role = Role::Voter;
+            cluster.members[0].stall = Some("a sync".to_owned());
+        });
         check("No quorum", |cluster| {
             cluster.commits = false;
             cluster.members[1].reachable = false;
