@@ -116,6 +116,10 @@ type party struct {
 }
 
 func (m meeting) arrive(ctx context.Context, limit waitLimit, body object) (*party, error) {
+	// Otherwise a caller that tries again could meet its own abandoned party.
+	if err := m.client.finishWithdrawals(ctx); err != nil {
+		return nil, err
+	}
 	s := m.client.newSession()
 	body["parties"] = m.parties
 	var state struct{ Generation int64 }

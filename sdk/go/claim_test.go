@@ -30,3 +30,13 @@ func TestLateEventsDoNotChangeANewerClaim(t *testing.T) {
 		t.Fatal("a newer list without the claim does not end it")
 	}
 }
+
+func TestReconcileKeepsTheLocksOfASet(t *testing.T) {
+	s := &session{client: &Client{}, ctx: t.Context(), claims: map[resource]*claim{}}
+	lock := resource{"locks", "x"}
+	s.addClaimLocked(claimSpec{resource: resource{"lock-sets", "s"}, exclusive: []resource{lock}}, nil)
+	s.compareClaimsLocked(sessionState{Claims: []claimState{{Resource: lock, Token: 5}}})
+	if s.claims[lock] != nil {
+		t.Fatal("the client releases a lock of its set")
+	}
+}

@@ -25,6 +25,7 @@ type Client struct {
 
 	work         activity // what the drain waits for
 	openSessions activity
+	withdrawals  sync.Map // Its keys are the discarded sessions, until their deletion.
 
 	mu       sync.Mutex // also guards the mutable fields of sessions and claims
 	sessions []*session // those that calls share

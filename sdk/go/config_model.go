@@ -48,7 +48,17 @@ func (b binder) bindValue(target reflect.Value, encoded []byte) error {
 	if b.wantsSecrets && len(b.Secrets) > 0 {
 		return fmt.Errorf("%s: %w", strings.Join(b.Secrets, ", "), errHiddenSecret)
 	}
-	return json.Unmarshal(encoded, target.Addr().Interface())
+	err := json.Unmarshal(encoded, target.Addr().Interface())
+	return b.redact(err, slices.Collect(maps.Keys(b.Values))...)
+}
+
+// redact replaces an error about these items if one is a secret. A decoder may quote the value,
+// and the client logs the error and reports it to the members.
+func (b binder) redact(err error, items ...string) error {
+	if err != nil && slices.ContainsFunc(items, func(name string) bool { return b.Items[name].Secret }) {
+		return errors.New("invalid value (the details could show a secret)")
+	}
+	return err
 }
 
 func (b binder) bindStruct(target reflect.Value, encoded []byte) error {
@@ -86,7 +96,8 @@ func (b binder) bindField(target reflect.Value, field reflect.StructField, items
 	case len(names) == 1 && slices.Contains(b.Secrets, names[0]):
 		return fmt.Errorf("%s: %w", names[0], errHiddenSecret)
 	case len(names) == 1 && string(items[names[0]]) != "null":
-		return binder{}.bindValue(target, items[names[0]]) // Only whole items are secret.
+		err := binder{}.bindValue(target, items[names[0]]) // Only whole items are secret.
+		return b.redact(err, names[0])
 	case target.Kind() == reflect.Pointer || strings.Contains(flags, "omit"):
 		return nil
 	default:

@@ -3,6 +3,7 @@ package quorate
 import (
 	"encoding/json"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 )
@@ -35,6 +36,19 @@ func TestModelLeavesNoRequiredFieldAtZero(t *testing.T) {
 		}
 		if want != "" && !(errors.Is(err, ErrConfig) && strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want an error with %q", document, err, want)
+		}
+	}
+}
+
+func TestModelErrorShowsNoSecret(t *testing.T) {
+	var b binder
+	document := `{"values": {"host": "hunter2"}, "items": {"host": {"secret": true}}}`
+	if err := json.Unmarshal([]byte(document), &b.release); err != nil {
+		t.Fatal(err)
+	}
+	for _, model := range []any{&struct{ Host net.IP }{}, &map[string]net.IP{}} {
+		if err := b.bind(model); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%T: got %v", model, err)
 		}
 	}
 }

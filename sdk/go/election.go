@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// betweenTerms keeps a leader that returns at once from flooding the cluster.
+const betweenTerms = time.Second
+
 // A Holder is the holder of a lock, the leader of an election, or a member of a group.
 type Holder struct {
 	Session string
@@ -59,8 +62,8 @@ func (e *Election) Campaign(ctx context.Context, value string, wait ...Wait) (He
 // Run calls lead whenever this client leads. That function must return when its context ends:
 // after a loss, with ctx, or at a shutdown. The client resigns only after it has returned.
 //
-// Run campaigns again after a loss, and reports and retries errors, also those of lead. It returns
-// nil when lead does so during its term, or when the client shuts down.
+// Run campaigns again after each term, and reports and retries errors, also those of lead. It
+// returns the cause of ctx when that ends, and nil when the client shuts down.
 func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, Held) error) error {
 	if err := cmp.Or(e.resource.validate(), context.Cause(e.client.intake)); err != nil {
 		return err
@@ -69,7 +72,7 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 	defer e.client.work.end()
 	running, cancel := bind(ctx, e.client.intake)
 	defer cancel()
-	retry(running, e.client.observer.reporter(e.resource.String()), func() (err error) {
+	runTerm := func() (err error) {
 		term, err := e.Campaign(running, value)
 		if errors.Is(err, ErrClosed) {
 			return nil
@@ -79,7 +82,11 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 		}
 		defer func() { err = cmp.Or(term.Release(), err) }()
 		return lead(term.Context(), term)
-	})
+	}
+	for running.Err() == nil {
+		retry(running, e.client.observer.reporter(e.resource.String()), runTerm)
+		sleep(running, betweenTerms, nil)
+	}
 	return context.Cause(ctx)
 }
 

@@ -10,6 +10,8 @@ import (
 const (
 	maxSessionSilence   = 20 * time.Second
 	maxReconnectBackoff = 500 * time.Millisecond
+	leaseTick           = 200 * time.Millisecond
+	minPause            = 500 * time.Millisecond
 )
 
 var (
@@ -24,9 +26,12 @@ var (
 type lease struct {
 	safeTTL       time.Duration
 	safeGrace     time.Duration
+	safePause     time.Duration
 	silence       time.Duration // Members send at least two lines in this time.
 	lastKeepalive time.Time     // when the last successful one was sent
 	lastHeartbeat time.Time
+	lastRunning   time.Time
+	lastPause     time.Time
 	isDetached    bool // A member has ended the stream in order, which starts no grace.
 }
 
@@ -38,7 +43,25 @@ func newLease(ttl, grace time.Duration, now time.Time) lease {
 		safeTTL:       safeTTL,
 		safeGrace:     grace * 5 / 6,
 		silence:       min(safeTTL, grace/2, maxSessionSilence),
+		safePause:     max(grace/6, minPause),
 		lastKeepalive: now,
+		lastRunning:   now,
+	}
+}
+
+// noteRunning notices a pause of the process, during which lines age in a buffer.
+func (l *lease) noteRunning(now time.Time) {
+	if now.Sub(l.lastRunning) > l.safePause {
+		l.lastPause = now
+	}
+	l.lastRunning = now
+}
+
+// noteLine counts a line of the stream. After a pause, a keepalive must succeed first.
+func (l *lease) noteLine(now time.Time) {
+	l.noteRunning(now)
+	if !l.lastKeepalive.Before(l.lastPause) {
+		l.lastHeartbeat = now
 	}
 }
 
@@ -75,9 +98,8 @@ func (s *session) check() error {
 
 func (s *session) watchDeadline() {
 	for s.check() == nil {
-		lease := s.currentLease()
-		// A new stream can move the deadline of a detached session forward.
-		sleep(s.ctx, min(time.Until(lease.deadline()), lease.safeGrace), nil)
+		s.locked(func() { s.lease.noteRunning(time.Now()) })
+		sleep(s.ctx, min(time.Until(s.currentLease().deadline()), leaseTick), nil)
 	}
 }
 
@@ -121,7 +143,7 @@ func (s *session) followEvents() {
 			}
 			delays.reset()
 			s.locked(func() {
-				s.lease.lastHeartbeat = time.Now()
+				s.lease.noteLine(time.Now())
 				s.lease.isDetached = event.isFarewell()
 			})
 			if err := s.handleEvent(event); err != nil {

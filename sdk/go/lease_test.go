@@ -25,3 +25,19 @@ func TestDeadlineIsBeforeBothTheTTLAndTheGrace(t *testing.T) {
 		}
 	}
 }
+
+func TestLineAfterAPauseCountsOnlyAfterAKeepalive(t *testing.T) {
+	start := time.Now()
+	l := newLease(time.Minute, 6*time.Second, start)
+	resumed := start.Add(4 * time.Second)
+	l.noteLine(resumed)
+	l.noteLine(resumed)
+	if got := l.deadline().Sub(start); got != 5*time.Second {
+		t.Errorf("after buffered lines, the deadline is at %v", got)
+	}
+	l.lastKeepalive = resumed
+	l.noteLine(resumed.Add(time.Second))
+	if got := l.deadline().Sub(start); got != 10*time.Second {
+		t.Errorf("after a new line, the deadline is at %v", got)
+	}
+}

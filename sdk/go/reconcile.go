@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 )
@@ -74,7 +75,7 @@ func (s *session) compareClaimsLocked(state sessionState) {
 		}
 		if claim := s.claims[listed.Resource]; claim != nil {
 			claim.noteGrantLocked(listed.Token)
-		} else {
+		} else if !s.isInSetLocked(listed.Resource) {
 			s.users++
 			stray := s.addClaimLocked(claimSpec{resource: listed.Resource}, func() {})
 			stray.token = listed.Token
@@ -87,6 +88,17 @@ func (s *session) compareClaimsLocked(state sessionState) {
 			claim.noteLossLocked(state.Revision, "the session does not have the claim")
 		}
 	}
+}
+
+// isInSetLocked reports whether a caller's lock set has this lock. A member can list the locks of
+// a set that changes during its read.
+func (s *session) isInSetLocked(lock resource) bool {
+	for _, claim := range s.claims {
+		if slices.Contains(claim.exclusive, lock) {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *session) reconcileWhenDue() error {

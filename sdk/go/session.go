@@ -108,7 +108,22 @@ func (s *session) endIfUnused() {
 // discard ends a session that has one user, and waits briefly for its deletion.
 func (s *session) discard(ctx context.Context) {
 	s.end(errUnused)
+	s.client.withdrawals.Store(s, nil)
+	go func() {
+		<-s.closed
+		s.client.withdrawals.Delete(s)
+	}()
 	sleep(ctx, releaseWait, s.closed)
+}
+
+// finishWithdrawals waits for the deletion of the discarded sessions.
+func (c *Client) finishWithdrawals(ctx context.Context) error {
+	for s := range c.withdrawals.Range {
+		if err := await(ctx, s.(*session).closed); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *session) locked(change func()) {

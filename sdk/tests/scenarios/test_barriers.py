@@ -2,6 +2,8 @@
 
 import pytest
 
+from harness.proxy import Action
+
 
 def test_barrier_blocks_while_it_is_held(connect):
     a, b = map(connect, "ab")
@@ -43,8 +45,24 @@ def test_cyclic_barrier_trips_in_each_round(pair, api):
 def test_party_withdraws_after_its_wait(connect, api, command, kind):
     a = connect()
     a.pin_session()
-    a.decide(command, name="x", parties=2, wait=0.5).fails("Timeout")
+    # A repeated call must not complete the barrier with its own earlier attempts.
+    a.decide(command, name="x", parties=100, wait=0.5).fails("Timeout")
     api.expect(f"{kind}-barriers/x", {"arrived": 0})
+
+
+@pytest.mark.needs("cancel")
+def test_caller_does_not_meet_its_abandoned_party(connect, api, proxy):
+    a = connect(via=proxy)
+    abandoned = a.do("arrive", name="x", parties=2)
+    api.expect("cyclic-barriers/x", {"arrived": 1})
+    # A proxy can keep the abandoned poll open, so the test repeats the arrival.
+    path = proxy.matching("PUT .*/parties/")[0].line.split(f"/{api.namespace}/")[1]
+    api.request("PUT", path, {"parties": 2})
+    outage = proxy.outage(Action.FAIL, "DELETE .*/sessions/")
+    abandoned.do("cancel").expect("cancelled")
+    a.do("arrive", name="x", parties=2, wait=0).expect("error")
+    outage.end()
+    api.expect("cyclic-barriers/x", {"arrived": 0, "generation": 1})
 
 
 def test_latch_opens_at_zero(connect):

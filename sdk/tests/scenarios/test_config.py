@@ -64,3 +64,10 @@ def test_secrets_come_only_on_request(connect, api):
     api.publish_secret("db.password", "hunter2")
     connect("a").config(secrets=True).expect("ready", values={"db.password": "hunter2"})
     connect("b").config().expect("ready", values={})
+
+
+def test_error_of_a_model_shows_no_secret(connect, api):
+    api.publish_secret("pool.size", "hunter2")
+    a = connect()
+    error = a.config(secrets=True, model=True).fails("Invalid")
+    assert "hunter2" not in error["message"] + a.log()

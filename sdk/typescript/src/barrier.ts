@@ -197,6 +197,7 @@ async function arrive(
     let session;
     do {
         session = await party.attach(wait);
+        await finishWithdrawals(party.context, wait);
         const pollMs = wait.nextPoll();
         const path = `${party.key}/parties/${session.id}`;
         const body = { ...arrival, wait: formatDuration(pollMs) };
@@ -211,10 +212,21 @@ async function arrive(
             await sleep(backoff.next(), wait.signal);
         }
     } while (!wait.isOver);
-    // The caller may come again at once, and must not count twice.
+    // After the timeout, other parties must not count this one.
     party.detach();
     await session.deleted.wait(wait);
     throw new WaitTimeout(`${party.key} did not open in time`);
+}
+
+/** Keeps a caller that tries again from meeting its own abandoned party. */
+async function finishWithdrawals(context: Context, wait: Wait): Promise<void> {
+    const withdrawing = [...context.sessions].filter(
+        (session) => session.sharing === "dedicated" && !session.isAlive(),
+    );
+    for (const session of withdrawing) {
+        if (!(await session.deleted.wait(wait)))
+            throw context.transport.unavailable();
+    }
 }
 
 async function leave(

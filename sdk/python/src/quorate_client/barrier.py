@@ -259,6 +259,7 @@ async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
     backoff = Backoff(longest=1.0)
     while True:
         session = await party.attach(wait.deadline, dedicated=True)
+        await _finish_withdrawals(party.context, wait)
         poll = wait.next_poll()
         request = Request(
             "PUT",
@@ -278,10 +279,18 @@ async def _arrive(party: Use, body: dict[str, int], wait: Wait) -> int:
             else:
                 raise
         if clock() >= wait.until:
-            # The caller may come again at once, and must not count twice.
+            # After the timeout, other parties must not count this one.
             party.detach()
             await session.task.done.wait(wait.deadline)
         _check_time(party.key, wait)
+
+
+async def _finish_withdrawals(context: Context, wait: Wait) -> None:
+    """Keeps a caller that tries again from meeting its own abandoned party."""
+    for session in list(context.sessions):
+        is_withdrawing = session.is_dedicated and not session.is_alive()
+        if is_withdrawing and not await session.task.done.wait(wait.deadline):
+            raise context.transport.unavailable()
 
 
 def _check_time(path: str, wait: Wait) -> None:

@@ -48,6 +48,20 @@ impl Release {
         self
     }
 
+    /// Replaces an error about these items if one is a secret. serde quotes a wrong value, and the
+    /// client logs the error and reports it to the members.
+    fn redact<'a>(
+        &self,
+        error: serde_json::Error,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> serde_json::Error {
+        let mut items = names.into_iter().filter_map(|name| self.items.get(name));
+        if items.any(|item| item["secret"] == true) {
+            return serde_json::Error::custom("invalid value (the details could show a secret)");
+        }
+        error
+    }
+
     fn item_for(&self, field: &str) -> serde_json::Result<Option<&String>> {
         let names = self.values.keys().chain(&self.secrets);
         let mut matches: Vec<_> = names
@@ -94,7 +108,9 @@ impl<'de> Deserializer<'de> for Binder<'de> {
         } = self.release;
         match secrets.iter().find(|name| !values.contains_key(*name)) {
             Some(name) if self.wants_secrets => Err(hidden(name)),
-            _ => values.deserialize_any(visitor),
+            _ => values
+                .deserialize_any(visitor)
+                .map_err(|error| self.release.redact(error, values.keys())),
         }
     }
 
@@ -121,7 +137,10 @@ impl<'de> Deserializer<'de> for Binder<'de> {
         visitor
             .visit_map(MapDeserializer::new(entries))
             .map_err(|error| match current.get() {
-                Some((item, _)) => serde_json::Error::custom(format!("{item}: {error}")),
+                Some((item, _)) => {
+                    let error = self.release.redact(error, [item]);
+                    serde_json::Error::custom(format!("{item}: {error}"))
+                }
                 None => error,
             })
     }

@@ -138,7 +138,7 @@ async fn enter_gate(context: &Context, resource: &Resource, limit: Limit) -> Res
 
 impl Claim {
     fn begin(context: &Context, target: Arc<Target>, passes: Vec<Pass>) -> ClaimGuard {
-        let state = Arc::<ClaimState>::default();
+        let state = Arc::new(ClaimState::new(target.exclusive.clone()));
         // Members keep one claim for each session and resource, which two callers must not share.
         let session = context.select_session(|ledger| {
             let is_free = target.resources().all(|resource| ledger.is_free(resource));

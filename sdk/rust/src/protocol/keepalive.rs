@@ -37,6 +37,7 @@ impl Session {
     pub(super) async fn watch_deadline(&self) -> Result<()> {
         loop {
             self.check()?;
+            self.lease.lock().note_running(uptime());
             sleep(self.until_deadline().min(SLEEP_MAX)).await;
         }
     }
@@ -106,7 +107,11 @@ impl Session {
             // After a pause of the process, the line may be old.
             self.check()?;
             backoff.reset();
-            self.lease.lock().last_heartbeat = (!event.is_farewell()).then(uptime);
+            if event.is_farewell() {
+                self.lease.lock().last_heartbeat = None;
+            } else {
+                self.lease.lock().note_line(uptime());
+            }
             if let Err(error) = self.handle_event(&event) {
                 self.report(&error);
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 /// Members send no more heartbeats for a shorter grace.
 const GRACE_MIN: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+const PAUSE_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Lease {
@@ -18,6 +19,8 @@ pub(crate) struct Lease {
     pub(super) last_keepalive: Duration,
     /// `None` after a member has ended the stream in order, which starts no grace.
     pub(super) last_heartbeat: Option<Duration>,
+    last_running: Duration,
+    last_pause: Duration,
 }
 
 impl Lease {
@@ -27,6 +30,24 @@ impl Lease {
             grace: grace.unwrap_or(Duration::MAX).max(GRACE_MIN),
             last_keepalive: now,
             last_heartbeat: Some(now),
+            last_running: now,
+            last_pause: Duration::ZERO,
+        }
+    }
+
+    /// Notices a pause of the process, during which lines age in a buffer.
+    pub(super) fn note_running(&mut self, now: Duration) {
+        if now.saturating_sub(self.last_running) > PAUSE_MIN.max(self.grace / 6) {
+            self.last_pause = now;
+        }
+        self.last_running = now;
+    }
+
+    /// Counts a line of the stream. After a pause, a keepalive must succeed first.
+    pub(super) fn note_line(&mut self, now: Duration) {
+        self.note_running(now);
+        if self.last_keepalive >= self.last_pause {
+            self.last_heartbeat = Some(now);
         }
     }
 

@@ -30,6 +30,14 @@ impl Ledger {
         !self.claims.contains_key(resource) && !self.retired.contains(resource)
     }
 
+    /// Whether a caller's lock set has this lock. A member can list the locks of a set that changes
+    /// during its read.
+    pub(super) fn is_in_set(&self, lock: &Resource) -> bool {
+        self.claims
+            .values()
+            .any(|claim| claim.exclusive.contains(lock))
+    }
+
     /// Records a request for a message. The caller cancels the token at its end.
     pub(crate) fn begin_take(&mut self, queue: &Resource) -> CancellationToken {
         let ended = CancellationToken::new();
@@ -43,6 +51,8 @@ impl Ledger {
 /// their tokens with its own.
 #[derive(Default)]
 pub(crate) struct ClaimState {
+    /// The locks or the election that the claim occupies.
+    exclusive: Vec<Resource>,
     tokens: Mutex<Tokens>,
     pub(super) news: Notify,
     pub(crate) ending: Ending,
@@ -57,6 +67,13 @@ struct Tokens {
 }
 
 impl ClaimState {
+    pub(super) fn new(exclusive: Vec<Resource>) -> Self {
+        Self {
+            exclusive,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn token(&self) -> Option<u64> {
         self.tokens.lock().held
     }

@@ -72,7 +72,7 @@ impl Session {
             let Some(token) = listed.token else { continue };
             if let Some(claim) = ledger.claims.get(&listed.resource) {
                 claim.note_grant(token);
-            } else {
+            } else if !ledger.is_in_set(&listed.resource) {
                 // No caller may adopt the claim while its release is on the way.
                 ledger
                     .claims

@@ -122,7 +122,6 @@ export class Reconciler {
         for (const [resource, use] of this.session.uses) {
             const claim = claims.get(resource);
             claims.delete(resource);
-            known.add(use.token);
             if (!claim) {
                 const reason = "missing from its session";
                 use.onEvent("lost", {
@@ -135,8 +134,16 @@ export class Reconciler {
             }
         }
         return [...claims].flatMap(([resource, { token }]) =>
-            token && !known.has(token) ? { resource, token } : [],
+            token && !known.has(token) && !this.#isInSet(resource)
+                ? { resource, token }
+                : [],
         );
+    }
+
+    /** A member can list the locks of a set that changes during its read. */
+    #isInSet(lock: string): boolean {
+        const callers = this.session.context.gates.get(lock) ?? [];
+        return [...callers].some((claim) => claim.session === this.session);
     }
 
     async #returnIfUnknown(queue: string, claim: string): Promise<void> {

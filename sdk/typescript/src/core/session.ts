@@ -33,6 +33,7 @@ import {
 const GRACE_SAFETY_FACTOR = 5 / 6;
 const IDLE_MS = 1000;
 const TICK_MS = 200;
+const SHORTEST_PAUSE_MS = 500;
 
 /** A dedicated session has one use, and ends with it. */
 type Sharing = "shared" | "dedicated";
@@ -119,6 +120,8 @@ export class Session {
     #lastKeepalive = 0;
     #lastHeartbeat = 0;
     #lastDisconnect = 0;
+    #lastRunning = clock();
+    #lastPause = 0;
     #isRenewing = false;
 
     constructor(
@@ -255,6 +258,7 @@ export class Session {
         const { diagnostics } = this.context;
         diagnostics.spawn(() => this.#follow());
         while (this.isAlive()) {
+            this.#noteRunning();
             const isDue =
                 clock() >= this.#deadline(0.5) ||
                 this.#lastDisconnect > this.#lastKeepalive;
@@ -345,12 +349,24 @@ export class Session {
         }
     }
 
+    /** Notices a pause of the process, during which lines age in a buffer. */
+    #noteRunning(): void {
+        const now = clock();
+        const margin = this.#grace * (1 - GRACE_SAFETY_FACTOR);
+        if (now - this.#lastRunning > Math.max(margin, SHORTEST_PAUSE_MS))
+            this.#lastPause = now;
+        this.#lastRunning = now;
+    }
+
     #handleLine(line: StreamEvent | undefined): void {
         if (!this.isAlive()) return;
+        this.#noteRunning();
         // A member that ends the stream itself does not start the grace.
         const isWaived =
             line?.event === "goaway" || line?.event === "auth-expired";
-        this.#lastHeartbeat = isWaived ? Infinity : clock();
+        if (isWaived) this.#lastHeartbeat = Infinity;
+        else if (this.#lastKeepalive >= this.#lastPause)
+            this.#lastHeartbeat = this.#lastRunning;
         if (line?.event === "ended") this.lose("a member ended it");
         else if (line) this.reconciler.onEvent(line);
     }

@@ -112,12 +112,17 @@ class Reconciler:
                 )
             elif "token" in claim:
                 use.on_event("granted", claim)
-        known = {None, *self.released_tokens, *(use.token for use in uses)}
+        known = {None, *self.released_tokens}
         return {
             resource: claim["token"]
             for resource, claim in claims.items()
-            if claim.get("token") not in known
+            if claim.get("token") not in known and not self._is_in_set(resource)
         }
+
+    def _is_in_set(self, lock: str) -> bool:
+        """A member can list the locks of a set that changes during its read."""
+        callers = self._context.gates.get(lock, ())
+        return any(claim.session is self._session for claim in callers)
 
     async def _return_if_unknown(self, queue: str, claim: str) -> None:
         delivery = f"{queue}/claims/{claim}"

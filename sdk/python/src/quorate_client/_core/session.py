@@ -27,6 +27,7 @@ GRACE_SAFETY_FACTOR = 5 / 6
 
 IDLE_SECONDS = 1.0
 TICK_SECONDS = 0.2
+SHORTEST_PAUSE_SECONDS = 0.5
 
 
 class SessionEnded(Unavailable):
@@ -105,6 +106,8 @@ class Session:
         self._last_keepalive = 0.0
         self._last_heartbeat = 0.0
         self._last_disconnect = 0.0
+        self._last_running = clock()
+        self._last_pause = 0.0
         self._keepalive: Task | None = None
         context.sessions.append(self)
         self.task = context.runtime.spawn(self._run())
@@ -216,6 +219,7 @@ class Session:
         """Watches the clock. Requests run in other tasks, since they can hang."""
         stream = self.context.runtime.spawn(self._follow())
         while self.is_alive():
+            self._note_running()
             if not self.uses and clock() > self.used_at + IDLE_SECONDS:
                 self.end("it is no longer needed")
                 break
@@ -275,12 +279,23 @@ class Session:
             self._last_disconnect = clock()
             await sleep(self.context.runtime, backoff.next())
 
+    def _note_running(self) -> None:
+        """Notices a pause of the process, during which lines age in a buffer."""
+        now = clock()
+        margin = self._grace * (1 - GRACE_SAFETY_FACTOR)
+        if now - self._last_running > max(margin, SHORTEST_PAUSE_SECONDS):
+            self._last_pause = now
+        self._last_running = now
+
     def _handle_line(self, line: StreamEvent | None) -> None:
         if not self.is_alive():
             return
-        # A member that ends the stream itself does not start the grace.
-        is_waived = line and line.event in ("goaway", "auth-expired")
-        self._last_heartbeat = inf if is_waived else clock()
+        self._note_running()
+        if line and line.event in ("goaway", "auth-expired"):
+            # A member that ends the stream itself does not start the grace.
+            self._last_heartbeat = inf
+        elif self._last_keepalive >= self._last_pause:
+            self._last_heartbeat = self._last_running
         if line and line.event == "ended":
             self.lose("a member ended it")
         elif line:

@@ -22,6 +22,7 @@ final class Claim {
   private static final Logger LOG = LoggerFactory.getLogger(Claim.class);
 
   final Resource resource;
+  final List<Resource> gates;
   final CompletableFuture<String> lost = new CompletableFuture<>();
 
   /** Completes when the claim is gone at the cluster, or its session has ended. */
@@ -43,10 +44,11 @@ final class Claim {
 
   private volatile String endReason;
 
-  Claim(Core core, Session session, Resource resource) {
+  Claim(Core core, Session session, Target target) {
     this.core = core;
     this.session = session;
-    this.resource = resource;
+    resource = target.resource();
+    gates = target.gates();
   }
 
   /**

@@ -14,12 +14,15 @@ final class Lifetime {
   private static final long GRACE_MIN_MS = 1000;
 
   private static final long SILENCE_MAX_MS = 20_000;
+  private static final long PAUSE_MIN_MS = 500;
 
   private final long safeTtlMs;
   private final long graceMs;
   private final long safeGraceMs;
   private volatile long lastKeepalive;
   private volatile long lastHeartbeat;
+  private long lastRunning = Clock.now();
+  private long lastPause;
 
   Lifetime(long safeTtlMs, long graceMs, long openedAt) {
     this.safeTtlMs = safeTtlMs;
@@ -46,6 +49,23 @@ final class Lifetime {
   /** Notes a successful keepalive, by the time at which it was sent. */
   synchronized void onKeepalive(long sentAt) {
     lastKeepalive = Math.max(lastKeepalive, sentAt);
+  }
+
+  /** Notices a pause of the process, during which lines age in a buffer. */
+  synchronized void noteRunning() {
+    long now = Clock.now();
+    if (now - lastRunning > Math.max(graceMs - safeGraceMs, PAUSE_MIN_MS)) {
+      lastPause = now;
+    }
+    lastRunning = now;
+  }
+
+  /** Counts a line of the stream. After a pause, a keepalive must succeed first. */
+  synchronized void onLine() {
+    noteRunning();
+    if (lastKeepalive >= lastPause) {
+      lastHeartbeat = lastRunning;
+    }
   }
 
   long lastHeartbeat() {

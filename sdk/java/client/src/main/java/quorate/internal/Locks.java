@@ -86,7 +86,7 @@ final class Locks {
     Claim claim;
     try {
       passGates(target, call, gatesDone);
-      claim = claim(target.resource(), body, call);
+      claim = claim(target, body, call);
     } catch (RuntimeException e) {
       gatesDone.complete(null);
       throw e;
@@ -115,10 +115,11 @@ final class Locks {
     }
   }
 
-  private Claim claim(Resource resource, Json body, Call call) {
+  private Claim claim(Target target, Json body, Call call) {
+    Resource resource = target.resource();
     while (true) {
       Session session = core.sessions.use(resource, call);
-      Claim claim = new Claim(core, session, resource);
+      Claim claim = new Claim(core, session, target);
       try {
         if (claim.acquire(body, call) && session.isAlive()) {
           return claim;

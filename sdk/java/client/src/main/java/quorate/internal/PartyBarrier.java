@@ -45,6 +45,10 @@ record PartyBarrier(Core core, Resource resource, int parties)
   private Arrival arrive(Call call, Json fields) {
     Json body = fields.put("parties", parties);
     while (true) {
+      // A lost or abandoned party must be gone before the new one arrives, or both would count.
+      if (!call.await(core.sessions.pendingDeletions(), call.deadline())) {
+        throw core.transport.unavailable("withdraw from " + resource, true);
+      }
       Session session = core.sessions.openPrivate(call);
       try {
         Optional<Exchange> response =
@@ -55,10 +59,6 @@ record PartyBarrier(Core core, Resource resource, int parties)
       } catch (RuntimeException e) {
         session.close();
         throw e;
-      }
-      // The lost party must be gone before the new one arrives, or both would count.
-      if (!call.await(session.deleted, call.deadline())) {
-        throw core.transport.unavailable("withdraw from " + resource, true);
       }
     }
   }

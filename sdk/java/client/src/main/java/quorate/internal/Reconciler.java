@@ -95,8 +95,9 @@ final class Reconciler {
       claim.onGranted(token);
       return;
     }
-    // The locks of a set have the set's token.
-    boolean isUsed = session.claims().values().stream().anyMatch(other -> other.token() == token);
+    // A member can list the locks of a set that changes during its read.
+    boolean isUsed =
+        session.claims().values().stream().anyMatch(other -> other.gates.contains(resource));
     if (!isUsed && session.reserve(resource)) {
       Request release = new Request("DELETE", resource.claimPath(session.id)).ifMatch(token);
       core.background.start(() -> session.settle(release)).thenRun(() -> session.leave(resource));

@@ -224,6 +224,7 @@ final class Session {
       end("the session was idle");
     }
     if (lifetime != null && isAlive()) {
+      lifetime.noteRunning();
       if (Clock.now() >= lifetime.keepaliveDue()) {
         renew();
       }

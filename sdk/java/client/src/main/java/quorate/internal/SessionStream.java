@@ -57,7 +57,7 @@ final class SessionStream implements Runnable {
       for (String line = stream.readLine();
           line != null && session.isAlive();
           line = stream.readLine()) {
-        lifetime.setLastHeartbeat(Clock.now());
+        lifetime.onLine();
         handle(Json.parse(line));
       }
     } catch (IOException e) {

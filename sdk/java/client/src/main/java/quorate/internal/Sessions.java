@@ -41,8 +41,16 @@ final class Sessions {
       isClosed = true;
     }
     undeleted.forEach(session -> session.end("the client was closed"));
+    return pendingDeletions();
+  }
+
+  /** Returns a future that completes when the sessions that have ended so far are deleted. */
+  CompletableFuture<Void> pendingDeletions() {
     return CompletableFuture.allOf(
-        undeleted.stream().map(session -> session.deleted).toArray(CompletableFuture<?>[]::new));
+        undeleted.stream()
+            .filter(session -> !session.isAlive())
+            .map(session -> session.deleted)
+            .toArray(CompletableFuture<?>[]::new));
   }
 
   private static Session awaitOpen(Supplier<Session> candidates, Object user, Call call) {
