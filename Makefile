@@ -8,7 +8,7 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 WITH_TOOLS := . tests/clients/tools.sh &&
 
 .PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: scenarios restarts
+.PHONY: sdk-build scenarios restarts
 .PHONY: sim bugs kills soak fuzz upgrade macos kubernetes proto openapi cluster-version-log bench bench-sdk dist dist-check clean
 
 help: ## Lists the targets
@@ -20,7 +20,7 @@ build: ## Builds target/release/quorate
 # Downloads mostly wait, so they run beside the build. The two kinds of tests run one after the
 # other: on two cores, the clusters of the Rust tests starve the browser.
 test: ## All that must pass: installs its tools, then lints, Rust tests and real clients
-	$(MAKE) --jobs=2 tools test-build
+	$(MAKE) --jobs=2 sdk-build test-build
 	$(MAKE) lint
 	$(MAKE) --keep-going test-rust clients
 
@@ -42,6 +42,11 @@ lint-rust: ## Runs rustfmt, clippy and rustdoc
 
 test-build:
 	$(CARGO) test --workspace --locked --no-run
+
+# With empty caches these take many minutes, which would count towards the time limit of a suite.
+sdk-build: tools
+	$(WITH_TOOLS) if has npm; then tests/clients/typescript_build.sh; fi
+	$(WITH_TOOLS) if has mvn; then tests/clients/java_build.sh; fi
 
 test-rust: tools ## All Rust tests, also those that need etcd and other tools
 	$(WITH_TOOLS) $(CARGO) test --workspace --no-fail-fast -- --include-ignored --test-threads 6

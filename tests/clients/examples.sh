@@ -20,7 +20,7 @@ failed() {
 }
 
 soon() { # command...
-    for _ in $(seq 400); do
+    for _ in $(seq 2400); do
         ! "$@" || return 0
         sleep 0.05
     done

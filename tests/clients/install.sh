@@ -10,8 +10,6 @@ set -euo pipefail
 sdk=$here/../../sdk
 missing=()
 
-# Retries for slow registries.
-export PIP_RETRIES=10 PIP_TIMEOUT=60 npm_config_fetch_retries=5 CARGO_NET_RETRY=10
 export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 
 main() {
@@ -212,7 +210,7 @@ java_packages() {
     # Later releases need JDK 21.
     local version=1.28.0
     local jar=$tools/java/google-java-format-$version-all-deps.jar
-    [ -e "$jar" ] || mvn --batch-mode --quiet \
+    [ -e "$jar" ] || maven --quiet \
         org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
         "-Dartifact=com.google.googlejavaformat:google-java-format:$version:jar:all-deps"
     launcher google-java-format java -XX:TieredStopAtLevel=1 -jar "$jar"

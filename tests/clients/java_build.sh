@@ -16,6 +16,5 @@ sources=$(find sdk/java examples/java -name target -prune -o -type f -exec cksum
 rm -f "$stamp"
 # A short run gains nothing from the optimising compiler.
 export JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} -XX:TieredStopAtLevel=1"
-mvn --batch-mode --no-transfer-progress --file sdk/java --activate-profiles check,release \
-    -DskipTests package
+maven --no-transfer-progress --file sdk/java --activate-profiles check,release -DskipTests package
 echo "$sources" >"$stamp"

@@ -12,11 +12,9 @@ cd "$(dirname "$0")/../.."
 
 # name | command | programs that it needs | title. The command gets the URL of a member. After "!"
 # it gets the program instead, and starts its own members. Suites with "@" need Quorate. Long suites
-# come first.
+# come first, but those of the SDKs follow all others.
 suites='
 console      | !console.sh        | node             | the console in Chromium
-sdk          | !sdk.sh all        | npm go mvn ruff  | the shared scenarios, with mixed SDKs
-services     | !sdk.sh services   | npm go mvn nginx | rolling restarts of the example services
 aetcd        | aetcd.sh           | python3          | aetcd (Python), its own tests
 etcd3-python | etcd3_python.sh    | python3          | etcd3 (Python), its own tests
 tooz         | tooz.sh            | python3          | tooz (Python) on etcd3gw, its own tests
@@ -27,10 +25,6 @@ etcd-client  | etcd_client.sh     | etcdctl protoc   | etcd-client (Rust), its o
 etcd3gw      | etcd3gw.sh         | python3          | etcd3gw (Python), its own tests
 go           | go.sh              | go               | client v3 and concurrency (Go)
 generated    | @generated.sh      | python3 npm      | generated clients (TypeScript, Python)
-sdk-java     | !sdk.sh java       | mvn              | the SDK for Java, its own tests
-sdk-go       | !sdk.sh go         | go               | the SDK for Go, its own tests
-sdk-node     | !sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
-sdk-python   | !sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
 flags        | @flags.sh          | node             | feature flags, compared with flagd
 etcd3-node   | etcd3_node.sh      | npm              | etcd3 (npm)
 tls          | !tls.sh            | etcdctl          | etcdctl and curl over TLS
@@ -38,6 +32,12 @@ etcdctl      | etcdctl.sh         | etcdctl          | etcdctl 3.4
 auth         | auth.sh            | etcdctl          | etcdctl 3.4, users and roles
 etcdctl-3.5  | etcdctl_35.sh      | python3          | etcdctl 3.5
 examples     | @examples.sh       | python3 node     | examples/
+sdk          | !sdk.sh all        | npm go mvn ruff  | the shared scenarios, with mixed SDKs
+services     | !sdk.sh services   | npm go mvn nginx | rolling restarts of the example services
+sdk-java     | !sdk.sh java       | mvn              | the SDK for Java, its own tests
+sdk-go       | !sdk.sh go         | go               | the SDK for Go, its own tests
+sdk-node     | !sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
+sdk-python   | !sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
 '
 at_once=3
 # Time limit in seconds, for suites that hang. It is high because some compile their client first,
@@ -122,6 +122,9 @@ while IFS='|' read -r name command programs title; do
     read -r name command <<<"$name $command"
     [ -n "$name" ] || continue
     [ $# = 0 ] || case $asked in *" $name "*) ;; *) continue ;; esac
+    # The compilers and the twelve members of the SDKs' suites would starve the browser, and the
+    # clients with fixed timeouts.
+    [ "$name" != sdk ] || wait
     while [ "$(jobs -rp | wc -l)" -ge "$at_once" ]; do wait -n || true; done
     suite "$name" "$command" "$programs" &
     names+=("$name") titles+=("${title# }")

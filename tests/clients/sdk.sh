@@ -9,7 +9,9 @@ set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-export QUORATE_PROGRAM=$2
+QUORATE_PROGRAM=$(realpath "$2")
+export QUORATE_PROGRAM
+cd "$here/../.."
 languages=(python typescript go java rust)
 drivers=("${languages[@]}" python-threads)
 
@@ -34,7 +36,9 @@ python)
     ruff check --no-cache --isolated "$example"
     mypy --cache-dir "$work/mypy" --python-executable "$python" src tests "$example"
     # The tests use the installed package. pip writes into its sources, so it gets a copy.
-    cp -r . "$work/sources"
+    # Other suites create and rename files in __pycache__ meanwhile.
+    mkdir "$work/sources"
+    find . -name __pycache__ -prune -o -type f -print | tar -cf - -T - | tar -xf - -C "$work/sources"
     "$python" -m pip install --quiet --no-index --no-deps --no-build-isolation \
         --target "$work/site" "$work/sources"
     export PYTHONPATH=$work/site
@@ -58,7 +62,8 @@ go)
     done
     ;;
 java)
-    find sdk/java examples/java bench/sdk -name '*.java' \
+    # Another suite may be building in target.
+    find sdk/java examples/java bench/sdk -name target -prune -o -name '*.java' \
         -exec google-java-format --dry-run --set-exit-if-changed {} +
     tests/clients/java_build.sh
     cd sdk/java/tests/target

@@ -7,6 +7,12 @@ tools=${QUORATE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate-tools}
 # etcd 3.5.1 and its etcdctl. Those on the PATH are 3.4.
 etcd35=$tools/python-clients/bin
 
+# Retries for slow registries.
+export PIP_RETRIES=10 PIP_TIMEOUT=60 npm_config_fetch_retries=5 CARGO_NET_RETRY=10
+maven() { # ARGUMENT...
+    mvn --batch-mode -Dmaven.wagon.http.serviceUnavailableRetryStrategy.class=standard "$@"
+}
+
 has() { # PROGRAM
     command -v "$1" >/dev/null
 }

@@ -88,6 +88,7 @@ def test_command_line_shares_the_lock(connect, api, cluster, tmp_path, request, 
     a = connect()
     first = a.hold("x")
     command = [program, "lock", "--endpoints", cluster.urls[0], "--ttl=60", *target]
+    command += [f"--dial-timeout={TIMEOUT}s", f"--command-timeout={TIMEOUT}s"]
     process = Process(command, tmp_path / "log")
     request.addfinalizer(process.end)
     api.expect("locks/x", {"waiting": 1})

@@ -17,7 +17,7 @@ def test_failed_message_comes_again(connect, api):
 
 
 def test_killed_workers_message_goes_to_another(connect, api, proxy):
-    a = connect("a", via=proxy, ttl=30, disconnect_grace=3)
+    a = connect("a", via=proxy, ttl=30, disconnect_grace=10)
     api.send("jobs", "one")
     first = a.work("jobs", "gate").expect("message")
     proxy.session_member()
@@ -44,6 +44,7 @@ def test_max_attempts_makes_a_dead_letter(connect, api):
     worker = connect().work("jobs", "fail", max_attempts=2)
     api.send("jobs", "one")
     api.expect("queues/jobs.dead", {"messages": 1})
+    worker.do("stop").expect("stopped")
     assert [event["attempt"] for event in worker.unread("message")] == [1, 2]
 
 

@@ -9,15 +9,32 @@ import signal
 import pytest
 
 from harness.proxy import Action
+from harness.waiting import eventually
 
 # Keepalives come every ten seconds, and a stall of another ten loses no lock.
 RENEWING = {"ttl": 30, "disconnect_grace": 30}
 
 
+def hold_with_stream(client, proxy):
+    """Holds x in a session whose stream is open. A stall can end a short grace first."""
+
+    def attempt():
+        held = client.hold("x")
+        claim = proxy.matching("PUT .*/locks/x/claims/")[-1]
+        stream = f"sessions/{claim.line.rsplit('/', 1)[1]}/events"
+
+        def is_streaming():
+            return any(each.status == 200 for each in proxy.matching(stream))
+
+        eventually(lambda: is_streaming() or held.unread("lost"), "the stream")
+        return not held.unread("lost") and held
+
+    return eventually(attempt, "a holder with a stream")
+
+
 def test_killed_holder_is_replaced_before_its_ttl(connect, proxy):
     a = connect("a", via=proxy, disconnect_grace=3)
-    held = a.hold("x")
-    proxy.session_member()
+    held = hold_with_stream(a, proxy)
     a.signal(signal.SIGKILL)
     assert connect("b").hold("x").token > held.token
 
@@ -104,9 +121,8 @@ def test_silent_stream_is_replaced_in_time(connect, api, proxy):
 
 
 def test_cut_off_holder_knows_before_its_successor_holds(connect, proxy):
-    held = connect("a", via=proxy, disconnect_grace=5).hold("x")
+    held = hold_with_stream(connect("a", via=proxy, disconnect_grace=5), proxy)
     waiter = connect("b").do("lock", name="x")
-    proxy.session_member()
     outage = proxy.outage(Action.HANG)
     proxy.sever()
     assert waiter.held().token > held.token
@@ -116,8 +132,7 @@ def test_cut_off_holder_knows_before_its_successor_holds(connect, proxy):
 
 
 def test_without_a_grace_the_lock_ends_with_the_connection(connect, proxy):
-    held = connect("a", via=proxy, ttl=60, disconnect_grace=0).hold("x")
-    proxy.session_member()
+    held = hold_with_stream(connect("a", via=proxy, ttl=60, disconnect_grace=0), proxy)
     outage = proxy.outage(Action.HANG)
     proxy.sever()
     held.expect("lost", within=15)

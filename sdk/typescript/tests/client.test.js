@@ -87,6 +87,24 @@ test("a model has simple types and schemas", async () => {
   }
 });
 
+test("raw requests keep bytes", async () => {
+  const body = Buffer.from([0xff, 0, 1]);
+  await q.request("PUT", "/v1/kv/binary", { body });
+  const headers = { accept: "application/octet-stream" };
+  const response = await q.request("GET", "/v1/kv/binary", { headers });
+  expect(response.body).toEqual(body);
+});
+
+test("options select the layers", async () => {
+  await q.publish("web/prod", { size: 1 });
+  await q.publish("web/prod.eu", { size: 2 });
+  await q.publish("web/common", { colour: "red" });
+  const regional = await q.config("web/prod", { cluster: "eu" });
+  expect(regional.current).toEqual({ size: 2 });
+  const layered = await q.config("web/prod", { layers: ["common", "prod"] });
+  expect(layered.current).toEqual({ size: 1, colour: "red" });
+});
+
 test("a group can be observed", async () => {
   const states = q.group("api").observe();
   expect((await states.next()).value).toEqual([]);

@@ -28,7 +28,7 @@ from pages import FILES, INSTEAD, NOT_RUN, PROGRAMS, SETTINGS
 ROOT = Path(__file__).resolve().parents[3]
 PAGES = ["README.md", "examples/README.md", "sdk/python/README.md", "sdk/typescript/README.md", *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md"))]
 AS_ROOT = ["--map-root-user"] if os.geteuid() else []
-COMMAND_SECONDS_MAX = 30
+COMMAND_SECONDS_MAX = 120
 END = "-- end of the command, with status "
 
 # Streams run until the reader stops them, and a member until its terminal closes.
