@@ -109,6 +109,11 @@ class Shell:
             os.killpg(watchdog.pid, 9)
             watchdog.wait()
 
+    def sessions(self):
+        """Returns the ids of the open sessions in the default namespace."""
+        output, _ = self.run("curl localhost:2379/v1/sessions")
+        return set(re.findall(r'"id":"(\w+)"', output))
+
     def close(self):
         with suppress(BrokenPipeError):
             self.process.stdin.close()
@@ -250,7 +255,11 @@ class Scene:
         name, command, prelude = PROGRAMS[language]
         self.programs[language] = self.programs.get(language, prelude) + "\n" + text
         (Path(shell.folder.name) / name).write_text(self.programs[language])
+        before = shell.sessions()
         output, status = shell.run(f"timeout 5 {command} {name}")
+        # A stopped program keeps its claims for the disconnect grace. A reader is slower than that.
+        for session in shell.sessions() - before:
+            shell.run(f"curl -X DELETE localhost:2379/v1/sessions/{session}")
         self.count += 1
         if status not in {0, 124} or "Traceback" in output:
             raise Failure(f"{text}\n--- ends with status {status}\n{output}")

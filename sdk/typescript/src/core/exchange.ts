@@ -90,7 +90,7 @@ export class Exchange {
                 .on("error", reject);
         });
         if (this.ending) throw new Error("the body may be incomplete");
-    this.#isComplete = true;
+        this.#isComplete = true;
         return new RawResponse(
             response.statusCode ?? 0,
             response.headers,
@@ -113,8 +113,8 @@ export class Exchange {
     end(ending: "timeout" | "abort"): void {
         this.ending ??= ending;
         // Without an error: after a complete response, Node would emit it on a
-    // socket that has no listener, and so end the process.
-    this.#outgoing.destroy();
+        // socket that has no listener, and so end the process.
+        this.#outgoing.destroy();
     }
 
     close(): void {

@@ -75,15 +75,15 @@ async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, E
             "role revoke-permission command requires role name and key [endkey] as its argument",
         ));
     };
-    let (key, range_end) = permitted(key, end, flags)?;
+    let (start, range_end) = permitted(key, end, flags)?;
     let what = if range_end.is_empty() {
-        format!("key {}", String::from_utf8_lossy(&key))
+        format!("key {key}")
     } else {
-        format!("range {}", range(&key, &range_end))
+        format!("range {}", range(&start, &range_end))
     };
     let request = AuthRoleRevokePermissionRequest {
         role: role.clone(),
-        key,
+        key: start,
         range_end,
     };
     let response = context.client.role_revoke_permission(request).await?;
