@@ -24,8 +24,8 @@
 //! # }
 //! ```
 //!
-//! The client also sends requests to Quorate's REST API ([`Client::request`]). The crate
-//! `quorate-client` uses them for locks, elections, configurations, queues and schedules.
+//! The crate `quorate-client` has locks, elections, configurations, queues and schedules on
+//! Quorate's REST API.
 
 mod config;
 mod error;

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Nemesis;
 use crate::cluster::ExitCause;
-use crate::disk::SyncSpeed;
+use crate::disk::{HEALTHY, SyncSpeed};
 use crate::invariants::bootstrapped_once;
 use crate::network::NodeIndex;
 use crate::scenario::Scenario;
@@ -71,13 +71,25 @@ impl Nemesis {
         self.cluster
             .network
             .set(*late, *victim, |link| link.delay = (900, 970));
-        sleep(Duration::from_millis(self.rng.between(400, 850))).await;
+        // A founder calls the others as soon as it has written its log, which would warn them.
+        let disks: Vec<_> = others
+            .iter()
+            .filter_map(|other| self.cluster.disk(*other))
+            .collect();
+        sleep(Duration::from_millis(100)).await;
+        for disk in &disks {
+            disk.set_pace(SyncSpeed::Frozen);
+        }
+        sleep(Duration::from_millis(self.rng.between(300, 750))).await;
         self.cluster.kill(*victim, ExitCause::Killed);
         self.lose_disks(*victim);
         self.cluster.start(*victim);
         for other in others {
             self.cut(*other, *late);
             self.cut(*other, *victim);
+        }
+        for disk in &disks {
+            disk.set_pace(HEALTHY);
         }
         sleep(Duration::from_millis(self.rng.between(500, 1500))).await;
         bootstrapped_once::check_initial_members(&self.cluster);
