@@ -130,7 +130,10 @@ async fn k34_a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
 fn a_member_whose_data_directory_is_deleted_stops() {
     let (_folder, data) = fresh();
     let mut server = Server::start(&data, &[]);
-    std::fs::remove_dir_all(&data).expect("a folder of its own");
+    // The member may create a file during the removal.
+    while let Err(error) = std::fs::remove_dir_all(&data) {
+        assert_eq!(error.kind(), std::io::ErrorKind::DirectoryNotEmpty);
+    }
     assert_eq!(server.ended().code(), Some(1));
     let output = server.output();
     assert!(output.contains("was deleted or replaced"), "{output}");
