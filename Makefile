@@ -8,8 +8,8 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 WITH_TOOLS := . tests/clients/tools.sh &&
 
 .PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: sdk-build scenarios restarts
-.PHONY: sim bugs kills soak fuzz upgrade macos kubernetes proto openapi cluster-version-log bench bench-sdk dist dist-check clean
+.PHONY: test-portable round-trip sdk-build scenarios restarts
+.PHONY: sim bugs kills overload soak fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench bench-sdk dist dist-check clean
 
 help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
@@ -25,15 +25,16 @@ test: ## All that must pass: installs its tools, then lints, Rust tests and real
 	$(MAKE) --keep-going test-rust clients
 
 test-long: ## The long campaigns, and the check for macOS
-	$(MAKE) --keep-going macos upgrade scenarios restarts kills soak fuzz sim bugs SEEDS=2000
+	$(MAKE) --keep-going macos upgrade round-trip scenarios restarts kills overload soak fuzz sim bugs SEEDS=2000
 
 tools: ## Installs what the tests need beyond Rust, into the user's cache
 	tests/clients/install.sh
 
-lint: tools lint-rust ## Checks Rust, its dependencies, the console and the shell scripts
+lint: tools lint-rust ## Checks Rust, its dependencies, the console, scripts, the chart and workflows
 	tests/deny.sh bans licenses sources
 	tests/lint-web.sh
 	tests/lint-shell.sh
+	tests/lint-deploy.sh
 
 lint-rust: ## Runs rustfmt, clippy and rustdoc
 	$(CARGO) fmt --all --check
@@ -47,6 +48,9 @@ test-build:
 sdk-build: tools
 	$(WITH_TOOLS) if has npm; then tests/clients/typescript_build.sh; fi
 	$(WITH_TOOLS) if has mvn; then tests/clients/java_build.sh; fi
+
+test-portable: ## The Rust tests that need no other tools
+	$(CARGO) test --workspace --locked --no-fail-fast
 
 test-rust: tools ## All Rust tests, also those that need etcd and other tools
 	$(WITH_TOOLS) $(CARGO) test --workspace --no-fail-fast -- --include-ignored --test-threads 6
@@ -68,6 +72,11 @@ bugs: ## Checks that the simulation finds each seeded bug
 kills: CYCLES ?= 1000
 kills: ## Kills a member under load, CYCLES=n times
 	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test --workspace --test it kill_ -- --nocapture
+
+overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, and ONLY="s1 h2"
+	QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
+		$(CARGO) test --workspace --test it -- --nocapture --test-threads 1 \
+		$(or $(foreach name,$(ONLY),bursts::$(name) honest::$(name)),cluster::overload)
 
 soak: QUOTA_MIB ?= 64
 soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB
@@ -94,11 +103,17 @@ restarts: tools test-build ## Restarts three replicas of each example service un
 macos: ## Checks that the program compiles for macOS
 	tests/macos.sh
 
-kubernetes: build ## deploy/kubernetes in a Kubernetes whose store is Quorate; needs root, Go, podman
-	tests/kubernetes/run.sh "$(TARGET_DIR)/release/quorate"
+kubernetes: tools $(if $(PROGRAM),,build) ## The chart in a Kubernetes whose store is Quorate; needs root; takes PROGRAM
+	tests/kubernetes/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
+
+round-trip: tools $(if $(PROGRAM),,test-build) ## Moves kube-apiserver from etcd to Quorate and back; takes PROGRAM
+	tests/kubernetes/round-trip.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(CARGO) test -p quorate-proto --test generated
+
+limits: ## Writes the table in docs/limits.md
+	QUORATE_WRITE_LIMITS=1 $(CARGO) test -p admission page_of_limits
 
 openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
 	QUORATE_WRITE_OPENAPI=1 $(CARGO) test -p rest --lib openapi
@@ -113,11 +128,11 @@ bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.
 bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside Curator and redis-py; takes PROGRAM and ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
 
-dist: ## Writes archives, an OCI image and checksums to dist/; DIST_PROFILE=release is quicker
-	deploy/dist.sh
+dist: ## Writes archives, packages, an OCI image and the chart to dist/; takes PROGRAM or DIST_PROFILE
+	deploy/dist.sh $(PROGRAM)
 
-dist-check: ## Starts each program in dist/ and checks /health; needs root
-	deploy/dist-check.sh
+dist-check: ## Starts each program in dist/ and checks /health; needs root; takes the PROGRAM of dist
+	deploy/dist-check.sh $(PROGRAM)
 
 clean: ## Removes what was built
 	$(CARGO) clean

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks the files that deploy/dist.sh has written to dist/. It starts the program of each archive
-# and each image on 127.0.0.1 and requests /health. It installs the client packages into a temporary
-# folder and loads them. It ends every process by its id.
+# and each image on 127.0.0.1 and requests /health. It compares each deb with its archive. It
+# installs the client packages into a temporary folder and loads them. It ends every process by its
+# id. With an argument, it expects only the files of `dist.sh PROGRAM`.
 #
 # Needs root, because images start with their own user and root directory. Needs curl and Python 3.
 # For the architecture of other machines it needs Debian's qemu-user-static.
@@ -29,23 +30,25 @@ finish() {
 }
 trap finish EXIT
 
-main() {
-    local architecture
+main() { # [PROGRAM]
+    local architecture architectures=(amd64 arm64)
+    [ $# = 0 ] || architectures=("$(dpkg --print-architecture)")
     sha256sum --check --quiet --strict SHA256SUMS
     mkdir "$work/layout"
     tar -xf quorate-*-image.tar -C "$work/layout"
     (cd "$work/layout/blobs/sha256" && for blob in *; do echo "$blob  $blob"; done | sha256sum --check --quiet --strict)
-    for architecture in amd64 arm64; do
+    for architecture in "${architectures[@]}"; do
         check_image "$architecture"
         check_archive "$architecture"
+        check_packages "$architecture"
     done
-    check_clients
+    [ $# != 0 ] || check_clients
 }
 
 check_clients() {
     python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-index --no-deps --target "$work/python" quorate_client-*.whl
     PYTHONPATH=$work/python python3 -c 'import quorate_client; quorate_client.Quorate()'
-    npm install --silent --no-audit --no-fund --prefix "$work/node" "$PWD"/quorate-*.tgz
+    npm install --silent --no-audit --no-fund --prefix "$work/node" "$PWD"/quorate-[0-9]*.tgz
     (cd "$work/node" && node --input-type=module --eval 'import { Quorate } from "quorate"; new Quorate()')
     for kind in "" -sources -javadoc; do
         python3 -m zipfile --test quorate-client-*[0-9]"$kind".jar >/dev/null || fail "the package for Java has no $kind.jar"
@@ -65,6 +68,17 @@ check_archive() { # ARCHITECTURE
     # The emulator takes the C library from the unpacked image.
     check_health "$file" env ETCD_DATA_DIR="$folder/data" QEMU_LD_PREFIX="$work/image-$1" \
         "${emulator[@]/#\//$folder/}" "$folder/quorate"
+}
+
+check_packages() { # ARCHITECTURE
+    local usr=$work/deb-$1/usr archive=$work/archive-$1
+    dpkg-deb --extract quorate_*_"$1".deb "$work/deb-$1"
+    [ -x "$usr/bin/quorate" ] || fail "the deb for $1 has no program"
+    cmp "$usr/bin/quorate" "$archive/quorate"
+    cmp "$usr/lib/systemd/system/quorate.service" "$archive/systemd/quorate.service"
+    cmp "$usr/share/doc/quorate/THIRD-PARTY-LICENSES" "$archive/THIRD-PARTY-LICENSES"
+    diff --recursive "$usr/share/man/man1" "$archive/man"
+    [ -s "$(echo quorate-*."${machines[$1]}".rpm)" ] || fail "there is no rpm for $1"
 }
 
 # Starts an image like a container engine: with its user, environment, root directory and command.
@@ -136,4 +150,4 @@ sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(2)]
 print(*(one.getsockname()[1] for one in sockets))'
 }
 
-main
+main "$@"

@@ -1,20 +1,26 @@
 #!/usr/bin/env bash
-# Builds the files of a release in dist/: for each architecture an archive and the program's debug
-# information; an OCI image; the client packages for Python, Node.js and Java; the list of all
-# crates in the program (SBOM); and checksums. The programs use glibc, as those of the tests do.
+# Builds the files of a release in dist/: dist.sh [PROGRAM]
 #
-# Needs Debian, whose C library the image gets, and git, Rust from rustup, Python 3, npm and Maven.
-# It installs all other tools into the user's cache. The times in all files come from the commit. To
-# test this script, use DIST_PROFILE=release: it takes minutes instead of most of an hour.
+# Each architecture gets an archive, a deb, an rpm and the program's debug information. There are
+# also an OCI image; the Helm chart; the client packages for Python, Node.js and Java; the list of
+# all crates in the program (SBOM); and checksums. The programs use glibc, as those of the tests do.
+#
+# Needs Debian, whose C library the image gets, and git, Rust from rustup, Go, Python 3, npm and
+# Maven. It installs all other tools into the user's cache. The times in all files come from the
+# commit. DIST_PROFILE=release takes minutes instead of most of an hour. With PROGRAM, the script
+# packs that program for this machine's architecture, and leaves out the clients and the SBOM.
 set -euo pipefail
 shopt -s inherit_errexit
+ready_program=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/.."
 umask 022
 . deploy/zig.sh
 
 python_packages=(zstandard==0.26.0 certifi==2026.10.19.post1 setuptools==80.9.0)
 cargo_packages=(cargo-cyclonedx@0.5.10)
+own_architecture=$(dpkg --print-architecture)
 architectures=(amd64 arm64)
+[ -z "$ready_program" ] || architectures=("$own_architecture")
 declare -A targets=([amd64]=x86_64-unknown-linux-gnu [arm64]=aarch64-unknown-linux-gnu)
 # Zig links for this release, the oldest that Rust supports. The programs run with all later ones.
 glibc=2.17
@@ -30,23 +36,30 @@ trap 'rm -rf "$work"' EXIT
 main() {
     local architecture folders=()
     install_tools
-    compile
+    [ -n "$ready_program" ] || compile
     rm -rf dist
     mkdir dist
     write_common_files
     for architecture in "${architectures[@]}"; do
         pack "$architecture"
+        pack_deb_and_rpm "$architecture"
         folders+=("$architecture=$work/quorate-$version-linux-$architecture")
     done
     deploy/image.sh "dist/quorate-$version-image.tar" "$version" "$(python3 -m certifi)" "${folders[@]}"
-    pack_clients
-    write_sbom
+    pack_chart
+    if [ -z "$ready_program" ]; then
+        pack_clients
+        write_sbom
+    fi
     (cd dist && sha256sum -- * >"$work/SHA256SUMS" && mv "$work/SHA256SUMS" .)
     ls -l dist
 }
 
 install_tools() {
     pip install --quiet --disable-pip-version-check "${python_packages[@]}"
+    tests/clients/install.sh deploy
+    tests/clients/install.sh nfpm
+    [ -z "$ready_program" ] || return 0
     # The tools are compiled without optimisation, because their compilation takes longer than their
     # use.
     cargo install --quiet --debug --locked --root "$tools" "${cargo_packages[@]}"
@@ -69,13 +82,13 @@ compile() {
 
 compiled() { # ARCHITECTURE
     # The folder of the profile `dev` is called `debug`.
-    echo "$PWD/target/${targets[$1]}/${profile/#dev/debug}/quorate"
+    echo "${ready_program:-$PWD/target/${targets[$1]}/${profile/#dev/debug}/quorate}"
 }
 
 # Writes the files that all archives contain besides the program.
 write_common_files() {
     local program
-    program=$(compiled "$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')")
+    program=$(compiled "$own_architecture")
     mkdir -p "$work/common/completions"
     # The shells find their completions by these names.
     "$program" completion bash >"$work/common/completions/quorate.bash"
@@ -97,6 +110,23 @@ pack() { # ARCHITECTURE
         --directory "$work" "$name" | gzip --no-name --best >"dist/$name.tar.gz"
     python3 -c 'import sys, zstandard; zstandard.ZstdCompressor(level=12).copy_stream(sys.stdin.buffer, sys.stdout.buffer)' \
         <"$work/$name.debug" >"dist/$name.debug.zst"
+}
+
+# Packs the files of an archive for the package managers.
+pack_deb_and_rpm() ( # ARCHITECTURE
+    local dist=$PWD/dist format
+    cp -r deploy/packages "$work/packages-$1"
+    cd "$work/packages-$1"
+    cp -r "$work/quorate-$version-linux-$1" archive
+    for format in deb rpm; do
+        ARCHITECTURE=$1 VERSION=$version nfpm package --packager "$format" --target "$dist"
+    done
+)
+
+pack_chart() {
+    helm package deploy/chart --destination "$work" >/dev/null
+    # helm and npm give their packages the same name.
+    mv "$work/quorate-$version.tgz" "dist/quorate-chart-$version.tgz"
 }
 
 # Builds the client packages that registries accept as files. It uses a copy, because the tools

@@ -63,7 +63,7 @@ image() { # ARCHITECTURE FOLDER
     mkdir -p "$root/data" "$root/etc/ssl/certs" "$root/usr/share/doc/quorate"
     unpack_libc "$1" "$root" >&2
     cp "$2/quorate" "$root"
-    cp "$2"/{LICENSE,THIRD-PARTY-LICENSES} "$root/usr/share/doc/quorate"
+    cp "$2"/*LICENSE* "$root/usr/share/doc/quorate"
     cp "$ca_file" "$root/etc/ssl/certs/ca-certificates.crt"
     pack --create --file="$layer" --owner=0 --group=0 --mode=u=rwX,go=rX --directory="$root" \
         etc lib lib64 quorate usr var
@@ -79,12 +79,7 @@ image() { # ARCHITECTURE FOLDER
   "os": "linux",
   "config": {
     "User": "10001:10001",
-    "Env": [
-      "PATH=/",
-      "ETCD_DATA_DIR=/data/quorate",
-      "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379",
-      "ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380"
-    ],
+    "Env": ["PATH=/", "ETCD_DATA_DIR=/data/quorate"],
     "Entrypoint": ["/quorate"],
     "ExposedPorts": { "2379/tcp": {}, "2380/tcp": {} },
     "Volumes": { "/data": {} },

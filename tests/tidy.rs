@@ -54,9 +54,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         "rest",
         &["configuration", "jwt", "model", "recipes", "node", "api"],
     ),
+    ("backup", &["disk", "model", "tls", "node"]),
     ("etcd-client", &["proto", "tls"]),
     ("client", &["etcd-client"]),
-    ("ctl", &["client", "etcd-client", "model", "net"]),
+    ("ctl", &["backup", "client", "etcd-client", "model", "net"]),
     (
         "quorate",
         &[
@@ -68,6 +69,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "node",
             "api",
             "rest",
+            "backup",
+            "etcd-client",
             "ctl",
         ],
     ),
@@ -105,6 +108,7 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("jsonwebtoken", &["jwt"]),
     ("jiff", &["node"]),
     ("jsonschema", &["configuration"]),
+    ("object_store", &["backup"]),
     ("reqwest", &["jwt"]),
 ];
 
@@ -455,7 +459,7 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn client_packages_have_the_version_of_the_server() {
+fn packages_have_the_version_of_the_server() {
     let version = env!("CARGO_PKG_VERSION");
     for (file, line) in [
         (
@@ -469,6 +473,10 @@ fn client_packages_have_the_version_of_the_server() {
         (
             "sdk/java/pom.xml",
             format!("\n  <version>{version}</version>\n"),
+        ),
+        (
+            "deploy/chart/Chart.yaml",
+            format!("\nversion: {version}\nappVersion: \"{version}\"\n"),
         ),
         (
             "examples/java/pom.xml",

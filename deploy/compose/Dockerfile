@@ -11,9 +11,7 @@ FROM debian:bookworm-slim AS base
 # Volumes that are first mounted here get the same owner.
 RUN install -d -m 700 -o 10001 -g 10001 /var/lib/quorate /etc/quorate
 USER 10001:10001
-ENV ETCD_DATA_DIR=/var/lib/quorate/data \
-    ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
-    ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380
+ENV ETCD_DATA_DIR=/var/lib/quorate/data
 VOLUME /var/lib/quorate
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/local/bin/quorate"]

@@ -1,79 +1,73 @@
-# A cluster of three on one machine:  docker compose -f deploy/compose/compose.yaml up --build
+# Three members on one machine, with TLS and authentication. In this folder:
 #
-# Clients reach n1 on 127.0.0.1:2379, n2 on :2381 and n3 on :2383. Members advertise their names on the internal network.
-# So `etcdctl endpoint status --cluster` works only there. From outside, name the three endpoints.
+#   docker compose up --build --wait
+#   docker compose run --rm admin token create billing --namespace payments
+#
+# Clients reach n1 at https://localhost:2379, n2 at :2381 and n3 at :2383. See docs/packages.md.
 
 name: quorate
 
-x-member: &member
+x-container: &container
   image: quorate
-  build:
-    context: ../..
-    dockerfile: deploy/compose/Dockerfile
-  # The members use TLS with certificates from a shared secret. The first member that starts writes the secret.
-  entrypoint:
-    - sh
-    - -ec
-    - |
-      umask 077
-      head -c 32 /dev/urandom | base64 >"/etc/quorate/$$ETCD_NAME"
-      ln "/etc/quorate/$$ETCD_NAME" "$$QUORATE_CLUSTER_SECRET_FILE" 2>/dev/null || true
-      rm "/etc/quorate/$$ETCD_NAME"
-      exec quorate
-  restart: on-failure:5
-  # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
-  stop_grace_period: 15s
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  healthcheck:
-    # The program is also a client. This command reads a key, which needs a majority.
-    test: [CMD, quorate, endpoint, health]
-    interval: 5s
-    timeout: 3s
-    retries: 3
-    start_period: 10s
 
-x-cluster: &cluster
-  QUORATE_CLUSTER_SECRET_FILE: /etc/quorate/cluster.secret
-  ETCD_LISTEN_PEER_URLS: https://0.0.0.0:2380
-  ETCD_INITIAL_CLUSTER: n1=https://n1:2380,n2=https://n2:2380,n3=https://n3:2380
-  ETCD_INITIAL_CLUSTER_STATE: new
-  ETCD_INITIAL_CLUSTER_TOKEN: compose
+x-member: &member
+  <<: *container
+  command: [--config-file, /etc/quorate/quorate.yaml]
+  depends_on:
+    init: { condition: service_completed_successfully }
+  restart: on-failure
+  # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
+  stop_grace_period: 15s
+  healthcheck:
+    test: [CMD, quorate, endpoint, health, "--endpoints=https://localhost:2379", --cacert=/etc/quorate/ca.pem]
+    interval: 5s
+    timeout: 6s
+    start_period: 1m
 
 services:
+  # Writes the certificates, secrets and settings at the first start. Later it changes nothing.
+  init:
+    <<: *container
+    build: { context: ../.., dockerfile: deploy/compose/Dockerfile }
+    command: [init, /etc/quorate, --member=n1=n1, --member=n2=n2, --member=n3=n3]
+    volumes: ["settings:/etc/quorate"]
+
+  # Runs a command of the program as the cluster's user root.
+  admin:
+    <<: *container
+    profiles: [admin]
+    entrypoint: [bash, -ec, '. /etc/quorate/admin/env; exec quorate "$$@"', quorate]
+    command: [status]
+    volumes: ["settings:/etc/quorate"]
+
+  # A member mounts only its own folder, so it cannot read the key of the CA.
   n1:
     <<: *member
-    environment:
-      <<: *cluster
-      ETCD_NAME: n1
-      ETCD_INITIAL_ADVERTISE_PEER_URLS: https://n1:2380
-      ETCD_ADVERTISE_CLIENT_URLS: http://n1:2379
     ports: ["127.0.0.1:2379:2379"]
-    volumes: ["n1:/var/lib/quorate", "secret:/etc/quorate"]
+    volumes:
+      - n1:/var/lib/quorate
+      - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n1, nocopy: true } }
 
   n2:
     <<: *member
-    environment:
-      <<: *cluster
-      ETCD_NAME: n2
-      ETCD_INITIAL_ADVERTISE_PEER_URLS: https://n2:2380
-      ETCD_ADVERTISE_CLIENT_URLS: http://n2:2379
     ports: ["127.0.0.1:2381:2379"]
-    volumes: ["n2:/var/lib/quorate", "secret:/etc/quorate"]
+    volumes:
+      - n2:/var/lib/quorate
+      - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n2, nocopy: true } }
 
   n3:
     <<: *member
-    environment:
-      <<: *cluster
-      ETCD_NAME: n3
-      ETCD_INITIAL_ADVERTISE_PEER_URLS: https://n3:2380
-      ETCD_ADVERTISE_CLIENT_URLS: http://n3:2379
     ports: ["127.0.0.1:2383:2379"]
-    volumes: ["n3:/var/lib/quorate", "secret:/etc/quorate"]
+    volumes:
+      - n3:/var/lib/quorate
+      - { type: volume, source: settings, target: /etc/quorate, read_only: true, volume: { subpath: n3, nocopy: true } }
 
 volumes:
   n1:
   n2:
   n3:
-  secret:
+  settings:

@@ -2,6 +2,7 @@
 //! `docs/` and `deploy/` name. Every link must lead to a file, and to a heading in it.
 
 use std::collections::BTreeSet;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -44,6 +45,12 @@ const OF_OTHERS: &[&str] = &[
     "--shell",
     "--signal",
     "--system",
+    "--user-group",
+    // helm, skopeo
+    "--all",
+    "--reuse-values",
+    "--set",
+    "--wait-for-jobs",
     // kubectl
     "--from-literal",
     "--replicas",
@@ -70,11 +77,14 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
 
 #[test]
 fn every_flag_and_variable_that_is_told_of_is_there() {
-    let flags = words(&output(&["completion", "bash"]), is_flag);
-    let variables = words(
-        &(output(&["--help"]) + &output(&["lock", "--help"])),
-        is_variable,
-    );
+    let flags = words(&output("quorate", &["completion", "bash"]), is_flag);
+    let helps = [
+        output("quorate", &["server", "--help"]),
+        output("quorate", &["lock", "--help"]),
+        output("etcd", &["--help"]),
+        output("etcdctl", &["--help"]),
+    ];
+    let variables = words(&helps.concat(), is_variable);
     assert!(
         flags.contains("--data-dir")
             && variables.contains("ETCD_DATA_DIR")
@@ -102,20 +112,19 @@ fn every_flag_and_variable_that_is_told_of_is_there() {
 }
 
 #[test]
-fn our_deployments_on_several_machines_have_a_cluster_secret() {
-    for file in [
-        "compose/compose.yaml",
-        "kubernetes/statefulset.yaml",
-        "systemd/quorate.env.example",
-    ] {
+fn the_unit_and_the_compose_file_use_the_settings_of_init() {
+    for file in ["compose/compose.yaml", "systemd/quorate.service"] {
         let text = std::fs::read_to_string(format!("deploy/{file}")).expect("a file");
-        let mut settings = text
-            .lines()
-            .map(|line| line.trim().trim_start_matches("- name: "));
+        let mut settings = text.lines().filter(|line| !line.starts_with('#'));
         assert!(
-            settings.any(|line| line.starts_with("QUORATE_CLUSTER_SECRET_FILE")),
+            settings.any(|line| line.contains("--config-file")),
             "{file}"
         );
+    }
+    // A variable of an image would override the https:// URLs of those settings.
+    for file in ["compose/Dockerfile", "image.sh"] {
+        let text = std::fs::read_to_string(format!("deploy/{file}")).expect("a file");
+        assert!(!text.contains("_URLS="), "{file}");
     }
 }
 
@@ -182,9 +191,11 @@ fn headings(file: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns the output of the program.
-fn output(arguments: &[&str]) -> String {
+/// Returns the output of the program under a name.
+fn output(name: &str, arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .arg0(name)
+        .env_clear()
         .args(arguments)
         .output()
         .expect("the binary runs");

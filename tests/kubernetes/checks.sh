@@ -1,187 +1,268 @@
 #!/usr/bin/env bash
-# Tests in the cluster that run.sh starts. They check Kubernetes with Quorate as its store, and the
-# manifests in deploy/kubernetes.
+# Tests in the cluster that run.sh starts. They check deploy/chart, and Kubernetes with Quorate as
+# its store.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-: "${work:?run.sh calls this}" "${binary:?}" "${image:?}"
-logs=$work/logs
+: "${work:?run.sh calls this}" "${binary:?}"
+. tests/kubernetes/common.sh
+. tests/clients/s3.sh
+backups=s3://backups/quorate
 
-shown() { printf 'ok       %s\n' "$*"; }
-failed() {
-    printf 'FAILED   %s\n' "$*"
-    kubectl get pods,pvc,pdb --output wide || true
-    kubectl get events --sort-by=.lastTimestamp | tail -n 20 || true
-    exit 1
+main() {
+    trap '[ $? = 0 ] || describe_cluster' EXIT
+    prepare_backups
+    install_chart
+    check_security
+    start_traffic
+    delete_volume
+    drain_nodes
+    scale 5
+    scale 3
+    # The leader takes the votes of the stopped members after a minute. These checks use that time.
+    kubernetes_itself
+    store_is_compacted
+    eventually prints 3 voters
+    upgrade
+    stop_traffic
+    restore
+    complaints "while all its members ran"
+    store_loses_members
+    complaints "after each of them was killed once"
 }
-# Repeats a command until it prints the expected text: soon TEXT COMMAND...
-soon() {
-    local got=''
-    for _ in $(seq 300); do
-        got=$("${@:2}" 2>&1) || true
-        [ "$got" != "$1" ] || return 0
+
+describe_cluster() {
+    kubectl get pods,pvc,pdb --output wide
+    kubectl get events --sort-by=.lastTimestamp | tail -n 20
+}
+
+# --- The chart.
+
+# Runs a command of the program as root, as the guide does.
+admin() { kubectl exec quorate-0 -- quorate "$@"; }
+
+# Runs a command of the program as an application does: through the Service, with a token.
+client() {
+    QUORATE=https://quorate.default.svc.cluster.local:2379 QUORATE_CA_FILE=$work/ca.crt \
+        QUORATE_TOKEN=$token "$binary" "$@"
+}
+
+voters() { admin status | grep -cE ' (leader|voter) [|]'; }
+secrets() { kubectl get secrets quorate quorate-ca quorate-tls --output 'jsonpath={..data}'; }
+containers() { kubectl get pods quorate-{0,1,2} --output 'jsonpath={..containerID}'; }
+grants() { grep -c begin "$logs/grants"; }
+has_grants() { [ "$(grants)" -ge "$1" ]; }
+traffic_goes_on() { eventually has_grants $(($(grants) + 3)); }
+
+all_ready() { # NUMBER
+    kubectl rollout status statefulset/quorate --timeout=180s >/dev/null
+    eventually prints "$1 $1" field statefulset/quorate '{.status.replicas} {.status.readyReplicas}'
+}
+
+release() { # FLAG OF HELM...
+    helm upgrade --install quorate deploy/chart --values "$work/values.yaml" "$@" >>"$logs/helm.log"
+}
+
+prepare_backups() {
+    start_s3 "$work/s3" 10.88.0.1
+    printf '%s\n' AWS_{ACCESS_KEY_ID,SECRET_ACCESS_KEY,REGION,ENDPOINT_URL,ALLOW_HTTP} |
+        kubectl create secret generic s3 --from-env-file=/dev/stdin >/dev/null
+}
+
+install_chart() {
+    kubectl label namespace/default pod-security.kubernetes.io/enforce=restricted >/dev/null
+    kubectl get --raw /openid/v1/jwks >"$work/jwks.json"
+    kubectl create configmap kubernetes-keys --from-file="$work/jwks.json" >/dev/null
+    cat >"$work/values.yaml" <<END
+backup: { to: "$backups", every: 10s, existingSecret: s3 }
+issuers:
+  - issuer: https://kubernetes.default.svc
+    audiences: [quorate]
+    plain_jwt: true
+    jwks_file: /etc/kubernetes-keys/jwks.json
+    subjects:
+      system:serviceaccount:default:default: { namespace: default }
+extraVolumes: [{ name: keys, configMap: { name: kubernetes-keys } }]
+extraVolumeMounts: [{ name: keys, mountPath: /etc/kubernetes-keys }]
+END
+    release
+    all_ready 3
+    first_secrets=$(secrets)
+    admin status
+    passed "the chart installs three members under the restricted Pod Security Standard"
+}
+
+check_security() {
+    field secret/quorate-tls '{.data.ca\.crt}' | base64 --decode >"$work/ca.crt"
+    eventually prints 401 curl --silent --cacert "$work/ca.crt" --output /dev/null \
+        --write-out '%{http_code}' https://quorate.default.svc.cluster.local:2379/v1/locks
+    curl --silent --fail "http://$(field pod/quorate-0 '{.status.podIP}'):2381/metrics" |
+        grep '^etcd_server_has_leader 1' >/dev/null || fail "Prometheus gets no metrics"
+    token=$(kubectl create token default --audience=quorate)
+    client lock job -- true
+    token=$(admin token create worker --namespace default)
+    client lock job -- true
+    passed "TLS verifies; anonymous clients get 401; a service account and a token take a lock"
+}
+
+# Records the fencing token when the holder begins, and again when it ends.
+hold_lock() {
+    # shellcheck disable=SC2016
+    client lock job -- sh -c 'echo "$ETCD_LOCK_REV begin"; sleep 0.2; echo "$ETCD_LOCK_REV end"' \
+        >>"$logs/grants"
+}
+
+# Starts two clients that compete for a lock. A third one records its acknowledged writes.
+start_traffic() {
+    local password number
+    password=$(field secret/quorate '{.data.root-password}' | base64 --decode)
+    traffic=()
+    for _ in 1 2; do
+        until [ -e "$work/stop" ]; do hold_lock || sleep 0.2; done 2>>"$logs/traffic.log" &
+        traffic+=($!)
+    done
+    for ((number = 0; ; number++)); do
+        [ ! -e "$work/stop" ] || break
+        if token='' client put "written/$number" "$number" --user "root:$password" >/dev/null; then
+            echo "$number"
+        fi
         sleep 0.3
-    done
-    failed "${*:2}: said $got, not $1"
+    done >"$logs/acknowledged" 2>>"$logs/traffic.log" &
+    traffic+=($!)
+    eventually has_grants 1
 }
-of() { kubectl get "$1" --output "jsonpath=$2"; } # resource, path
-in_member() { kubectl exec "quorate-$1" -- quorate "${@:2}"; } # number, command of etcdctl...
-leader() { # prints the pod
-    local number
-    for number in 0 1 2; do
-        ! in_member "$number" endpoint status 2>/dev/null | cut -d, -f5 | grep -q true || { echo "quorate-$number"; return; }
-    done
-}
-all_ready() { kubectl rollout status statefulset/quorate --timeout=180s >/dev/null || failed "not all members are ready"; }
 
-# --- Kubernetes on Quorate. It creates, watches, counts, lists and deletes objects of many kinds.
+stop_traffic() {
+    touch "$work/stop"
+    wait "${traffic[@]}"
+    check_history
+    passed "$(grants) grants of the lock in order; $(wc -l <"$logs/acknowledged") writes, none" \
+        "lost; $(wc -l <"$logs/traffic.log") lines of errors"
+    sort "$logs/traffic.log" | uniq -c
+}
+
+check_history() {
+    sort --check --unique --key=1,1n --key=2 "$logs/grants" ||
+        fail "two clients held the lock, or a fencing token did not rise"
+    [ -s "$logs/acknowledged" ] || fail "no write was acknowledged"
+    admin get --prefix written/ --print-value-only | sort >"$work/stored"
+    prints '' comm -23 <(sort "$logs/acknowledged") "$work/stored" || fail "writes are lost"
+}
+
+delete_volume() {
+    local old_id
+    old_id=$(admin member list | grep quorate-2 | cut -d, -f1)
+    kubectl delete pvc/data-quorate-2 --wait=false >/dev/null
+    kubectl delete pod/quorate-2 >/dev/null
+    eventually kubectl exec quorate-2 -- quorate endpoint health
+    all_ready 3
+    eventually has_replaced "$old_id"
+    traffic_goes_on
+    passed "a member whose volume is deleted joins again by itself"
+}
+
+has_replaced() { # MEMBER ID
+    [[ $(admin member list) != *"$1"* ]] && prints 3 voters
+}
+
+drain_nodes() {
+    local first second
+    first=$(field pod/quorate-1 '{.spec.nodeName}')
+    second=$(field pod/quorate-2 '{.spec.nodeName}')
+    kubectl drain "$first" --timeout=60s >/dev/null
+    [[ $(kubectl drain "$second" --timeout=2s 2>&1) == *"disruption budget"* ]] ||
+        fail "the disruption budget lets two of three members go"
+    kubectl uncordon "$first" "$second" >/dev/null
+    all_ready 3
+    passed "the disruption budget lets one node drain, and holds the second one back"
+}
+
+scale() { # VOTERS
+    local before
+    before=$(containers)
+    release --set "voters=$1"
+    all_ready "$1"
+    [ "$1" = 3 ] || eventually prints "$1" voters
+    traffic_goes_on
+    prints "$before" containers
+    passed "scaling to $1 members restarts no pod"
+}
+
+upgrade() {
+    local watch
+    [[ $(release --set voters=1 2>&1) == *"no majority"* ]] || fail "the chart stops a majority"
+    [[ $(release --set "restore.from=$backups" 2>&1) == *"without volumes"* ]] ||
+        fail "the chart restores into a running cluster"
+    kubectl get statefulset/quorate --watch --output 'jsonpath={.status.readyReplicas}{"\n"}' \
+        >"$logs/ready" &
+    watch=$!
+    release --set image.tag=next
+    all_ready 3
+    kill "$watch"
+    prints $'2\n3' sort --unique "$logs/ready"
+    [ "$(secrets)" = "$first_secrets" ] || fail "an upgrade has changed the generated secrets"
+    traffic_goes_on
+    passed "an upgrade replaces one member at a time, and keeps the secrets"
+}
+
+store_revision() { admin get any --write-out json | grep -o '"revision":[0-9]*' | cut -d: -f2; }
+
+has_backup_of() { # REVISION
+    "$binary" snapshot list "$backups" --write-out json | grep -o '"revision": *[0-9]*' |
+        awk -F: -v wanted="$1" '$2 >= wanted { found = 1 } END { exit !found }'
+}
+
+restore() {
+    eventually has_backup_of "$(store_revision)"
+    # The backup may lack this grant. The next fencing token must be higher anyway.
+    hold_lock
+    helm uninstall quorate >>"$logs/helm.log"
+    kubectl delete pvc --selector app.kubernetes.io/instance=quorate >/dev/null
+    release --set "restore.from=$backups" --wait --wait-for-jobs --timeout 180s
+    release
+    all_ready 3
+    eventually prints 3 voters
+    eventually hold_lock
+    check_history
+    eventually has_backup_of "$(store_revision)"
+    passed "a restore from S3 has all writes; the old token and CA work; backups go on"
+}
+
+# --- Kubernetes on Quorate.
+
+# Creates, watches, counts, lists and deletes objects of many kinds.
 kubernetes_itself() {
-    kubectl create deployment idle --image="$image-pause" --replicas=3 >/dev/null
-    kubectl rollout status deployment/idle --timeout=120s >/dev/null || failed "a Deployment does not start"
-    kubectl scale deployment/idle --replicas=1 >/dev/null
-    soon 1 of deployment/idle '{.status.replicas}'
-    kubectl create job once --image=quorate:0.1.0 -- quorate version >/dev/null
-    kubectl wait --for=condition=Complete job/once --timeout=120s >/dev/null || failed "a Job does not end"
-
-    kubectl create namespace many >/dev/null
-    for number in $(seq 600); do
-        printf -- '---\n{ apiVersion: v1, kind: ConfigMap, metadata: { name: map-%s, namespace: many } }\n' "$number"
-    done | kubectl create -f - >/dev/null
-    [ "$(kubectl get configmaps --namespace many --chunk-size=50 --no-headers | grep -c '^map-')" = 600 ] ||
-        failed "a list in pages lacks some"
-    kubectl delete namespace many --timeout=120s >/dev/null || failed "a namespace does not go"
-    kubectl delete deployment/idle job/once >/dev/null
-    soon '' of pods '{.items[*].metadata.name}'
-    shown "Kubernetes on Quorate: a Deployment, a Job, 600 objects listed in pages, a namespace with all in it removed"
+    create_config_maps many 600
+    kubectl --namespace many create deployment idle --image=localhost/pause:1 --replicas=3 >/dev/null
+    kubectl --namespace many rollout status deployment/idle --timeout=180s >/dev/null
+    kubectl --namespace many get configmaps --chunk-size=50 | prints 600 grep -c '^map-'
+    kubectl delete namespace many --timeout=180s >/dev/null
+    passed "Kubernetes on Quorate: a Deployment, 600 objects in pages, and their namespace deleted"
 }
 
-apply_text() { kubectl apply --filename - <<<"$1" >/dev/null; }
+early_revision_is_compacted() {
+    [[ $("$binary" get any --rev=2 --endpoints http://127.0.0.1:12379 2>&1) == *compacted* ]]
+}
+
+store_is_compacted() {
+    eventually early_revision_is_compacted
+    passed "kube-apiserver compacts its store"
+}
 
 # Kills and restarts each of the three members that are the store of Kubernetes.
 store_loses_members() {
-    local number url=http://127.0.0.1
+    local number
+    kubectl create namespace failover >/dev/null
+    kubectl config set-context --current --namespace failover >/dev/null
+    kubectl create deployment idle --image=localhost/pause:1 --replicas=0 >/dev/null
     for number in 1 2 3; do
         kill -KILL "$(cat "$work/store-$number.pid")"
         # The first try may fail because the leader has changed. The same happens with etcd.
-        soon '' apply_text "$(kubectl create deployment "without-$number" --image="$image-pause" --dry-run=client --output yaml)"
-        soon 1 of "deployment/without-$number" '{.status.readyReplicas}'
+        eventually kubectl scale deployment/idle --replicas="$number"
+        eventually prints "$number" field deployment/idle '{.status.readyReplicas}'
         "$work/store-$number.sh" >>"$logs/store-$number.log" 2>&1 &
-        echo $! >"$work/store-$number.pid"
-        disown
-        soon ok curl -sf "$url:${number}2379/readyz"
-        kubectl delete "deployment/without-$number" >/dev/null
+        eventually curl --silent --fail "http://127.0.0.1:${number}2379/readyz"
     done
-    shown "each member of that store is killed and started again, and Deployments start meanwhile"
-}
-
-# kube-apiserver regularly compacts the history of its store.
-early_revision() { "$binary" get any --rev=2 --endpoints http://127.0.0.1:12379 2>&1 | grep -o 'compacted$'; }
-store_is_compacted() {
-    soon compacted early_revision
-    shown "kube-apiserver compacts its store"
-}
-
-# --- The manifests in deploy/kubernetes, without changes.
-apply() {
-    # kustomization.yaml tells operators to run this command first.
-    eval "$(sed -n 's/^# *\(kubectl create secret .*\)/\1/p' deploy/kubernetes/kustomization.yaml)" >/dev/null
-    # With this label, Kubernetes warns about pods that violate its strictest standard.
-    kubectl label namespace/default pod-security.kubernetes.io/warn=restricted >/dev/null
-    [ -z "$(kubectl apply -k deploy/kubernetes 2>&1 >/dev/null)" ] || failed "warnings: $(kubectl apply -k deploy/kubernetes 2>&1)"
-    kubectl label namespace/default pod-security.kubernetes.io/warn- >/dev/null
-    all_ready
-    kubectl apply -k deploy/kubernetes >/dev/null
-    [ "$(of statefulset/quorate '{.metadata.generation}')" = 1 ] || failed "what is applied again restarts the members"
-    [ "$(in_member 0 member list | cut -d, -f2,3 | sort | tr -d '\n')" = ' started, quorate-0 started, quorate-1 started, quorate-2' ] ||
-        failed "members: $(in_member 0 member list)"
-    in_member 1 endpoint status --cluster --write-out=table
-    [ "$(in_member 0 put a-key its-value)" = OK ] || failed "no writes"
-    for number in 0 1 2; do
-        [ "$(in_member "$number" get a-key --print-value-only)" = its-value ] || failed "quorate-$number does not have what was written"
-    done
-    local service
-    service=$(of service/quorate-client '{.spec.clusterIP}')
-    [ "$("$binary" get a-key --print-value-only --endpoints "http://$service:2379")" = its-value ] || failed "the service does not respond"
-    shown "deploy/kubernetes: three members, each on a node and a disk of its own, reached by name, by address and by the service"
-}
-
-# Starts a pod that writes keys through the service. It logs the numbers of the acknowledged writes.
-start_writer() {
-    # The test never drains node-3.
-    # shellcheck disable=SC2016
-    kubectl run writer --image=quorate:0.1.0 --restart=Never --overrides '{ "spec": { "nodeName": "node-3" } }' --command -- bash -c '
-        for number in $(seq 1000000); do
-            said=$(quorate put "written/$number" "$number" --endpoints http://quorate-client:2379 2>&1) &&
-                echo "$number" || echo "unknown, $number:" $said
-        done' >/dev/null
-    kubectl wait --for=condition=Ready pod/writer --timeout=60s >/dev/null
-}
-writes_go_on() { # event before
-    local before
-    before=$(kubectl logs writer | grep -vc unknown || true)
-    for _ in $(seq 100); do
-        [ "$(kubectl logs writer | grep -vc unknown || true)" -le "$((before + 5))" ] || return 0
-        sleep 0.3
-    done
-    failed "no writes after $1"
-}
-nothing_is_lost() {
-    local lost
-    kubectl logs writer | grep -v unknown | sort >"$work/acknowledged"
-    in_member 0 get --prefix written/ --print-value-only --limit 0 | grep . | sort >"$work/there"
-    lost=$(comm -23 "$work/acknowledged" "$work/there" | wc -l)
-    [ "$lost" = 0 ] || failed "$lost acknowledged writes are not there"
-    shown "of $(wc -l <"$work/acknowledged") writes acknowledged to a pod meanwhile none is lost;" \
-        "$(kubectl logs writer | grep -c unknown || true) were not acknowledged:"
-    kubectl logs writer | sed -n 's/^unknown, [0-9]*: /    /p' | sort | uniq -c
-}
-
-rolling_restart() {
-    local fewest watching
-    kubectl get statefulset/quorate --watch --output 'jsonpath={.status.readyReplicas}{"\n"}' >"$work/ready" &
-    watching=$!
-    kubectl rollout restart statefulset/quorate >/dev/null
-    all_ready
-    kill "$watching"
-    fewest=$(sort -n "$work/ready" | head -n 1)
-    [ "$fewest" = 2 ] || failed "${fewest:-none} were ready at one time of a rolling restart"
-    writes_go_on "a rolling restart"
-    shown "a rolling restart takes one member at a time"
-}
-
-leader_is_deleted() {
-    local old
-    old=$(leader)
-    kubectl delete "pod/$old" >/dev/null
-    writes_go_on "the leader's end"
-    all_ready
-    shown "the leader's pod is deleted: another member leads, and the pod comes back"
-}
-
-# Drains two nodes. The second one has to wait until the member of the first one is back.
-drain() {
-    kubectl drain node-1 --ignore-daemonsets --force --timeout=60s >/dev/null 2>&1 || failed "a node cannot be drained"
-    ! kubectl drain node-2 --ignore-daemonsets --force --timeout=10s >"$work/drained" 2>&1 || failed "two of three members were taken"
-    grep -q "violate the pod's disruption budget" "$work/drained" || failed "$(cat "$work/drained")"
-    kubectl uncordon node-1 node-2 >/dev/null
-    all_ready
-    shown "draining takes one node at a time: the disruption budget holds the second one back"
-}
-
-# Deletes the data of a member. The member returns by itself with an empty disk.
-disk_is_lost() {
-    local disk node
-    disk=$(of pvc/data-quorate-2 '{.spec.volumeName}')
-    kubectl delete pvc/data-quorate-2 --wait=false >/dev/null
-    kubectl delete pod/quorate-2 >/dev/null
-    node=${disk#disk-}
-    find "$work/volumes/$node" -mindepth 1 -delete
-    # A released volume has a reference to its old claim. Without it, a new claim can use the
-    # volume.
-    soon Released of "pv/$disk" '{.status.phase}'
-    kubectl patch "pv/$disk" --type=json --patch '[{ "op": "remove", "path": "/spec/claimRef" }]' >/dev/null
-    all_ready
-    soon its-value in_member 2 get a-key --print-value-only
-    shown "a member whose disk is lost comes back by itself"
+    passed "each member of that store is killed and started again, and pods start meanwhile"
 }
 
 # Prints the warnings and errors of kube-apiserver about its store. Each kind of line appears once,
@@ -194,15 +275,4 @@ complaints() { # phase of the test
         sort | uniq -c | sort -rn | cut -c1-200 || true
 }
 
-kubernetes_itself
-apply
-start_writer
-rolling_restart
-leader_is_deleted
-drain
-disk_is_lost
-nothing_is_lost
-store_is_compacted
-complaints "while all its members ran"
-store_loses_members
-complaints "after each of them was killed once"
+main

@@ -1,31 +1,19 @@
 #!/usr/bin/env bash
-# Starts a Kubernetes with three nodes, and three members of Quorate as its store. Then it runs the
+# Starts a Kubernetes with five nodes, and three members of Quorate as its store. Then it runs the
 # command. run.sh starts this script as the first process of new namespaces. All other processes
 # there end with the script.
 set -euo pipefail
-. "$(dirname "$0")/tools.sh"
-: "${work:?run.sh calls this}" "${binary:?}" "${image:?}"
-export PATH=$kubernetes:$PATH KUBECONFIG=$work/kubeconfig
-logs=$work/logs
-mkdir "$logs"
-
-# Repeats a command for a minute until it succeeds. A busy machine may need that long.
-until_it_does() { # description, command...
-    for _ in $(seq 300); do
-        ! "${@:2}" >/dev/null 2>&1 || return 0
-        sleep 0.2
-    done
-    echo "in vain waited for: $1" >&2
-    tail -n 20 "$logs"/*.log >&2
-    return 1
-}
+: "${work:?run.sh calls this}" "${binary:?}" "${version:?}"
+. tests/kubernetes/common.sh
+nodes=(1 2 3 4 5)
 
 # Connects the pods of all nodes to one bridge. Kubernetes refuses addresses in 127.0.0.0/8 for
 # nodes, so each node gets another one.
 network() {
     ip link set lo up
-    for node in 1 2 3; do ip address add "10.99.0.$node/32" dev lo; done
-    ip link add pods type bridge
+    for node in "${nodes[@]}"; do ip address add "10.99.0.$node/32" dev lo; done
+    # Without an address of its own, a bridge changes it whenever a pod comes or goes.
+    ip link add pods address 02:00:00:00:00:01 type bridge
     ip address add 10.88.0.1/16 dev pods
     ip link set pods up
     # No interface has the addresses of services. kube-proxy replaces them in packets, but the
@@ -57,48 +45,36 @@ END
         echo $! >"$work/store-$number.pid"
         disown
     done
-    for number in 1 2 3; do until_it_does "member $number of the store" curl -sf "$url:${number}2379/readyz"; done
+    for number in 1 2 3; do eventually curl -sf "$url:${number}2379/readyz"; done
 }
 
 control_plane() {
-    openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=kubernetes -keyout "$work/key.pem" -out "$work/certificate.pem" \
-        -addext 'subjectAltName=IP:127.0.0.1,IP:10.99.0.1,IP:10.96.0.1,DNS:kubernetes.default.svc' 2>/dev/null
-    local token
-    token=$(openssl rand -hex 16)
-    echo "$token,admin,admin,system:masters" >"$work/tokens.csv"
-    kubectl config set-cluster test --server=https://127.0.0.1:6443 --certificate-authority="$work/certificate.pem" >/dev/null
-    kubectl config set-credentials admin --token="$token" >/dev/null
-    kubectl config set-context test --cluster=test --user=admin >/dev/null
-    kubectl config use-context test >/dev/null
-
+    create_credentials 6443
     # By default, kube-apiserver compacts and measures its store every few minutes. The test needs
     # shorter intervals.
-    kube-apiserver --etcd-servers=http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 \
+    start_apiserver --etcd-servers=http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379 \
         --etcd-compaction-interval=30s --etcd-count-metric-poll-period=10s --etcd-db-metric-poll-interval=10s \
-        --advertise-address=10.99.0.1 --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC \
-        --kubelet-preferred-address-types=InternalIP \
-        --token-auth-file="$work/tokens.csv" --tls-cert-file="$work/certificate.pem" --tls-private-key-file="$work/key.pem" \
-        --service-account-issuer=https://kubernetes.default.svc --service-account-key-file="$work/key.pem" \
-        --service-account-signing-key-file="$work/key.pem" >"$logs/apiserver.log" 2>&1 &
-    until_it_does "kube-apiserver" kubectl get --raw /readyz
-    kube-controller-manager --kubeconfig="$KUBECONFIG" --service-account-private-key-file="$work/key.pem" \
+        --kubelet-preferred-address-types=InternalIP
+    # These programs exit when they lose their leases, and a busy machine can stall them.
+    local lease=(--leader-elect-lease-duration=3m --leader-elect-renew-deadline=2m)
+    kube-controller-manager "${lease[@]}" --kubeconfig="$KUBECONFIG" --service-account-private-key-file="$work/key.pem" \
         --root-ca-file="$work/certificate.pem" >"$logs/controller-manager.log" 2>&1 &
-    kube-scheduler --kubeconfig="$KUBECONFIG" >"$logs/scheduler.log" 2>&1 &
+    kube-scheduler "${lease[@]}" --kubeconfig="$KUBECONFIG" >"$logs/scheduler.log" 2>&1 &
 }
 
 # Starts a node: containerd and kubelet. They have their own folders /run, /var/lib and /var/log.
 node() { # number
     local own=$work/node-$1
-    mkdir -p "$own"/{containerd,kubelet} "$work/volumes/$1"
+    mkdir -p "$own"/{containerd,kubelet} "$logs/pods-$1"
     cat >"$own/containerd.toml" <<END
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = "$image-pause"
+  sandbox_image = "localhost/pause:1"
   # Kubernetes protects its own processes from a lack of memory. Some machines do not allow that,
   # even to root.
   restrict_oom_score_adj = true
   [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "$plugins"
+    bin_dir = "/usr/lib/cni"
     conf_dir = "$work/network"
 END
     cat >"$own/kubelet.yaml" <<END
@@ -118,6 +94,7 @@ cgroupRoot: /none
 cgroupsPerQOS: false
 enforceNodeAllocatable: []
 failSwapOn: false
+podLogsDir: $logs/pods-$1
 # The cluster must not delete images or pods because the disk of the machine is full.
 evictionHard: { memory.available: 1Mi, nodefs.available: 1Mi, imagefs.available: 1Mi }
 imageGCHighThresholdPercent: 100
@@ -126,10 +103,15 @@ END
     own=$own unshare --mount bash -euc '
         for place in /run /var/lib /var/log; do mount -t tmpfs node "$place"; done
         for name in containerd kubelet; do mkdir "/var/lib/$name"; mount --bind "$own/$name" "/var/lib/$name"; done
+        # kubelet would change these settings for the whole machine. It gets copies.
+        for setting in /proc/sys/{vm/{overcommit_memory,panic_on_oom},kernel/{panic,panic_on_oops,keys/root_max*}}; do
+            cat "$setting" >"$own/${setting##*/}"
+            mount --bind "$own/${setting##*/}" "$setting"
+        done
         containerd --config "$own/containerd.toml" &
         until ctr version; do sleep 0.1; done
         for name in quorate pause; do ctr --namespace k8s.io images import "$work/$name.tar"; done
-        ctr --namespace k8s.io images tag "$image" docker.io/library/quorate:0.1.0
+        ctr --namespace k8s.io images tag "localhost/quorate:$version" localhost/quorate:next
         exec kubelet --config "$own/kubelet.yaml" --kubeconfig "$KUBECONFIG" --hostname-override "node-$0" --node-ip "10.99.0.$0"
     ' "$1" >"$logs/node-$1.log" 2>&1 &
 }
@@ -140,41 +122,64 @@ services() {
         --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0 \
         >"$logs/proxy.log" 2>&1 &
     cat >"$work/Corefile" <<END
-. {
+cluster.local {
     errors
-    kubernetes cluster.local in-addr.arpa {
-        kubeconfig $KUBECONFIG
+    kubernetes {
+        kubeconfig $KUBECONFIG test
     }
-    # The test needs no names outside the cluster.
+}
+# The test needs no names outside the cluster.
+. {
     template ANY ANY {
         rcode NXDOMAIN
     }
 }
 END
     coredns -conf "$work/Corefile" >"$logs/dns.log" 2>&1 &
+    # The clients of the test use these names too. Only this mount namespace sees the file.
+    echo 'nameserver 10.88.0.1' >"$work/resolv.conf"
+    mount --bind "$work/resolv.conf" /etc/resolv.conf
 }
 
-# Declares a volume on a node.
-volume() { # number
-    kubectl apply -f - >/dev/null <<END
+# Declares empty volumes on a node. A deleted claim leaves its volume, and the next takes another.
+volumes() { # number
+    local name
+    for name in "disk-$1"-{a,b,c}; do
+        mkdir -p "$work/volumes/$name"
+        cat <<END
+---
 apiVersion: v1
 kind: PersistentVolume
-metadata: { name: disk-$1 }
+metadata: { name: $name }
 spec:
+  storageClassName: local
   capacity: { storage: 20Gi }
   accessModes: [ReadWriteOnce]
-  persistentVolumeReclaimPolicy: Retain
-  local: { path: $work/volumes/$1 }
+  local: { path: $work/volumes/$name }
   nodeAffinity: { required: { nodeSelectorTerms: [ { matchExpressions: [
     { key: kubernetes.io/hostname, operator: In, values: [node-$1] } ] } ] } }
+END
+    done
+}
+
+storage() {
+    local number
+    kubectl create --filename - >/dev/null <<END
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: { name: local, annotations: { storageclass.kubernetes.io/is-default-class: "true" } }
+provisioner: kubernetes.io/no-provisioner
+volumeBindingMode: WaitForFirstConsumer
+$(for number in "${nodes[@]}"; do volumes "$number"; done)
 END
 }
 
 network
 store
 control_plane
-for number in 1 2 3; do node "$number"; done
-until_it_does "three nodes" kubectl wait --for=condition=Ready node/node-1 node/node-2 node/node-3 --timeout=1s
+for number in "${nodes[@]}"; do node "$number"; done
+eventually kubectl wait --for=condition=Ready "${nodes[@]/#/node/node-}" --timeout=5s
 services
-for number in 1 2 3; do volume "$number"; done
+storage
+passed "Kubernetes runs"
 "$@"

@@ -29,6 +29,13 @@ FROM_ETCD = """member; command quorate --data-dir new --listen-client-urls http:
 etcd-3.5 --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
 until command curl -sf 127.0.0.3:2379/health && command curl -sf 127.0.0.2:2379/health; do kill -0 $! || break; sleep 0.05; done
 kill -0 $! || { cat old.log; false; }"""
+CERTIFICATES = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=n1 -addext subjectAltName=IP:127.0.0.1 \
+-keyout n1.key -out n1.pem && cp n1.pem ca.pem"""
+# Each member has its own machine on the page. Here they run in the background, and later commands wait for them.
+PRODUCTION = """export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000; mkdir backups
+member() { "$WORK/bin/quorate" "$@" >>member.log 2>&1 & }
+lose_all_disks() { kill -KILL $(jobs -p); wait; rm -r prod/n?/data; }"""
+WITH_ROOT = "echo secret >password; member --initial-root-password-file password --bcrypt-cost 4; export QUORATE_USER=root:secret"
 OPERATIONS = {
     "Starting a cluster": (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
     "Growing": (CLUSTER, MEMBERS),
@@ -40,10 +47,12 @@ OPERATIONS = {
     "When the data of a majority are lost": (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
     "Backup and disaster recovery": ("member --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.1:2379", None),
     "Moving in from etcd": (FROM_ETCD, None),
-    "TLS between members": ("true", None),
+    "TLS between members": (CERTIFICATES, None),
 }
 SETTINGS = {
+    ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("README.md", "A cluster"): ("true", None),
+    ("docs/tokens.md", "Tokens for services"): (WITH_ROOT, None),
     ("docs/access.md", "Quotas of namespaces"): ("member", None),
     ("docs/locks.md", "Protect what the job writes"): ("member && curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}'", None),
     ("docs/migration.md", "etcd"): (FROM_ETCD, None),
@@ -59,8 +68,14 @@ PROGRAMS = {
 # Parts of commands and their replacements: placeholders, paths, and commands that only end when they are stopped.
 ALONE = "--name n1 --data-dir $(mktemp -d)"
 INSTEAD = {
+    "n2=10.0.0.2": "n2=10.0.0.1:2381",
+    "n3=10.0.0.3": "n3=10.0.0.1:2383",
+    "n4=10.0.0.4": "n4=10.0.0.1:2385",
+    "quorate snapshot restore s3://my-bucket/prod": "lose_all_disks; quorate snapshot restore backups",
+    "s3://my-bucket/prod": "backups",
     "$EDITOR": "touch",
     "etcdctl user add root": "etcdctl user add root:PASSWORD",
+    "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",
     "/var/lib/quorate": "moved",
     "etcdctl --endpoints OLD:2379 make-mirror": "until_stopped etcdctl --endpoints OLD:2379 make-mirror",
     "OLD:2379": "127.0.0.3:2379",
@@ -93,6 +108,9 @@ NOT_RUN = {
     "curl -L -O $RELEASES": "there is no release yet",
     "consul ": "there is no Consul here",
     "docker ": "there is no image yet",
+    "make dist": "takes most of an hour",
+    "apt install ": "installs a system package",
+    "helm ": "`make kubernetes` tests the chart",
     "kubectl ": "there is no Kubernetes here",
     "systemctl ": "systemd does not run here",
     "quorate check perf": "writes for a minute",

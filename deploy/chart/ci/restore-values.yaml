@@ -1,0 +1,4 @@
+# A restore with the operator's own secrets.
+existingSecret: own
+tls: { existingSecret: own-tls }
+restore: { from: "s3://backups/quorate" }

@@ -1,0 +1,50 @@
+{{- if .Values.restore.from }}
+{{- $member := printf "%s-0" (include "quorate.fullname" .) }}
+# The StatefulSet later finds this claim by its name.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $member }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec: {{- include "quorate.volumeClaimSpec" . | nindent 2 }}
+---
+# A Job runs once. An init container would restore again whenever the member loses its volume.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "quorate.fullname" . }}-restore
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      {{- include "quorate.podSpec" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: restore
+          {{- include "quorate.container" . | nindent 10 }}
+          args: [snapshot, restore, {{ .Values.restore.from | quote }}]
+          env:
+            - name: QUORATE_NAME
+              value: {{ $member }}
+            {{- include "quorate.memberEnv" . | nindent 12 }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: data
+          persistentVolumeClaim:
+            claimName: data-{{ $member }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+{{- end }}

@@ -1,0 +1,139 @@
+{{- $name := include "quorate.fullname" . }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ $name }}-members
+  # During a restore, empty members must not create a cluster of their own.
+  replicas: {{ if .Values.restore.from }}0{{ else }}{{ .Values.voters }}{{ end }}
+  # The members must start together, because the first one is not ready before the others run.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "quorate.selectorLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "quorate.selectorLabels" . | nindent 8 }}
+      annotations:
+        # A member reads its issuers only at its start.
+        checksum/issuers: {{ toJson .Values.issuers | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      {{- include "quorate.podSpec" . | nindent 6 }}
+      # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
+      terminationGracePeriodSeconds: 15
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.scheduling.spreadOverNodes "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "quorate.selectorLabels" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "quorate.selectorLabels" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: {{ eq .Values.scheduling.spreadOverZones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{- include "quorate.selectorLabels" . | nindent 14 }}
+      containers:
+        - name: quorate
+          {{- include "quorate.container" . | nindent 10 }}
+          env:
+            - name: QUORATE_NAME
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            {{- include "quorate.memberEnv" . | nindent 12 }}
+            - name: QUORATE_INITIAL_CLUSTER
+              valueFrom:
+                configMapKeyRef: { name: {{ $name }}, key: initial-cluster }
+            - name: QUORATE_ADVERTISE_CLIENT_URLS
+              value: https://$(QUORATE_NAME).{{ include "quorate.memberDomain" . }}:2379
+            - { name: QUORATE_LISTEN_CLIENT_URLS, value: "https://0.0.0.0:2379" }
+            - { name: QUORATE_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380" }
+            - { name: QUORATE_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381" }
+            - { name: QUORATE_CERT_FILE, value: /etc/quorate/tls/tls.crt }
+            - { name: QUORATE_KEY_FILE, value: /etc/quorate/tls/tls.key }
+            - { name: QUORATE_CLUSTER_SECRET_FILE, value: /etc/quorate/secrets/cluster-secret }
+            - { name: QUORATE_CONFIG_SECRET_KEY_FILE, value: /etc/quorate/secrets/config-secret-key }
+            - { name: QUORATE_INITIAL_ROOT_PASSWORD_FILE, value: /etc/quorate/secrets/root-password }
+            - { name: QUORATE_LOG_FORMAT, value: json }
+            {{- if .Values.issuers }}
+            - { name: QUORATE_JWT_ISSUERS, value: /etc/quorate/config/issuers.yaml }
+            {{- end }}
+            {{- if .Values.backup.to }}
+            - { name: QUORATE_BACKUP_TO, value: {{ .Values.backup.to | quote }} }
+            - { name: QUORATE_BACKUP_EVERY, value: {{ .Values.backup.every | quote }} }
+            - { name: QUORATE_BACKUP_KEEP, value: {{ .Values.backup.keep | quote }} }
+            - { name: QUORATE_BACKUP_KEEP_DAILY, value: {{ .Values.backup.keepDaily | quote }} }
+            {{- end }}
+            # For `kubectl exec`. Whoever may run that can read the mounted secrets anyway.
+            - { name: QUORATE_ENDPOINTS, value: $(QUORATE_ADVERTISE_CLIENT_URLS) }
+            - { name: QUORATE_CACERT, value: /etc/quorate/tls/ca.crt }
+            - { name: QUORATE_USER, value: root }
+            - name: QUORATE_PASSWORD
+              valueFrom:
+                secretKeyRef: { name: {{ include "quorate.secretName" . }}, key: root-password }
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - { name: client, containerPort: 2379 }
+            - { name: peer, containerPort: 2380 }
+            - { name: metrics, containerPort: 2381 }
+          # The nodes need a moment to stop sending new connections of the Service to this pod.
+          lifecycle:
+            preStop:
+              sleep: { seconds: 3 }
+          # Before a member is alive, it replays its log, fetches a lost state, or waits for its cluster.
+          # The limit is an hour, because an interrupted fetch begins again.
+          startupProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 3
+          # A member is ready when it has a quorum. If the data of members differ, the cluster refuses
+          # writes, but every member can still serve reads.
+          readinessProbe:
+            httpGet: { path: "/readyz?exclude=data_corruption", port: metrics }
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 2
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: config, mountPath: /etc/quorate/config, readOnly: true }
+            - { name: secrets, mountPath: /etc/quorate/secrets, readOnly: true }
+            - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: { name: {{ $name }} }
+        - name: secrets
+          secret: { secretName: {{ include "quorate.secretName" . }}, defaultMode: 0440 }
+        - name: tls
+          secret: { secretName: {{ include "quorate.tlsSecretName" . }}, defaultMode: 0440 }
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec: {{- include "quorate.volumeClaimSpec" . | nindent 8 }}

@@ -1,0 +1,30 @@
+# The deb and rpm packages. deploy/dist.sh runs nfpm in a folder with these files, and with the
+# unpacked archive in archive/.
+name: quorate
+arch: ${ARCHITECTURE}
+version: ${VERSION}
+section: database
+maintainer: The Quorate authors
+license: Apache-2.0
+description: |
+  Coordination service with the etcd v3 API and a REST API
+  Locks, elections, queues and configuration for services.
+umask: 0o022
+contents:
+  - { src: archive/quorate, dst: /usr/bin/quorate }
+  - { src: archive/systemd/quorate.service, dst: /usr/lib/systemd/system/quorate.service }
+  - { src: archive/completions/quorate.bash, dst: /usr/share/bash-completion/completions/quorate }
+  - { src: archive/completions/quorate.fish, dst: /usr/share/fish/vendor_completions.d/ }
+  - { src: archive/completions/_quorate, dst: /usr/share/zsh/vendor-completions/, packager: deb }
+  - { src: archive/completions/_quorate, dst: /usr/share/zsh/site-functions/, packager: rpm }
+  - { src: archive/man/*, dst: /usr/share/man/man1/ }
+  - { src: archive/*LICENSE*, dst: /usr/share/doc/quorate/ }
+  - { dst: /etc/quorate, type: dir }
+scripts:
+  postinstall: postinstall.sh
+  preremove: preremove.sh
+overrides:
+  deb:
+    depends: [libc6, passwd, ca-certificates]
+  rpm:
+    depends: [glibc, /usr/sbin/useradd, ca-certificates]

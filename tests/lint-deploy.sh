@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# Checks the workflows, and all of the chart that needs no cluster.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. tests/clients/tools.sh
+
+# In CI, the installer fails if a tool stays missing.
+tests/clients/install.sh deploy
+if ! has helm || ! has actionlint; then
+    echo "SKIPPED the check of the chart and the workflows: install helm and actionlint"
+    exit
+fi
+
+fail() {
+    echo "deploy/chart: $*" >&2
+    exit 1
+}
+
+render() { # FLAG...
+    helm template test deploy/chart "$@"
+}
+
+refuses() { # VALUES ERROR
+    local output
+    ! output=$(render --set "$1" 2>&1) || fail "accepts $1"
+    [[ $output == *"$2"* ]] || fail "refuses $1 with: $output"
+}
+
+pod_template() { # VOTERS
+    render --set "voters=$1" --show-only templates/statefulset.yaml | grep -v '^  replicas:'
+}
+
+actionlint .github/workflows/*.yml
+
+for values in deploy/chart/values.yaml deploy/chart/ci/*.yaml; do
+    helm lint --strict --quiet deploy/chart --values "$values"
+    objects=$(render --values "$values")
+    for setting in 'LISTEN_CLIENT_URLS.*https:' 'LISTEN_PEER_URLS.*https:' CLUSTER_SECRET_FILE \
+        INITIAL_ROOT_PASSWORD_FILE; do
+        grep -q "name: QUORATE_$setting" <<<"$objects" || fail "$values lacks $setting"
+    done
+done
+
+diff <(pod_template 3) <(pod_template 5) || fail "scaling restarts the pods"
+[[ $(render --set prometheusRule.enabled=true) == *"alert: QuorateNoLeader"* ]] || fail "no alerts"
+[[ $(render --set restore.from=/backup) == *"replicas: 0"* ]] || fail "members run in a restore"
+refuses voters=4 voters
+refuses bakup.to=/backups bakup
+refuses tls.existingSecret=a,tls.certManager.issuerRef.name=b "only one of"
+
+# Python 3.13 verifies certificates with these strict rules.
+objects=$(render --show-only templates/tls.yaml)
+pem() { sed -n "s/^  $1: //p" <<<"$objects" | tail -n 1 | base64 --decode; }
+pem tls.crt | openssl verify -x509_strict -purpose sslserver -CAfile <(pem ca.crt) \
+    -verify_hostname test-quorate >/dev/null
