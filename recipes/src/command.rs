@@ -18,10 +18,11 @@ use crate::sync::{
     Send, SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, Take, TakeOutcome, Tick,
 };
 use crate::{
-    Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent,
-    IdempotentOutcome, Invalid, Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession,
-    OpenSession, Proclaim, ProclaimOutcome, PutExpiring, PutExpiringOutcome, Release,
-    ReleaseOutcome, Remove, RemoveOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
+    Amend, AmendOutcome, Amendment, Campaign, Claim, ClaimOutcome, ClaimTarget, GiveUp,
+    GiveUpExtent, GiveUpOutcome, Idempotent, IdempotentOutcome, Invalid, Ledger, LimitOutcome,
+    Notify, NotifyOutcome, OpenChosenSession, OpenSession, Proclaim, ProclaimOutcome, PutExpiring,
+    PutExpiringOutcome, Release, ReleaseOutcome, Remove, RemoveOutcome, RequiredPermission,
+    SessionOutcome, SetLimit, TakeBack, TrimResponses,
 };
 
 /// The command of one recipe.
@@ -195,6 +196,8 @@ recipes! {
     71 PutExpiring needs Write -> PutExpiringOutcome,
     /// Deletes a resource.
     72 Remove -> RemoveOutcome,
+    /// Deletes old stored responses. The outcome is their number.
+    73 TrimResponses needs Read -> usize,
 }
 
 impl Command {
@@ -240,6 +243,7 @@ impl Command {
             | Self::Acknowledge(_)
             | Self::ControlRollout(_)
             | Self::RemoveRelease(_)
+            | Self::TrimResponses(_)
             | Self::EndWait(_) => true,
             Self::Remove(remove) => remove.keys.iter().any(KeyRange::is_wide),
             Self::Idempotent(once) => once.command.as_deref().is_some_and(Self::may_take_long),
@@ -258,18 +262,33 @@ impl Command {
         }
     }
 
-    /// The ranges that the command names, and that a member scans if it has no index of them.
+    /// The wait queues and ranges that the command names and may open, for an estimate of its work.
     #[must_use]
     pub fn indexed_ranges(&self) -> Vec<KeyRange> {
         let range = |prefix: &Bytes| KeyRange::prefix(prefix.clone());
+        let of_targets = |targets: &[ClaimTarget]| {
+            let wait_queues = targets.iter().flat_map(ClaimTarget::wait_queues);
+            wait_queues.map(KeyRange::prefix).collect()
+        };
         match self {
-            Self::Claim(claim) => claim
-                .targets
-                .iter()
-                .map(|target| range(target.wait_queue()))
-                .collect(),
+            Self::Claim(claim) => of_targets(&claim.targets),
+            Self::GiveUp(give_up) | Self::TakeBack(TakeBack { give_up, .. }) => {
+                match &give_up.extent {
+                    GiveUpExtent::IfWaiting(targets) => of_targets(targets),
+                    _ => Vec::new(),
+                }
+            }
+            Self::Amend(Amend {
+                change: Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix),
+                ..
+            }) => of_targets(&[ClaimTarget::Writer {
+                prefix: prefix.clone(),
+            }]),
             Self::Remove(remove) => remove.ranges(),
             Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
+            Self::SetLatch(SetLatch { parties, .. })
+            | Self::DropLatch(DropLatch { parties, .. }) => vec![range(parties)],
+            Self::TrimResponses(trim) => vec![range(&trim.folder)],
             Self::SetLimit(SetLimit { prefix, .. })
             | Self::Campaign(Campaign { prefix, .. })
             | Self::Proclaim(Proclaim { prefix, .. })

@@ -4,7 +4,7 @@
 //! paused cannot write, however late its write arrives.
 
 use bytes::Bytes;
-use model::{CodecError, Revision, Wire, wire};
+use model::{CodecError, KeyRange, Revision, Wire, wire};
 
 use crate::invalid::{Invalid, check_key};
 use crate::{Ledger, is_ended};
@@ -46,6 +46,16 @@ pub fn encode_guards(guards: &[Guard]) -> Result<Bytes, Invalid> {
 /// [`CodecError`] when the bytes are not guards.
 pub fn decode_guards(encoded: Bytes) -> Result<Vec<Guard>, CodecError> {
     Wire::decode(encoded)
+}
+
+/// The wait queues that the guards in `encoded` open; none if the bytes are not guards.
+#[must_use]
+pub fn guarded_ranges(encoded: &Bytes) -> Vec<KeyRange> {
+    let guards = decode_guards(encoded.clone()).unwrap_or_default();
+    guards
+        .into_iter()
+        .map(|guard| KeyRange::prefix(guard.prefix))
+        .collect()
 }
 
 /// The first guard that does not hold, with the token of the present holder, if there is one.

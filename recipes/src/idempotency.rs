@@ -10,8 +10,8 @@
 //! - A record counts only while it is on a lease of the cluster. Only root can write a key there,
 //!   so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
-//! - Records expire with a lease that they share with others of the same time. The oldest record is
-//!   deleted when there are more than [`RECORDS_MAX`].
+//! - Records expire with a lease that they share with others of the same time.
+//!   [`TrimResponses`](crate::TrimResponses) deletes the oldest ones of a busy client earlier.
 //!
 //! The proposer chooses `record`, which names user and key, and `fingerprint`, a hash of the whole
 //! request.
@@ -27,9 +27,6 @@ use crate::{
     Campaign, Claim, Command, Ledger, OpenSession, Outcome, Recipe, Session, SessionOutcome, apply,
     contender_key,
 };
-
-/// Maximum number of records below one prefix; a new record replaces the oldest.
-pub const RECORDS_MAX: usize = 65_536;
 
 /// First byte of a record: the version of its form.
 const RECORD_FORM: u8 = 1;
@@ -106,7 +103,9 @@ impl Idempotent {
 
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_key(&self.record)?;
-        self.prefix().ok_or(Invalid::BadName)?;
+        if !self.record.contains(&b'/') {
+            return Err(Invalid::BadName);
+        }
         if self.lease.get() < 1 {
             return Err(Invalid::LeaseOutOfRange);
         }
@@ -120,11 +119,6 @@ impl Idempotent {
             return Err(Invalid::RecordContends);
         }
         command.check()
-    }
-
-    fn prefix(&self) -> Option<Bytes> {
-        let slash = self.record.iter().rposition(|byte| *byte == b'/')?;
-        Some(self.record.slice(..=slash))
     }
 
     pub(crate) fn permission(&self) -> RequiredPermission<'_> {
@@ -187,11 +181,6 @@ impl Idempotent {
             return Ok(IdempotentOutcome::Never);
         };
         let is_lease_there = ledger.lease_ttl(self.lease).is_some();
-        let oldest = if known.is_none() {
-            self.superfluous(ledger)?
-        } else {
-            None
-        };
         let outcome = apply(command, ledger)?;
         let stored = match opened_beside(command) {
             // The session's record opens the session. The party that trips a barrier needs no
@@ -214,28 +203,10 @@ impl Idempotent {
                     self.record.clone(),
                     self.write(user_added, &stored),
                     self.lease,
-                )?;
-                match oldest.filter(|oldest| !ledger.has_written(oldest)) {
-                    Some(oldest) => ledger.delete(&oldest),
-                    None => Ok(()),
-                }
+                )
             })?;
         }
         Ok(IdempotentOutcome::First(outcome))
-    }
-
-    /// The record to delete when another one is added.
-    fn superfluous<L: Ledger>(&self, ledger: &mut L) -> Result<Option<Bytes>, L::Fault> {
-        let Some(prefix) = self.prefix() else {
-            return Ok(None);
-        };
-        ledger.as_member(|ledger| {
-            let records = ledger.contenders(&prefix)?;
-            Ok(records
-                .head()
-                .filter(|_| records.len() >= RECORDS_MAX)
-                .map(|oldest| oldest.key.clone()))
-        })
     }
 
     fn write(&self, user_added: u64, stored: &StoredOutcome) -> Bytes {

@@ -39,6 +39,7 @@ mod idempotency;
 mod remove;
 mod stored_outcome;
 pub mod sync;
+mod trim_responses;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -53,13 +54,13 @@ pub use command::{Command, Outcome, Recipe, apply};
 pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
 pub use expiring::{PutExpiring, PutExpiringOutcome};
 pub use give_up::{GiveUp, GiveUpExtent, GiveUpOutcome, Notice, TakeBack};
-pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards};
-pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, has_stored_response};
+pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards, guarded_ranges};
+pub use idempotency::{Idempotent, IdempotentOutcome, has_stored_response};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
 pub use lock_delay::{
-    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, has_own_settings,
-    is_ended, is_session_record,
+    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, is_ended,
+    is_session_record,
 };
 pub use model::CodecError;
 pub use notify::{Notify, NotifyOutcome};
@@ -72,3 +73,4 @@ pub use resource_kind::{ResourceKind, is_managed};
 pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
 pub use session::{OpenChosenSession, OpenSession, Session, SessionOutcome, SessionRecord};
 pub use stored_json::{OBJECT_BYTES, RecordBound, VALUE_BYTES, json_memory};
+pub use trim_responses::TrimResponses;

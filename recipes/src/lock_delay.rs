@@ -10,7 +10,7 @@
 //! free at once.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, namespace_of};
+use model::{LeaseId, namespace_of};
 use serde::{Deserialize, Serialize};
 
 use crate::claim_record::{CLAIM_BOUND, ENDED};
@@ -83,14 +83,6 @@ pub fn is_session_record(key: &[u8], lease: LeaseId) -> bool {
     // A lease can have a million keys, so most of them are recognised without memory.
     namespace_of(key)
         .is_some_and(|(_, rest)| rest.starts_with(folder) && contender_key(folder, lease) == *rest)
-}
-
-/// Whether the settings in the record of a session count. No recipe rewrites a record. A client can
-/// do that without the right to the session's other keys, so the settings of a rewritten record
-/// must not act on them.
-#[must_use]
-pub const fn has_own_settings(record: &KeyValue) -> bool {
-    record.version == 1
 }
 
 /// The value of a claim that outlives its session. One session can have thousands of claims, so

@@ -177,8 +177,7 @@ impl OpenChosenSession {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
         let OpenSession { lease, ttl, record } = &self.open;
-        // Another client can have written the record before. The settings of a rewritten record
-        // would not count.
+        // A client of etcd can have an ordinary key with this name.
         if let Some(record) = record
             && ledger.lease_ttl(*lease).is_none()
             && ledger

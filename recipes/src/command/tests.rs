@@ -282,6 +282,7 @@ fn command() -> impl Strategy<Value = Command> {
             })
         }),
         once(),
+        (bytes(), any::<u32>()).prop_map(|(folder, keep)| TrimResponses { folder, keep }.into()),
     ]
 }
 

@@ -499,24 +499,6 @@ fn a_message_is_returned_again_only_while_its_delivery_lasts() {
 }
 
 #[test]
-fn there_are_only_so_many_responses() {
-    let mut ledger = store();
-    ledger.put_all([(format!("{RECORDS}oldest").into(), "".into(), LeaseId::NONE)]);
-    let others = (1..RECORDS_MAX).map(|at| {
-        (
-            format!("{RECORDS}{at:08}").into(),
-            Bytes::new(),
-            LeaseId::NONE,
-        )
-    });
-    ledger.put_all(others);
-    apply(&mut ledger, once("new", 1, Some(increment(9))));
-    let names = KeyRange::prefix(RECORDS.into());
-    assert_eq!(ledger.range(&names).count(), RECORDS_MAX);
-    assert!(ledger.range(&names).all(|kv| !kv.key.ends_with(b"oldest")));
-}
-
-#[test]
 fn a_foreign_value_is_no_outcome() {
     let mut ledger = store();
     apply(&mut ledger, once("b", 1, Some(increment(9))));

@@ -2,12 +2,10 @@
 //! forwards to another.
 //!
 //! ```text
-//! proposal  = 1 id:u64 proposed_at_ms:u64 user:text auth_revision:u64 command
-//!           | 2 id:u64 proposed_at_ms:u64 user:text auth_revision:u64 grant:bytes command
+//! proposal  = 1 id:u64 proposed_at_ms:u64 budget:u32 user:text auth_revision:u64 command
+//!           | 2 id:u64 proposed_at_ms:u64 budget:u32 user:text auth_revision:u64 grant:bytes command
 //! command   = tag:u8 fields          the rows of `wire!` below; a new meaning gets a new tag
 //! ```
-//!
-//! The first byte is greater by 16 if the proposal [has a turn](Proposal::has_turn).
 //!
 //! Decoding refuses unknown tags, trailing bytes and transactions nested deeper than [`DEPTH_MAX`].
 //! `wire.rs` defines the forms of the fields.
@@ -29,16 +27,14 @@ mod format {
     pub(super) const PLAIN: u8 = 1;
     /// The entry carries the rights that an access token grants.
     pub(super) const GRANTED: u8 = 2;
-    /// A flag beside one of the numbers above.
-    pub(super) const HAS_TURN: u8 = 16;
 }
 
 /// Maximum nesting of transactions. The limit on operations is lower, so no valid request reaches
 /// it.
 pub const DEPTH_MAX: usize = 130;
 
-/// Bytes of a proposal before the user's name: format, id, time.
-const HEAD_BYTES: usize = 1 + 8 + 8;
+/// Bytes of a proposal before the user's name: format, id, time, budget.
+const HEAD_BYTES: usize = 1 + 8 + 8 + 4;
 
 /// Bytes of a length.
 const LENGTH_BYTES: usize = 4;
@@ -64,13 +60,10 @@ impl Proposal {
         } else {
             format::PLAIN
         };
-        out.put_u8(if self.has_turn {
-            number | format::HAS_TURN
-        } else {
-            number
-        });
+        out.put_u8(number);
         self.id.put(&mut out);
         self.proposed_at_ms.put(&mut out);
+        self.budget.put(&mut out);
         user.put(&mut out);
         auth_revision.put(&mut out);
         if let Some(grant) = grant {
@@ -93,14 +86,14 @@ impl Proposal {
         }
         let id = u64::get(from)?;
         let proposed_at_ms = u64::get(from)?;
+        let budget = u32::get(from)?;
         let user = String::get(from)?;
         let auth_revision = u64::get(from)?;
-        let grant = match format & !format::HAS_TURN {
+        let grant = match format {
             format::GRANTED => Some(Arc::new(Grant::decode(Bytes::get(from)?)?)),
             _ => None,
         };
         let command = Command::decode(input)?;
-        let has_turn = format & format::HAS_TURN != 0;
         Ok(Self {
             id,
             proposed_at_ms,
@@ -111,7 +104,7 @@ impl Proposal {
                 user_tenant: None,
             },
             command,
-            has_turn,
+            budget,
         })
     }
 
@@ -147,14 +140,14 @@ impl Proposal {
 }
 
 const fn is_known(format: u8) -> bool {
-    matches!(format & !format::HAS_TURN, format::PLAIN | format::GRANTED)
+    matches!(format, format::PLAIN | format::GRANTED)
 }
 
 /// The command of the proposal in `encoded`.
 fn command_of(encoded: &[u8]) -> Option<&[u8]> {
     let auth_revision_bytes = 8;
     let rest = after_bytes(encoded.get(HEAD_BYTES..)?)?.get(auth_revision_bytes..)?;
-    if encoded.first()? & !format::HAS_TURN == format::GRANTED {
+    if *encoded.first()? == format::GRANTED {
         after_bytes(rest)
     } else {
         Some(rest)

@@ -116,11 +116,11 @@ pub struct LeaseCheckpoint {
 pub struct Identity {
     /// User name; empty without authentication.
     pub user: String,
-    /// Revision of the auth store when the user was authenticated; 0 without authentication.
+    /// Revision of the auth store when the user was authenticated, or when the service token was
+    /// created. 0 without authentication, and for the token of an external issuer.
     pub auth_revision: u64,
-    /// Rights from the access token of an external issuer. Its subject is no user of the auth
-    /// store: [`Self::user`] names issuer and subject. `None` for users, whose rights are in the
-    /// auth store.
+    /// Rights from an access token. Its subject is no user of the auth store: [`Self::user`] names
+    /// issuer and subject. `None` for users, whose rights are in the auth store.
     pub grant: Option<Arc<Grant>>,
     /// Name of a user's [tenant](Self::tenant), if the member has set one. It is not in the log.
     pub user_tenant: Option<String>,
@@ -292,7 +292,13 @@ pub struct Proposal {
     pub identity: Identity,
     /// The command.
     pub command: Command,
-    /// Whether the proposer paces the command as a long one. If not, the state machine can refuse
-    /// it with [`Rejection::NeedsTurn`](crate::Rejection::NeedsTurn).
-    pub has_turn: bool,
+    /// The work that the command may cause, in units of about a microsecond. The state machine
+    /// refuses more with [`Rejection::OverBudget`](crate::Rejection::OverBudget). A budget decides
+    /// whether the command applies, never what it does.
+    pub budget: u32,
+}
+
+impl Proposal {
+    /// The [budget](Self::budget) that no command exceeds.
+    pub const UNLIMITED: u32 = u32::MAX;
 }

@@ -28,6 +28,7 @@ mod response;
 mod rights;
 #[cfg(feature = "seeded-bugs")]
 mod seeded_bug;
+mod service_token;
 mod wire;
 
 pub use alarm::{Alarm, AlarmCause, AlarmChange, AlarmKind};
@@ -47,7 +48,7 @@ pub use namespace_quota::{
     LimitedResource, NAMESPACE_BYTES_MAX, Quota, SetQuota, Usage, namespace_of,
 };
 pub use numbers::{ClusterId, ClusterVersion, LeaseId, LogId, LogIndex, MemberId, Revision, Term};
-pub use rejection::Rejection;
+pub use rejection::{FixedBound, Rejection};
 pub use request::{
     Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder,
     SortTarget, TxnRequest,
@@ -57,4 +58,5 @@ pub use response::{DeleteResponse, OpResponse, PutResponse, RangeResponse, TxnRe
 pub use rights::{Right, RightSet, Rights};
 #[cfg(feature = "seeded-bugs")]
 pub use seeded_bug::seeded_bug;
+pub use service_token::{ServiceToken, ServiceTokenId};
 pub use wire::{CodecError, Wire, put_bytes};

@@ -78,11 +78,13 @@ pub enum Rejection {
     /// expire.
     #[error("lease limit of the user reached")]
     TooManyLeases,
-    /// The command ends a large lease, or has to examine long queues for the end of a lease. The
-    /// member proposes it again [with a turn](crate::Proposal::has_turn), so clients do not see
-    /// this refusal.
-    #[error("etcdserver: too many requests")]
-    NeedsTurn,
+    /// The command needs more work than its [budget](crate::Proposal::budget). The member proposes
+    /// it again with a larger one. After the largest, the client has to split its request.
+    #[error("etcdserver: request is too large")]
+    OverBudget,
+    /// The request exceeds a bound that no budget raises. Do not repeat it unchanged.
+    #[error("etcdserver: request is too large")]
+    TooLarge(FixedBound),
     /// Authentication cannot be enabled without the user `root`. Add it first.
     #[error("etcdserver: root user does not exist")]
     RootUserNotExist,
@@ -138,4 +140,19 @@ pub enum Rejection {
     /// Users or roles have changed since the token was made. Authenticate again.
     #[error("etcdserver: revision of auth store is old")]
     AuthOldRevision,
+}
+
+/// The reason for [`Rejection::TooLarge`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FixedBound {
+    /// The length of a new key. Put the data into the value.
+    KeySize,
+    /// The size of a response. Read page by page.
+    ResponseSize,
+    /// The size of a wait queue or a work queue. Delete some of its keys.
+    WaitQueueSize,
+    /// The number or the size of the keys on a lease. Use several leases.
+    LeaseKeys,
+    /// The number of ranges in a transaction. Split it.
+    TxnRanges,
 }

@@ -6,18 +6,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use admission::{MemoryAccount, MemoryReservation, Tenant};
 use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
-    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, KeyRange, Limits, LogIndex,
-    MemberId, Op, PutRequest, PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights,
-    Term, TxnRequest, TxnResponse,
+    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term,
+    TxnRequest, TxnResponse,
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch as latest};
-use tokio::time::{Instant, timeout};
-use watch::{HubHandle, WatchStream};
+use tokio::sync::{Notify, watch as latest};
+use tokio::time::Instant;
+use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
 use crate::claims::give_ups::GiveUps;
@@ -28,16 +29,16 @@ use crate::context::Context;
 use crate::coordination::idempotency::{self, RequestKey};
 use crate::coordination::large_values::LargeValues;
 use crate::error::{Error, Unavailable};
-use crate::followed_keys::FollowedKeys;
+use crate::followed_keys::{FollowedKeys, followed_memory};
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::{HeldPermit, LongRequests, UserReads, WokenWrites};
-use crate::memory_budget::MemoryReservation;
+use crate::limiters::Limiters;
 use crate::metrics::Metrics;
-use crate::request_size::{self, LARGE_KIB, RESPONSE_BYTES_MAX};
+use crate::request_size::{self, RESPONSE_BYTES_MAX};
 use crate::slow_requests::{Cause, SlowRequests, describe_range};
 use crate::traffic::Traffic;
+use crate::writes::source::{Job, Source};
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values
 /// are long. Other requests wait for that, a fraction of a millisecond. Moving the read to another
@@ -83,6 +84,8 @@ pub struct Handle {
     guards: Bytes,
     /// The client's request that this handle serves; its effect happens once.
     request: Option<Arc<RequestKey>>,
+    /// The job to which its writes belong, if the member has started them by itself.
+    job: Option<Arc<Job>>,
 }
 
 impl std::fmt::Debug for Handle {
@@ -104,18 +107,16 @@ pub(crate) struct Inner {
     /// One permit for each queue whose consumers wait at this member. The consumer that has it
     /// watches the queue.
     pub(crate) take_permits: KeyedSemaphore,
+    /// One permit for each folder of stored responses. The task that has it trims the folder.
+    pub(crate) response_trims: KeyedSemaphore,
     pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
-    pub(crate) long_reads: LongRequests,
-    pub(crate) user_reads: UserReads,
-    pub(crate) large_reads: LongRequests,
-    /// The [permits](request_size::USER_PLACES) of each tenant among the writes under way.
-    pub(crate) user_writes: KeyedSemaphore,
     /// The [calls](crate::leases::LIFETIME_CALLS_MAX) of each tenant that ask the leader for the
     /// lives of leases.
     pub(crate) lifetime_calls: KeyedSemaphore,
-    pub(crate) woken_writes: WokenWrites,
+    pub(crate) woken_consumers: Source,
     pub(crate) large_values: LargeValues,
+    pub(crate) memory: MemoryAccount,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
     pub(crate) stopping: latest::Receiver<bool>,
@@ -127,6 +128,7 @@ impl Handle {
             inner: Arc::new(inner),
             guards: Bytes::new(),
             request: None,
+            job: None,
         }
     }
 
@@ -177,6 +179,18 @@ impl Handle {
         }
     }
 
+    /// Returns a handle whose writes belong to `job`.
+    pub(crate) fn for_job(&self, job: Arc<Job>) -> Self {
+        Self {
+            job: Some(job),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) const fn job(&self) -> Option<&Arc<Job>> {
+        self.job.as_ref()
+    }
+
     pub(crate) fn inner(&self) -> &Inner {
         &self.inner
     }
@@ -195,6 +209,22 @@ impl Handle {
     #[must_use]
     pub fn limits(&self) -> Limits {
         self.inner.config.limits
+    }
+
+    /// The limiters of this member.
+    #[must_use]
+    pub fn limiters(&self) -> &Limiters {
+        &self.context().writer.limiters
+    }
+
+    /// The tenant whose permits a client takes for scans and encoding.
+    #[must_use]
+    pub fn tenant<'a>(&self, identity: &'a Identity) -> Tenant<'a> {
+        if self.is_root(identity) {
+            Tenant::Trusted
+        } else {
+            Tenant::Named(identity.tenant())
+        }
     }
 
     /// The cluster, this member, and the present term.
@@ -383,11 +413,18 @@ impl Handle {
         if let Some(txn) = past {
             response = self
                 .read_blocking(&identity, move |reader| {
-                    let mut response = response.clone();
                     reader.read_past_ranges(&txn, &mut response)?;
                     Ok(response)
                 })
-                .await?;
+                .await
+                .map_err(|error| match error {
+                    Error::Fault => error,
+                    // A refusal would tell the client that nothing was written.
+                    _ => {
+                        tracing::debug!(%error, "a transaction has written, but has no response");
+                        Unavailable::Timeout.into()
+                    }
+                })?;
         }
         Ok(response)
     }
@@ -455,10 +492,6 @@ impl Handle {
             return Ok(response);
         }
         let is_root = self.is_root(identity);
-        if !is_root && request_size::response_kib(reader, &range) > LARGE_KIB {
-            // On the heap, so that the futures of all other reads stay small.
-            return in_own_task(Box::pin(self.clone().read_large(identity.clone(), range))).await;
-        }
         let bytes_max = if is_root {
             usize::MAX
         } else {
@@ -468,25 +501,6 @@ impl Handle {
             reader.range_up_to(&range, bytes_max)
         })
         .await
-    }
-
-    /// Reads a range with a large response when it is the turn of its user.
-    async fn read_large(
-        self,
-        identity: Identity,
-        range: RangeRequest,
-    ) -> Result<RangeResponse, Error> {
-        let permit = timeout(
-            self.inner.config.request_timeout(),
-            self.inner.large_reads.acquire(identity.tenant()),
-        )
-        .await;
-        let permit = permit.map_err(|_elapsed| Unavailable::TooManyRequests)??;
-        let read = move |reader: &Reader| {
-            let _permit = &permit;
-            reader.range_up_to(&range, RESPONSE_BYTES_MAX)
-        };
-        self.read_blocking(&identity, read).await
     }
 
     /// Counts memory that a stream or a request keeps for a user, together with the keys that the
@@ -501,14 +515,37 @@ impl Handle {
         namespace: &[u8],
         bytes: usize,
     ) -> Result<MemoryReservation, Error> {
-        let mut memory =
-            self.inner
-                .followed_keys
-                .reservation(caller.tenant(), &caller.client(), namespace);
-        memory
-            .grow(bytes)
-            .map_err(|_exceeded| Error::LimitReached("followed keys"))?;
+        let mut memory = followed_memory(self.memory(), caller.tenant(), namespace);
+        memory.grow(bytes)?;
         Ok(memory)
+    }
+
+    /// The root of the memory accounts of clients.
+    #[must_use]
+    pub fn memory(&self) -> &MemoryAccount {
+        &self.inner.memory
+    }
+
+    /// Estimates the bytes of the response to a range. It can lack several MiB. It is zero for a
+    /// range that the caller may not read.
+    #[must_use]
+    pub fn estimate_response(&self, caller: &Identity, range: &RangeRequest) -> usize {
+        let kib = request_size::response_kib(&self.context().reader, range);
+        if kib == 0 || self.auth().permit_read(caller, &range.range).is_err() {
+            return 0;
+        }
+        usize::try_from(kib * 1024)
+            .unwrap_or_default()
+            .min(RESPONSE_BYTES_MAX)
+    }
+
+    /// The same as [`Self::watch`] for a client. Events from the history count for its tenant.
+    #[must_use]
+    pub fn watch_for(&self, caller: &Identity, capacity: usize) -> WatchStream {
+        let stream = self.watch(capacity);
+        let tenant = caller.tenant();
+        stream.set_reader(ReaderId::of_user(tenant), self.memory().tenant(tenant));
+        stream
     }
 
     /// Returns a stream of watchers with a queue of `capacity` messages.
@@ -522,124 +559,21 @@ impl Handle {
         identity: Identity,
         command: Command,
     ) -> impl Future<Output = Result<(Revision, Outcome), Error>> {
-        self.propose_keys(identity, command, None)
+        self.write(identity, command, None)
     }
 
-    /// Proposes a command. If it is a recipe, `recipe` is its decoded form.
-    async fn propose_keys(
-        &self,
-        identity: Identity,
-        command: Command,
-        recipe: Option<&recipes::Command>,
-    ) -> Result<(Revision, Outcome), Error> {
-        let command = if self.guards.is_empty() {
-            command
-        } else {
-            Command::Guarded {
-                guards: self.guards.clone(),
-                command: Box::new(command),
-            }
-        };
-        self.context().metrics.traffic.count_write();
-        self.maintenance().admit_space(&command).await?;
-        // A refusal must not show the size of forbidden data, by its error or by its duration. So
-        // the rights to ranges come first.
-        let mut ranges = request_size::wide_ranges(&command);
-        if !ranges.is_empty() {
-            self.auth().permit_command(&identity, &command).await?;
+    /// Adds the claims of [`Self::while_held`] to a command.
+    pub(crate) fn with_guards(&self, command: Command) -> Command {
+        if self.guards.is_empty() {
+            return command;
         }
-        let Context {
-            proposer, reader, ..
-        } = self.context();
-        let is_root = self.is_root(&identity);
-        let mut keys = recipe.map_or(0, recipes::Command::draft_writes);
-        let mut waits_for_store = request_size::scans_garbage(reader, &ranges, is_root);
-        if !is_root {
-            keys += request_size::unmeasured_work(&command);
-            // The state machine scans no forbidden range.
-            let indexed = recipe
-                .into_iter()
-                .flat_map(recipes::Command::indexed_ranges);
-            ranges
-                .extend(indexed.filter(|range| self.auth().permit_read(&identity, range).is_ok()));
-            waits_for_store |= request_size::is_obstructed(reader, &ranges)
-                || request_size::has_much_garbage(reader, &identity)
-                || request_size::overloads_store(reader, &command);
+        Command::Guarded {
+            guards: self.guards.clone(),
+            command: Box::new(command),
         }
-        let admitted = request_size::admit(reader, &command, || is_root);
-        let work = match admitted.map(|size| size.saturating_add_unsigned(keys as u64)) {
-            Ok(work) if work < request_size::LONG && !waits_for_store => work,
-            // On the heap, so that the futures of all other writes stay small.
-            admitted => {
-                return Box::pin(self.propose_large(identity, command, ranges, admitted.err()))
-                    .await;
-            }
-        };
-        let permits = if is_root {
-            None
-        } else {
-            let of_user = self.inner.user_writes.of(identity.tenant().as_bytes());
-            let permits = request_size::places(&command, work);
-            match Arc::clone(&of_user).try_acquire_many_owned(permits) {
-                Ok(permits) => Some(permits),
-                Err(_full) => Some(Box::pin(self.wait_for_permits(of_user, permits)).await?),
-            }
-        };
-        proposer.propose(identity, command, permits).await
     }
 
-    /// Waits until earlier writes of the same user have ended.
-    async fn wait_for_permits(
-        &self,
-        of_user: Arc<Semaphore>,
-        permits: u32,
-    ) -> Result<OwnedSemaphorePermit, Unavailable> {
-        let permits = timeout(
-            self.inner.config.request_timeout(),
-            of_user.acquire_many_owned(permits),
-        )
-        .await;
-        Ok(permits
-            .map_err(|_elapsed| Unavailable::TooManyRequests)?
-            .expect("the semaphore is never closed"))
-    }
-
-    /// Proposes a long command that scans `ranges`, or returns the `refusal` of its size. The
-    /// rights come first, because the size can be that of another client's lease.
-    async fn propose_large(
-        &self,
-        identity: Identity,
-        command: Command,
-        ranges: Vec<KeyRange>,
-        refusal: Option<Error>,
-    ) -> Result<(Revision, Outcome), Error> {
-        self.auth().permit_command(&identity, &command).await?;
-        refusal.map_or(Ok(()), Err)?;
-        let ranges = (!self.is_root(&identity)).then_some(ranges);
-        in_own_task(Box::pin(
-            Arc::clone(&self.context().proposer).propose_long(identity, command, ranges),
-        ))
-        .await
-    }
-
-    /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no
-    /// turn.
-    pub(crate) async fn permit_of_woken(
-        &self,
-        identity: &Identity,
-    ) -> Option<OwnedSemaphorePermit> {
-        if self.is_root(identity) {
-            return None;
-        }
-        Some(
-            self.inner
-                .woken_writes
-                .turn(identity.tenant(), &self.context().reader)
-                .await,
-        )
-    }
-
-    /// Whether the limits for long requests do not apply to a caller.
+    /// Whether a client is trusted: it is root, or authentication is off.
     pub(crate) fn is_root(&self, identity: &Identity) -> bool {
         !self.auth().is_enabled() || self.auth().permit_root(identity).is_ok()
     }
@@ -671,13 +605,14 @@ impl Handle {
     ) -> Result<(Revision, recipes::Outcome), Error> {
         let command = match &self.request {
             Some(request) if recipes::Idempotent::is_for(&command) => {
+                self.admit_response(&identity, request).await?;
                 request.once(&identity, self.lease_for_response(), Some(command))
             }
             Some(_) | None => command,
         };
         command.check()?;
         match self
-            .propose_keys(identity, Command::Recipe(command.encode()), Some(&command))
+            .write(identity, Command::Recipe(command.encode()), Some(&command))
             .await?
         {
             (_, Outcome::Recipe(recipes::Outcome::Invalid(invalid))) => Err(invalid.into()),
@@ -720,46 +655,17 @@ impl Handle {
             })
     }
 
-    /// Runs a long read, which delays only other long reads. It may [run twice](UserReads::run).
-    /// Dropping the future ends it.
+    /// Runs a long read on a thread, with a permit for scans. Dropping the future ends it.
     pub(crate) async fn read_blocking<T: Send + 'static>(
-        &self,
-        identity: &Identity,
-        read: impl Fn(&Reader) -> Result<T, ReadError> + Send + Sync + 'static,
-    ) -> Result<T, Error> {
-        if self.is_root(identity) {
-            return self.read_on_thread(identity, read).await;
-        }
-        let handle = self.clone();
-        let identity = identity.clone();
-        let read = Arc::new(read);
-        in_own_task(Box::pin(async move {
-            let attempt = |permit: HeldPermit| {
-                let read = Arc::clone(&read);
-                handle.read_on_thread(&identity, move |reader| {
-                    read(reader).inspect(|_| drop(permit))
-                })
-            };
-            handle
-                .inner
-                .user_reads
-                .run(identity.tenant(), attempt)
-                .await
-        }))
-        .await
-    }
-
-    /// Runs a read on a thread for blocking work. Dropping the future ends it.
-    pub(crate) async fn read_on_thread<T: Send + 'static>(
         &self,
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
         let inner = Arc::clone(&self.inner);
-        let user = identity.tenant().to_owned();
+        let scans = self.limiters().scans.share(self.tenant(identity));
         let (reader, _caller) = self.context().reader.for_caller();
         in_own_task(Box::pin(async move {
-            let permit = inner.long_reads.acquire(&user).await?;
+            let permit = scans.acquire(1).await;
             let read = move || {
                 let _permit = permit;
                 read(&reader)

@@ -49,7 +49,7 @@ fn proposals_fuzzed() {
     let empty = Proposal {
         id: 7,
         proposed_at_ms: 1,
-        has_turn: false,
+        budget: Proposal::UNLIMITED,
         identity: Identity::of_user("someone".to_owned(), 2),
         command: model::Command::Recipe(Bytes::new()),
     };

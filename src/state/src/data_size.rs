@@ -1,5 +1,5 @@
-//! The amount of data in a range or on a lease, so that members can refuse writes that read too
-//! much.
+//! The amount of data in a range or on a lease. The [prices](crate::price) depend on it, so its
+//! definition is part of the log format.
 
 use std::iter::Sum;
 use std::ops::{Add, Sub};
@@ -12,14 +12,6 @@ const SHORT_KEY_BYTES: usize = 256;
 /// Number of bytes of a value that cost as much as each further byte of a key. Members compare a
 /// key often, and copy it into several indexes.
 const LONG_KEY_FACTOR: usize = 8;
-
-/// The size of a key with its value in bytes, as all limits for work count it: a long key counts
-/// several times.
-pub(crate) fn counted_bytes(kv: &KeyValue) -> usize {
-    kv.key.len()
-        + kv.value.len()
-        + kv.key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1)
-}
 
 /// An amount of keys with their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,13 +28,13 @@ impl DataSize {
     /// noticeable delay for other clients.
     pub const SMALL_LEASE_WEIGHT_MAX: i64 = 64;
 
-    /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members
+    /// Maximum [`Self::kib`] of one lease, for users other than root. Members
     /// write such data up to three times.
-    pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
+    pub const USER_KIB_MAX: i64 = 100_000;
 
     /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of
     /// the lease reads them one by one. Each key can lie in another block of the store.
-    pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 5_000 };
+    pub const USER_LEASE_KEYS_MAX: i64 = 5_000;
 
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.
     #[must_use]
@@ -50,17 +42,19 @@ impl DataSize {
         self.keys.wrapping_add(self.kib)
     }
 
-    /// The [weight](Self::weight) as a count, for sums of costs.
-    pub(crate) fn units(self) -> usize {
-        usize::try_from(self.weight()).unwrap_or(0)
-    }
-
     /// The size of one key with its value.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {
+        Self::of_put(&kv.key, &kv.value)
+    }
+
+    /// The size of a key once it has this value.
+    #[must_use]
+    pub const fn of_put(key: &[u8], value: &[u8]) -> Self {
+        let surcharge = key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1);
         Self {
             keys: 1,
-            kib: (counted_bytes(kv) / 1024) as i64,
+            kib: ((key.len() + value.len() + surcharge) / 1024) as i64,
         }
     }
 

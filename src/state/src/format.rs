@@ -6,7 +6,7 @@
 //! 01                                       head                                                  always there
 //! 02                                       membership, opaque                                    if there ever was one
 //! 03                                       (revision:u64 bytes:u64)*                             size of the history, see history_bytes.rs
-//! 10 lease:u64                             ttl:i64 remaining:i64 chosen key_length:v key owner   a lease
+//! 10 lease:u64                             lease                                                 a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
 //! 12 name                                  value, opaque                                         a metadata entry
 //! 13 name                                  tenant, see tenants.rs                                a namespace with a quota
@@ -20,7 +20,10 @@
 //! 40 revision:u64 sub:u32                  event                                                 one event of a revision
 //!
 //! head      = cluster_version:u32 applied:u8 (0 or 1) term:u64 index:u64 revision:u64 compact_revision:u64 live_bytes:u64
+//! lease     = ttl:i64 remaining:i64 chosen length:v key length:v charged length:v namespace owner
 //! key       = the key with which the lease ends, or nothing
+//! charged   = the client towards whose limit the lease counts, or nothing for the owner
+//! namespace = the prefix of the lease's namespace, or nothing if it may span namespaces
 //! chosen    = 01 if a client chose the id of the lease, else 00
 //! owner     = a user, or 00 and the subject of an access token, UTF-8; nothing for leases granted without one
 //! version   = mod_revision:v (mod_revision - create_revision):v version:v lease:v value
@@ -129,6 +132,11 @@ pub(crate) fn is_current(key: &[u8]) -> bool {
     key.first() == Some(&TAG_CURRENT)
 }
 
+/// Whether a key is that of a superseded version.
+pub(crate) fn is_history(key: &[u8]) -> bool {
+    key.first() == Some(&TAG_HISTORY)
+}
+
 impl Head {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(45);
@@ -215,16 +223,19 @@ pub(crate) struct LeaseRecord<'a> {
     /// The client towards whose limit it counts; empty for the owner.
     pub(crate) charged_to: &'a str,
     pub(crate) is_chosen: bool,
+    /// The prefix of its namespace; empty if it may span namespaces.
+    pub(crate) namespace: &'a [u8],
 }
 
 impl LeaseRecord<'_> {
     pub(crate) fn encode(self) -> Bytes {
-        let mut out =
-            BytesMut::with_capacity(22 + self.key.len() + self.charged_to.len() + self.owner.len());
+        let fields = [self.key, self.charged_to.as_bytes(), self.namespace];
+        let field_bytes: usize = fields.iter().map(|field| field.len()).sum();
+        let mut out = BytesMut::with_capacity(23 + field_bytes + self.owner.len());
         out.put_i64(self.ttl);
         out.put_i64(self.remaining);
         out.put_u8(self.is_chosen.into());
-        for field in [self.key, self.charged_to.as_bytes()] {
+        for field in fields {
             put_varint(&mut out, field.len() as u64);
             out.put_slice(field);
         }
@@ -249,6 +260,7 @@ pub(crate) fn decode_lease<'a>(
     let text = |field| std::str::from_utf8(field).map_err(|_| DAMAGED);
     let own_key = field()?;
     let charged_to = text(field()?)?;
+    let namespace = field()?;
     let ttl = numbers.get_i64();
     let remaining = numbers.get_i64();
     let is_chosen = numbers.get_u8() != 0;
@@ -259,6 +271,7 @@ pub(crate) fn decode_lease<'a>(
         owner: text(rest)?,
         charged_to,
         is_chosen,
+        namespace,
     };
     Ok((LeaseId::new((&key[1..]).get_i64()), record))
 }

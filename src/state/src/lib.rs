@@ -9,7 +9,6 @@
 //! Other crates ensure the order and durability of entries, expire leases, make reads linearizable,
 //! and authenticate users. This crate checks the users' permissions.
 
-mod budget;
 mod compaction;
 mod copies;
 mod data_size;
@@ -20,9 +19,12 @@ mod garbage;
 mod history_bytes;
 mod layers;
 mod memtable;
+mod meter;
 mod prefix_search;
+pub mod price;
 mod stored;
 
+mod access;
 mod apply;
 mod metadata;
 mod read;
@@ -47,9 +49,10 @@ pub use read::hash::HashKv;
 pub use read::page::{Page, PageBounds};
 pub use read::reader::{Reader, Sizes};
 pub use snapshot::chunk::StreamPosition;
+pub use snapshot::event_dump::EventDump;
 pub use snapshot::export::Export;
 pub use snapshot::import::{Import, Imported, RevisionBump};
-pub use snapshot::rebuild::Rebuild;
+pub use snapshot::rebuild::{Rebuild, Rebuilt};
 pub use snapshot::verify::{SnapshotCheck, SnapshotSummary};
 pub use storage::fjall_location::FjallLocation;
 pub use storage::location::{StagedStore, StoreLocation};

@@ -66,7 +66,7 @@ pub(crate) fn apply(
         let proposal = Proposal {
             id: 0,
             proposed_at_ms: succession.time_ms,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity: Identity::cluster(),
             command: Command::Cluster(ClusterRecord::Succession(succession.clone())),
         };

@@ -40,7 +40,7 @@ async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for(
         Proposal {
             id: 7,
             proposed_at_ms: 0,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity: Identity::cluster(),
             command,
         }

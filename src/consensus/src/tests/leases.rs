@@ -150,7 +150,7 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
         let proposal = Proposal {
             id: number,
             proposed_at_ms: 0,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity,
             command,
         };

@@ -151,7 +151,7 @@ async fn a_revocation_is_taken_when_proposals_are_full() {
     let revoke = model::Proposal {
         id: 1 << 40,
         proposed_at_ms: 0,
-        has_turn: false,
+        budget: model::Proposal::UNLIMITED,
         identity: model::Identity::default(),
         command: model::Command::LeaseRevoke {
             id: model::LeaseId::new(6),
@@ -527,5 +527,56 @@ async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
         }
     };
     tokio::time::timeout_at(soon(), flushed).await.unwrap();
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_time_of_applying_causes_a_flush() {
+    let config = crate::Config {
+        snapshot_apply_time: Duration::from_nanos(1),
+        ..config()
+    };
+    let member = Disks::new().try_start(config).await.unwrap();
+    member.handle.flush().await.unwrap();
+    member.put("k", "v").await;
+    let flushed = async {
+        while member.reader.unflushed_bytes() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout_at(soon(), flushed).await.unwrap();
+    member.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_timeout_frees_no_permit_until_the_member_has_caught_up() {
+    let (open, gate) = std::sync::mpsc::channel();
+    let sink = Box::new(Gate(Some(gate)));
+    let member = Disks::new()
+        .try_start_with(config(), state::Options::default(), sink)
+        .await
+        .unwrap();
+    member.put("k", "1").await;
+    let handle = member.handle.clone();
+    let backlog = tokio::spawn(async move { handle.propose(put("k", "2"), soon()).await });
+    while member.handle.status().committed.get() < 3 {
+        tokio::task::yield_now().await;
+    }
+    let permits = admission::FairLimiter::new(1, 1).share(admission::Tenant::Trusted);
+    let permit = Arc::new(permits.acquire(1).await);
+    let late = member
+        .handle
+        .propose_with_permit(put("k", "3"), Instant::now(), Some(&permit))
+        .await;
+    assert_eq!(late.unwrap_err(), ProposeError::Timeout);
+    drop(permit);
+    assert!(permits.try_acquire(1).is_none());
+    open.send(()).unwrap();
+    drop(
+        tokio::time::timeout_at(soon(), permits.acquire(1))
+            .await
+            .unwrap(),
+    );
+    backlog.await.unwrap().unwrap();
     member.stop().await;
 }

@@ -259,7 +259,7 @@ pub(crate) fn put(key: &str, value: &str) -> Bytes {
     Proposal {
         id,
         proposed_at_ms: 0,
-        has_turn: false,
+        budget: Proposal::UNLIMITED,
         identity,
         command: Command::Put(put),
     }

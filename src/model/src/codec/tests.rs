@@ -183,8 +183,8 @@ fn quota() -> impl Strategy<Value = Quota> {
 }
 
 fn grant() -> impl Strategy<Value = Arc<Grant>> {
-    let part = (0u8..64, bytes())
-        .prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("six rights"), prefix));
+    let part = (0u8..128, bytes())
+        .prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("seven rights"), prefix));
     let parts = vec(part, 0..5).prop_map(|parts| Grant::new(parts).expect("little"));
     let with_tenant = |(grant, has_tenant): (Grant, bool)| {
         if has_tenant {
@@ -284,7 +284,7 @@ fn proposal() -> impl Strategy<Value = Proposal> {
     let grant = proptest::option::of(grant());
     (any::<[u64; 3]>(), ".{0,8}", grant, command).prop_map(
         |([id, proposed_at_ms, auth_revision], user, grant, command)| Proposal {
-            has_turn: id % 2 == 0,
+            budget: u32::try_from(id >> 32).unwrap(),
             id,
             proposed_at_ms,
             identity: Identity {
@@ -343,7 +343,7 @@ fn nested(depth: usize) -> Proposal {
         };
     }
     Proposal {
-        has_turn: false,
+        budget: Proposal::UNLIMITED,
         id: 1,
         proposed_at_ms: 0,
         identity: Identity::default(),
@@ -409,7 +409,7 @@ fn decoding_shares_memory() {
 fn a_release_is_recognised_without_decoding() {
     let of = |identity: &Identity, command: Command| {
         Proposal {
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             id: 1,
             proposed_at_ms: 2,
             identity: identity.clone(),

@@ -27,8 +27,8 @@ const LEASE_WEIGHT_MAX: i64 = if cfg!(test) {
 /// Name of a request that may arrive several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestKey {
-    /// Common prefix of the responses that are counted together; ends with a slash.
-    responses: Bytes,
+    /// Common prefix of the responses in the namespace; ends with a slash.
+    pub(super) responses: Bytes,
     name: String,
     /// Hash of the content of the request.
     fingerprint: [u8; 16],
@@ -74,19 +74,20 @@ impl RequestKey {
         })
     }
 
-    /// Returns the key of the response. Each client has its own folder, because a new response
-    /// replaces the oldest one in a full folder.
-    fn record(&self, identity: &Identity) -> Bytes {
+    /// Returns the folder of a client's responses. Each client has its own, because new responses
+    /// replace the oldest ones in a full folder.
+    pub(super) fn folder(&self, identity: &Identity) -> Bytes {
         let whose = hash(&identity.owner());
-        let which = hash(&self.name);
-        [
-            &self.responses[..],
-            whose.as_bytes(),
-            b"/",
-            which.as_bytes(),
-        ]
-        .concat()
-        .into()
+        [&self.responses[..], whose.as_bytes(), b"/"]
+            .concat()
+            .into()
+    }
+
+    /// Returns the key of the response.
+    pub(super) fn record(&self, identity: &Identity) -> Bytes {
+        [&self.folder(identity)[..], hash(&self.name).as_bytes()]
+            .concat()
+            .into()
     }
 }
 

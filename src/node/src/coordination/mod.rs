@@ -12,7 +12,7 @@ pub(crate) mod large_values;
 pub(crate) mod queue_census;
 pub(crate) mod queues;
 pub(crate) mod response_leases;
-pub(crate) mod round_robin;
+pub(crate) mod response_limits;
 pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;
 pub(crate) mod timer_clock;

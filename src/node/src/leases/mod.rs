@@ -7,7 +7,6 @@ pub(crate) mod checkpoint_pace;
 pub(crate) mod checkpoints;
 pub(crate) mod disconnect_grace;
 pub(crate) mod keeper;
-pub(crate) mod revocations;
 pub(crate) mod session_renewal;
 pub(crate) mod session_streams;
 pub(crate) mod sessions;
@@ -257,9 +256,22 @@ impl Leases<'_> {
             return Err(Rejection::InvalidAuthToken);
         }
         if auth.is_enabled() && !self.exists_for(identity, id) {
-            return auth.current().present_rights(identity).map(|_| false);
+            auth.current().present_rights(identity)?;
+            return self.deny_foreign_to_root(identity, id).map(|()| false);
         }
         auth.permit_renewal(identity, id).map(|()| true)
+    }
+
+    /// Refuses a foreign lease to root, who must not be told that a living lease does not exist.
+    pub(crate) fn deny_foreign_to_root(
+        self,
+        identity: &Identity,
+        id: LeaseId,
+    ) -> Result<(), Rejection> {
+        if self.is_foreign(identity, id) && self.handle.is_root(identity) {
+            return Err(Rejection::PermissionDenied);
+        }
+        Ok(())
     }
 
     /// Whether a lease is [foreign](state::Reader::is_foreign) to the client, by the local state.

@@ -105,6 +105,9 @@ impl Sessions<'_> {
         record: &[u8],
     ) -> Result<Option<LeaseInfo>, Error> {
         let found = self.find_to_close(identity, lease, record).await?;
+        if found.is_some() {
+            self.handle.leases().deny_foreign_to_root(identity, lease)?;
+        }
         Ok(found.filter(|_| !self.handle.context().reader.is_foreign(lease, identity)))
     }
 

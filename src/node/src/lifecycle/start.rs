@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use admission::MemoryAccount;
 use consensus::{Bootstrap, Execution, JoinPolicy, LogLocation, Reconfiguration, Serve};
 use futures::future::BoxFuture;
 use state::{FjallLocation, StoreLocation};
@@ -35,13 +36,14 @@ use crate::lifecycle::force_new_cluster::force_new_cluster;
 use crate::lifecycle::node::Node;
 use crate::lifecycle::peer_port::{PeerPort, is_open_to_non_members};
 use crate::lifecycle::{announcement, log_dir};
-use crate::long_requests::{LongRequests, UserReads, WokenWrites};
 use crate::maintenance::data_dir_watch::DataDirWatch;
 use crate::maintenance::{self, store_health};
 use crate::metrics::Metrics;
 use crate::peer_checks;
 use crate::proposer::Proposer;
 use crate::tasks::Tasks;
+use crate::writes::source::Source;
+use crate::writes::writer::Writer;
 
 /// Machine and network of a member, or their simulation.
 pub struct Environment {
@@ -109,11 +111,11 @@ impl Node {
             started => started,
         };
         let mut node = started?;
-        if node.handle.auth().is_enabled() && is_open_to_non_members(node.handle.config()) {
+        if is_open_to_non_members(node.handle.config()) {
             tracing::warn!(
-                "authentication is on, but every process that reaches the peer port can read and \
-                 change everything: start all members with the same --cluster-secret-file, or \
-                 with certificates and --peer-trusted-ca-file"
+                "every process that reaches the peer port can read and change everything: start \
+                 all members with the same --cluster-secret-file, or with certificates and \
+                 --peer-trusted-ca-file"
             );
         }
         node.peer_port = peer_port;
@@ -224,9 +226,14 @@ impl Node {
         let proposer = Arc::new(Proposer::new(
             &config,
             consensus.clone(),
-            reader.clone(),
             ids,
             Arc::clone(&wall_clock),
+            Arc::clone(&metrics),
+        ));
+        let writer = Arc::new(Writer::new(
+            &config,
+            Arc::clone(&proposer),
+            reader.clone(),
             Arc::clone(&metrics),
         ));
         let context = Context {
@@ -234,6 +241,7 @@ impl Node {
             execution,
             consensus,
             proposer,
+            writer,
             reader,
             metrics,
             clocks: Arc::default(),
@@ -245,6 +253,8 @@ impl Node {
             reader: context.reader.clone(),
             metrics: Arc::clone(&context.metrics),
             disks: disks.clone(),
+            is_client_port_open: config.is_client_port_open,
+            is_peer_port_open: is_open_to_non_members(&config),
         }));
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());
@@ -294,7 +304,8 @@ fn spawn_services(
     stopping: latest::Receiver<bool>,
     tasks: &mut Tasks,
 ) -> Handle {
-    let waiters = waiters::spawn(&context, followers.waiters, tasks);
+    let memory = MemoryAccount::of_member(config.client_memory_max);
+    let waiters = waiters::spawn(&context, memory.clone(), followers.waiters, tasks);
     let keeper = keeper::spawn(&context, followers.keeper, config.election_timeout, tasks);
     let timer_clock = TimerClock {
         context: context.clone(),
@@ -317,15 +328,13 @@ fn spawn_services(
         keeper,
         waiters,
         take_permits: KeyedSemaphore::new(1),
+        response_trims: KeyedSemaphore::new(1),
         give_ups: GiveUps::default(),
         session_streams: OpenStreams::default(),
-        long_reads: LongRequests::reads(),
-        user_reads: UserReads::new(std::thread::available_parallelism().map_or(1, usize::from)),
-        large_reads: LongRequests::large_reads(),
         lifetime_calls: KeyedSemaphore::new(crate::leases::LIFETIME_CALLS_MAX),
-        user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
-        woken_writes: WokenWrites::default(),
+        woken_consumers: Source::default(),
         large_values: LargeValues::default(),
+        memory,
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
         stopping,

@@ -52,18 +52,9 @@ pub(crate) struct SessionRecord {
 }
 
 impl SessionRecord {
-    /// The record in a key. A rewritten one has only a name and labels.
+    /// The record in a key.
     pub(crate) fn of(kv: &KeyValue) -> Self {
-        let record = Self::read(&kv.value);
-        if recipes::has_own_settings(kv) {
-            record
-        } else {
-            Self {
-                disconnect_grace_s: None,
-                lock_delay: None,
-                ..record
-            }
-        }
+        Self::read(&kv.value)
     }
 
     /// Parses a stored record. A foreign value is an empty record.
@@ -169,26 +160,6 @@ mod tests {
                 "keepalive_interval": "3.333s",
                 "client_deadline": "6.666s"
             })
-        );
-    }
-
-    #[test]
-    fn a_rewritten_record_has_no_grace() {
-        let value = SessionRecord {
-            disconnect_grace_s: Some(0),
-            ..SessionRecord::default()
-        }
-        .write();
-        let of = |version| {
-            SessionRecord::of(&KeyValue {
-                version,
-                value: value.clone(),
-                ..KeyValue::default()
-            })
-        };
-        assert_eq!(
-            [1, 2].map(|version| of(version).disconnect_grace_s),
-            [Some(0), None]
         );
     }
 

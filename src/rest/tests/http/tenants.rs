@@ -74,7 +74,7 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
         .await
         .expect("a user");
     let all = handle
-        .reserve_followed(&identity, b"default", 1 << 30)
+        .reserve_followed(&identity, b"default", admission::FOLLOWED_BYTES_MAX + 1)
         .expect("the first reservation");
     reader.call(Method::GET, set, "").await.expect(429);
     drop((all, handle));
@@ -284,11 +284,12 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
     // An error would end the stream in which a client of etcd renews its other leases too.
     let handle = member.handle();
     let lease = LeaseId::new(i64::from_str_radix(&id, 16).expect("an id"));
-    for name in ["svc", "alice", ROOT] {
+    let denied = Err(model::Rejection::PermissionDenied.into());
+    for (name, expected) in [("svc", Ok(None)), ("alice", Ok(None)), (ROOT, denied)] {
         let user = Identity::of_user(name.to_owned(), handle.auth().current().revision());
         assert_eq!(
             handle.leases().keep_alive_for(&user, lease).await,
-            Ok(None),
+            expected,
             "{name}"
         );
     }

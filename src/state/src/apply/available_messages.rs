@@ -13,29 +13,13 @@ use recipes::{Contender, Queue};
 use crate::Fault;
 use crate::apply::discarded::Discarded;
 use crate::apply::prefix_map::{PrefixMap, memory_of_key};
-use crate::budget::COMMAND_COST_MAX;
-use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
-use crate::read::range::BYTES_OF_A_KEY;
+use crate::read::range::cost;
 use crate::read::scan::Merge;
 
 /// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not
 /// enough, all.
 const INDEXES_MAX: usize = 4_096;
-
-/// Maximum cost of the messages and holds in a queue from which consumers take. A queue for dead
-/// letters can have more messages than clients send. All writes wait while the members read them
-/// for the first consumer. The rest of the budget is enough to take a message.
-pub(super) const QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;
-
-/// Minimum [size](size_of_entry) of each byte of a key. The scan compares the key often, and the
-/// index copies it twice.
-const KEY_BYTE_SIZE: usize = 4;
-
-/// Bounds of the length of a key for that minimum. With short keys, a queue can have one hold for
-/// each message that clients send, but not many more keys. With long keys, all messages that
-/// clients send still fit.
-const KEY_BYTES: (usize, usize) = (64, 255);
 
 /// The indexes of all queues.
 #[derive(Debug)]
@@ -58,13 +42,10 @@ struct Index {
     created: BTreeMap<Bytes, Revision>,
     /// Available messages in order of arrival.
     available: Queue,
-    /// Sum of the [sizes](size_of_entry) of all messages and holds.
-    size: usize,
+    /// Sum of the sizes of all messages and holds.
+    size: u64,
     /// Estimated memory of the index in bytes.
     memory: usize,
-    /// Whether the scan has ended at [`QUEUE_COST_MAX`]. Then only `size` is valid, as a lower
-    /// bound. It spares later consumers the scan.
-    is_partial: bool,
 }
 
 impl AvailableMessages {
@@ -83,26 +64,25 @@ impl AvailableMessages {
     }
 
     /// The keys below `messages` without a key of the same name below `holds`, if there is an index
-    /// of them. Also returns the cost of all keys below both. If it exceeds [`QUEUE_COST_MAX`], the
-    /// queue may be incomplete.
-    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, usize)> {
-        let is_valid = |index: &&Index| {
-            index.holds == holds && (!index.is_partial || is_too_large(index.size))
-        };
+    /// of them. Also returns the size of all keys below both.
+    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, u64)> {
         self.indexes
             .get(messages)
-            .filter(is_valid)
-            .map(|index| (&index.available, index.size / BYTES_OF_A_KEY))
+            .filter(|index| index.holds == holds)
+            .map(|index| (&index.available, index.size))
     }
 
-    /// Builds that index from the state of `view`.
+    /// Builds that index from the state of `view`, unless the keys are larger than `size_max`.
     pub(crate) fn build(
         &mut self,
         view: &ReadView,
         messages: &Bytes,
         holds: &Bytes,
+        size_max: u64,
     ) -> Result<(), Fault> {
-        let index = Index::read(view, messages, holds)?;
+        let Some(index) = Index::read(view, messages, holds, size_max)? else {
+            return Ok(());
+        };
         self.discarded
             .free(index.held.len() + index.created.len() + index.available.len());
         if self.indexes.len() >= INDEXES_MAX {
@@ -186,7 +166,12 @@ impl AvailableMessages {
 }
 
 impl Index {
-    fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
+    fn read(
+        view: &ReadView,
+        messages: &Bytes,
+        holds: &Bytes,
+        size_max: u64,
+    ) -> Result<Option<Self>, Fault> {
         let keys =
             |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
         let mut size = 0;
@@ -196,9 +181,9 @@ impl Index {
         let mut available = Vec::new();
         for found in keys(holds) {
             let hold = found?.into_kv()?;
-            size += size_of_entry(&hold);
-            if is_too_large(size) {
-                return Ok(Self::partial(holds, size));
+            size += cost(&hold);
+            if size > size_max {
+                return Ok(None);
             }
             memory += memory_of_entry(&hold);
             held.push(Bytes::copy_from_slice(&hold.key[holds.len()..]));
@@ -208,9 +193,9 @@ impl Index {
         for found in keys(messages) {
             let message = found?.into_kv()?;
             let name = &message.key[messages.len()..];
-            size += size_of_entry(&message);
-            if is_too_large(size) {
-                return Ok(Self::partial(holds, size));
+            size += cost(&message);
+            if size > size_max {
+                return Ok(None);
             }
             memory += memory_of_entry(&message);
             created.push((Bytes::copy_from_slice(name), message.create_revision));
@@ -226,35 +211,25 @@ impl Index {
         }
         let held = held.into_iter().collect();
         let created = created.into_iter().collect();
-        Ok(Self {
+        Ok(Some(Self {
             holds: Bytes::copy_from_slice(holds),
             held,
             created,
             available: available.into(),
             size,
             memory,
-            is_partial: false,
-        })
-    }
-
-    fn partial(holds: &[u8], size: usize) -> Self {
-        Self {
-            holds: Bytes::copy_from_slice(holds),
-            size,
-            is_partial: true,
-            ..Self::default()
-        }
+        }))
     }
 
     fn follow_size(&mut self, event: &Event) {
-        let put = (event.kind == EventKind::Put).then_some(&event.kv);
-        let changed = |sum: usize, of: fn(&KeyValue) -> usize| {
-            (sum + put.map_or(0, of)).saturating_sub(event.previous.as_ref().map_or(0, of))
-        };
-        (self.size, self.memory) = (
-            changed(self.size, size_of_entry),
-            changed(self.memory, memory_of_entry),
-        );
+        if let Some(previous) = &event.previous {
+            self.size -= cost(previous);
+            self.memory -= memory_of_entry(previous);
+        }
+        if event.kind == EventKind::Put {
+            self.size += cost(&event.kv);
+            self.memory += memory_of_entry(&event.kv);
+        }
     }
 
     /// Takes the index apart into its names and keys.
@@ -304,20 +279,9 @@ impl Index {
     }
 }
 
-/// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a
-/// queue can be just below a step.
-fn size_of_entry(kv: &KeyValue) -> usize {
-    BYTES_OF_A_KEY
-        + counted_bytes(kv).max(KEY_BYTE_SIZE * kv.key.len().clamp(KEY_BYTES.0, KEY_BYTES.1))
-}
-
 /// Estimates the memory of a message or a hold in bytes. An index has up to two copies of its name.
 fn memory_of_entry(kv: &KeyValue) -> usize {
     2 * memory_of_key(&kv.key)
-}
-
-const fn is_too_large(size: usize) -> bool {
-    size / BYTES_OF_A_KEY > QUEUE_COST_MAX
 }
 
 #[cfg(test)]
@@ -325,21 +289,6 @@ mod tests {
     use super::*;
     use crate::apply::discarded::FREED_BY_PUT;
     use crate::apply::prefix_map::MEMORY_BYTES_MAX;
-
-    #[test]
-    fn a_long_key_counts_more_but_not_more_than_a_message_below_one_kib() {
-        let size = |key: usize, value: usize| {
-            size_of_entry(&KeyValue {
-                key: vec![b'k'; key].into(),
-                value: vec![0; value].into(),
-                ..KeyValue::default()
-            })
-        };
-        assert_eq!(
-            [size(30, 20), size(230, 20), size(280, 20), size(230, 793)],
-            [768, 1432, 1532, 1535]
-        );
-    }
 
     #[test]
     fn the_unused_index_is_dropped_when_two_outgrow_the_memory() {

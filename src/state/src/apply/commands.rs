@@ -11,41 +11,28 @@ use model::{
 };
 use recipes::{Guard, Ledger};
 
+use crate::access::{self, Caller};
 use crate::apply::long_work::work_if_long;
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
 use crate::apply::queues::Queues;
 use crate::apply::recipe_ledger::BatchLedger;
-use crate::apply::write_batch::{Granted, WriteBatch, Written};
+use crate::apply::write_batch::{WriteBatch, Written};
 use crate::apply::{expiry, txn};
-use crate::budget::{Budget, COMMAND_COST_MAX};
 use crate::copies::detach_from_entry;
 use crate::history_bytes::version_bytes;
 use crate::layers::ReadView;
-use crate::memtable::memory_of_event;
 use crate::metadata::alarm::{self, Alarms};
-use crate::metadata::lease::refuse_forgery;
-use crate::metadata::permission::{Caller, permit};
+use crate::metadata::lease::Granted;
 use crate::metadata::{cluster_record, downgrade};
+use crate::meter::Meter;
 use crate::read::key_counts;
 use crate::read::scan::Merge;
-use crate::{DataSize, Fault, Machine, ReadError, Tenant};
-
-/// Maximum memory of the events of a write without a [turn](Proposal::has_turn), for users other
-/// than root. A small request can replace many large values, and the next flush writes them all as
-/// history.
-const SHORT_WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
+use crate::{DataSize, Fault, Machine, ReadError, Tenant, price};
 
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers
 /// every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
-
-/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates.
-/// The longest name of a recipe fits.
-///
-/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that
-/// index gets as large as the data. Flushes wait while fjall loads it after a merge.
-const USER_KEY_BYTES_MAX: usize = 1900;
 
 /// Number of operations up to which a transaction is short. Each can read a value of more than a
 /// megabyte.
@@ -82,19 +69,18 @@ impl Machine {
             log_id,
             reason: error.to_string(),
         })?;
-        let budget = Budget::limited(0);
-        let permitted = permit(
+        group.meter = Meter::new(proposal.budget);
+        let permitted = access::permit_command(
             &self.auth,
             &self.shared.leases,
             &proposal.identity,
             &proposal.command,
-            &budget,
+            &group.meter,
         );
         if let Err(rejection) = permitted.and_then(|()| self.alarms.check(&proposal.command)) {
             return Ok(Err(rejection));
         }
-        (group.now_ms, group.has_turn) = (proposal.proposed_at_ms, proposal.has_turn);
-        group.checks_cost = COMMAND_COST_MAX - budget.left();
+        group.now_ms = proposal.proposed_at_ms;
         let result = work_if_long(
             self.may_take_long(&proposal.command),
             self.long_work,
@@ -137,7 +123,7 @@ impl Machine {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
                 work_if_long(recipe.may_take_long(), self.long_work, || {
-                    let (outcome, written) = self.recipe(group, identity, &recipe, is_release)?;
+                    let (outcome, written) = self.recipe(group, identity, &recipe)?;
                     if !is_release && !recipe.takes_message() {
                         self.shared.tenants.read().admit(&written.events)?;
                     }
@@ -152,12 +138,14 @@ impl Machine {
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl, is_chosen } => {
+                group.meter.charge(price::LEASE)?;
                 let granted = Granted {
                     id,
                     ttl,
                     key: None,
                     owner: identity.lease_owner().into(),
                     is_chosen,
+                    namespace: Box::default(),
                 };
                 let admitted = self.shared.leases.read().admit_leases(identity, 1);
                 admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
@@ -214,7 +202,7 @@ impl Machine {
     /// while they did.
     fn check_claims(
         &mut self,
-        group: &mut Group,
+        group: &Group,
         identity: &Identity,
         guards: &[Guard],
         command: &Command,
@@ -223,8 +211,7 @@ impl Machine {
             identity,
             rights: self.auth.present_rights(identity)?,
         };
-        let mut batch =
-            WriteBatch::new(&group.view, &self.shared.leases).within(group.budget(caller.rights));
+        let mut batch = WriteBatch::new(&group.view, &group.meter);
         let mut ledger = BatchLedger {
             batch: &mut batch,
             queues: &mut self.queues,
@@ -233,18 +220,14 @@ impl Machine {
             right: Right::Write,
             has_space: true,
             permitted: LeaseId::NONE,
-            charged_wait_queues: None,
         };
-        if !ledger.caller.rights.is_all() {
-            ledger.limit(false);
-        }
         if let Command::Recipe(encoded) = command
             && recipes::has_stored_response(&mut ledger, encoded)?
         {
             return Ok(());
         }
         let broken = recipes::broken_guard(&mut ledger, guards)?;
-        group.checks_cost += batch.take_cost();
+        group.meter.check()?;
         match broken {
             None => Ok(()),
             Some((guard, current)) => Err(Rejection::ClaimNotHeld {
@@ -265,63 +248,33 @@ impl Machine {
     ) -> Result<Outcome, ReadError> {
         let auth = Arc::clone(&self.auth);
         let rights = auth.present_rights(identity)?;
-        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| {
-            command(batch)
-        })?;
-        if !rights.is_all() {
-            written
-                .events
-                .iter()
-                .try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
-            self.shared.leases.read().admit(&written.events, identity)?;
-        }
+        let (outcome, written) =
+            self.write(group, Caller { identity, rights }, None, |batch, _| {
+                command(batch)
+            })?;
         self.shared.tenants.read().admit(&written.events)?;
         self.take_in(group, written)?;
         Ok(outcome)
     }
 
+    /// Lets `command` write a batch, and checks its events. `recipe` is the command, if it is one.
     fn write(
         &mut self,
         group: &Group,
-        Caller { identity, rights }: Caller<'_>,
+        caller: Caller<'_>,
+        recipe: Option<&recipes::Command>,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
-        let budget = group.budget(rights);
-        let mut batch = WriteBatch::new(&group.view, &self.shared.leases)
-            .proposed_at(group.now_ms)
-            .within(budget);
-        if !group.has_turn {
-            batch.end_lines_left.set(expiry::SHORT_END_WEIGHT);
-        }
+        let mut batch = WriteBatch::new(&group.view, &group.meter).proposed_at(group.now_ms);
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch, identity, rights)?;
-        let (mut written, budget) = batch.finish();
-        let is_too_long = |event: &Event| {
-            event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX
-        };
-        if !rights.is_all() {
-            if written.events.iter().any(is_too_long) {
-                return Err(Rejection::RequestTooLarge.into());
-            }
-            let leases = self.shared.leases.read();
-            leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
-            leases.permit_spanning(&written.events, identity, rights)?;
-            let charged = leases.leases_to_charge(&written.events, identity);
-            let granted = written
-                .granted
-                .iter()
-                .filter(|granted| !granted.owner.is_empty())
-                .count();
-            leases.admit_leases(identity, granted + charged.len())?;
-            written.charged =
-                (!charged.is_empty()).then(|| (charged, identity.owner().into_owned()));
-            let is_large = || {
-                written.events.iter().map(memory_of_event).sum::<usize>() > SHORT_WRITE_BYTES_MAX
-            };
-            if !group.has_turn && !identity.is_cluster() && is_large() {
-                return Err(Rejection::NeedsTurn.into());
-            }
+        expiry::end_without_key(&mut batch, caller)?;
+        let mut written = batch.finish();
+        if !caller.rights.is_all() {
+            let leases = &self.shared.leases;
+            access::permit_events(caller, recipe, &written, leases, &group.meter)?;
+            access::admit(caller.identity, &mut written, &leases.read())?;
         }
+        group.meter.check()?;
         Ok((outcome, written))
     }
 
@@ -355,7 +308,6 @@ impl Machine {
         group: &Group,
         identity: &Identity,
         recipe: &recipes::Command,
-        is_release: bool,
     ) -> Result<(Outcome, Written), ReadError> {
         let auth = Arc::clone(&self.auth);
         let of_timer = if identity.is_cluster() && auth.enabled {
@@ -371,7 +323,7 @@ impl Machine {
         };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
-        self.write(group, caller, |batch, queues| {
+        self.write(group, caller, Some(recipe), |batch, queues| {
             let mut ledger = BatchLedger {
                 batch,
                 queues,
@@ -380,11 +332,7 @@ impl Machine {
                 right: required.right,
                 has_space: !is_space_used_up,
                 permitted: LeaseId::NONE,
-                charged_wait_queues: None,
             };
-            if !ledger.caller.rights.is_all() {
-                ledger.limit(is_release);
-            }
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
             if is_space_used_up && batch.takes_space() {
@@ -498,13 +446,7 @@ impl Machine {
     }
 
     fn grant(&mut self, group: &mut Group, granted: Granted) -> Result<Outcome, Rejection> {
-        let Granted {
-            id,
-            ttl,
-            key,
-            owner,
-            is_chosen,
-        } = granted;
+        let Granted { id, ttl, .. } = granted;
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
@@ -513,10 +455,7 @@ impl Machine {
                 .applied
                 .map_or(0, |previous| previous.index.get() + 1),
         );
-        self.shared
-            .leases
-            .write()
-            .grant(id, ttl, key, &owner, is_chosen, index)?;
+        self.shared.leases.write().grant(granted, index)?;
         group.leases.push(LeaseChange::Granted { id, ttl });
         Ok(Outcome::LeaseGranted { id, ttl })
     }
@@ -556,15 +495,13 @@ impl Machine {
             .read()
             .keys(id)
             .ok_or(Rejection::LeaseNotFound)?;
-        if !group.has_turn && self.shared.leases.read().size(id).weight() > expiry::SHORT_END_WEIGHT
-        {
-            return Err(Rejection::NeedsTurn.into());
-        }
+        let size = self.shared.leases.read().size(id);
+        group.meter.require(price::end_of_lease(size))?;
         let cluster = Caller {
             identity: &Identity::cluster(),
             rights: Rights::all(),
         };
-        let (outcome, written) = self.write(group, cluster, |batch, queues| {
+        let (outcome, written) = self.write(group, cluster, None, |batch, queues| {
             batch.end_lease(id);
             part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
         })?;

@@ -9,14 +9,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, LeaseId, Rejection, Rights, namespace_of};
+use model::{KeyRange, KeyValue, LeaseId, Rejection, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind};
 
-use crate::apply::queues::{Queues, WAIT_QUEUE_WEIGHT_MAX, WaitQueue, scan_weight};
+use crate::access::{Caller, LeaseAction};
+use crate::apply::queues::Queues;
 use crate::apply::write_batch::WriteBatch;
-use crate::budget::{COMMAND_COST_MAX, COST_MAX, DELETE_COST};
 use crate::read::lookup;
-use crate::{DataSize, Fault, ReadError};
+use crate::{Fault, ReadError, price};
 
 /// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free
 /// at once.
@@ -30,82 +30,29 @@ const DELAYED_KEY_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// their values.
 const DELAYED_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Maximum number of keys that are examined as the record of a session. Clients can attach others
-/// with similar names.
+/// Maximum number of keys that are examined as the record of a session. Root and imports can
+/// attach one in each namespace.
 const SESSION_RECORDS_MAX: usize = 16;
 
 /// Maximum size of the values that are examined as records of claims on several wait queues.
 /// Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Number of keys on ending leases that use up the budget of a command, with [`ENDED_LEASE_KEYS`]
-/// for each lease. The trip of the largest cyclic barrier just fits.
-const ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };
-
-/// Number of keys that cost as much as the end of a lease.
-const ENDED_LEASE_KEYS: usize = 4;
-
-/// Maximum number of further keys that one command of a user deletes with several leases. The
-/// member reads them one by one, as the keys of one lease.
-const FURTHER_KEYS_MAX: i64 = if cfg!(test) {
-    60
-} else {
-    DataSize::USER_LEASE_KEYS_MAX
-};
-
-/// Weight of the wait queues that the end of a lease examines, from which they make that end long.
-const LONG_LINES_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 25;
-
-/// Maximum [weight](DataSize::weight) of a lease that a command without a
-/// [turn](model::Proposal::has_turn) revokes. The wait queues that such a command examines for the
-/// lock delay have the same limit.
-///
-/// A member estimates both before it proposes the command. But a single write can lengthen the ends
-/// of all leases that wait behind it.
-pub(crate) const SHORT_END_WEIGHT: i64 = WAIT_QUEUE_WEIGHT_MAX / 200;
-
-/// Maximum weight of an expired session and all wait queues that its end examines. The session
-/// counts twice, because its locks are rewritten.
-const EXAMINED_WEIGHT_MAX: i64 = WAIT_QUEUE_WEIGHT_MAX / 4;
-
-/// Weight of the search for a wait queue. The end of a session examines at most 2,000 wait queues.
-const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
-
-/// Length in bytes of the prefix of a wait queue that counts as one more search.
-const SEARCH_BYTES: usize = 256;
-
-/// The estimated work for the wait queues that the end of a lease with these keys examines, in
-/// thousandths of [`LONG_LINES_WEIGHT`]. These wait queues are the claims of its delayed locks. The
-/// result is 1,000 only if they are certainly long.
-pub(crate) fn lines_per_mille(
+/// The wait queues that the expiry of a lease with these keys may examine for its lock delay.
+pub(crate) fn wait_queues(
     batch: &WriteBatch<'_>,
     lease: LeaseId,
     keys: &BTreeSet<Bytes>,
-) -> i64 {
-    // If the record cannot be read, the end fails too.
+) -> Vec<KeyRange> {
+    // If the record cannot be read, the expiry fails too.
     let Ok(Some(delay)) = lock_delay(batch, lease, keys) else {
-        return 0;
+        return Vec::new();
     };
-    let wait_queues = keys
-        .iter()
-        .filter_map(|key| delay.wait_queue_of(key, lease));
-    let shared = &batch.view().shared;
-    let mut certain = 0;
-    let mut possible = 0;
-    for wait_queue in wait_queues {
-        let is_followed = shared.queue_heads.is_followed(&wait_queue);
-        let range = KeyRange::prefix(wait_queue);
-        certain += scan_weight(batch.view(), &range);
-        if certain >= LONG_LINES_WEIGHT {
-            return 1000;
-        }
-        // The first sum misses a wait queue that is smaller than a block. Many such scans take long
-        // too.
-        if !is_followed {
-            possible += SEARCH_WEIGHT + shared.key_counts.read().size_around(&range).weight();
-        }
-    }
-    ((certain + possible) * 1000 / LONG_LINES_WEIGHT).min(999)
+    keys.iter()
+        .filter_map(|key| delay.wait_queue_of(key, lease))
+        .take(DELAYED_LOCKS_MAX)
+        .map(KeyRange::prefix)
+        .collect()
 }
 
 /// Deletes keys of a lease.
@@ -115,119 +62,38 @@ pub(crate) fn delete<'k>(
 ) -> Result<(), ReadError> {
     let keys = keys.into_iter();
     batch.reserve(keys.size_hint().0);
-    lookup::for_each(batch.view(), keys, |kv| {
-        batch.delete_live(kv);
-        Ok(())
-    })
+    lookup::for_each(batch.view(), keys, |kv| Ok(batch.delete_live(kv)?))
 }
 
 /// Ends the leases whose own key the command has deleted or moved, and deletes their other keys.
-/// `identity` and `rights` are those of the command's client.
 pub(crate) fn end_without_key(
     batch: &mut WriteBatch<'_>,
-    identity: &Identity,
-    rights: &Rights,
+    caller: Caller<'_>,
 ) -> Result<(), ReadError> {
-    let mut leases = batch.without_their_key();
-    if leases.is_empty() {
-        return Ok(());
+    let mut ending = Vec::new();
+    for lease in batch.without_their_key() {
+        match caller.may(
+            LeaseAction::EndWithKey,
+            lease,
+            batch.leases(),
+            batch.meter(),
+        ) {
+            Ok(()) => {
+                batch.end_lease(lease);
+                ending.extend(batch.leases().read().keys(lease));
+            }
+            Err(_stays) => batch.meter().check()?,
+        }
     }
-    // The budget comes first, because it also bounds the check of the rights to these keys.
-    let all: DataSize = leases
-        .iter()
-        .map(|lease| batch.leases().read().size(*lease))
-        .sum();
-    let keys = usize::try_from(all.keys).unwrap_or(0) + ENDED_LEASE_KEYS * leases.len();
-    let for_keys = keys * (COMMAND_COST_MAX / ENDED_KEYS_MAX);
-    batch
-        .budget()
-        .spend(for_keys.max(DELETE_COST * all.units()));
-    batch.budget().check()?;
-    leases.retain(|lease| {
-        batch
-            .leases()
-            .read()
-            .ends_for(*lease, identity, rights, |key| !batch.has_written(key))
-    });
-    leases.iter().for_each(|lease| batch.end_lease(*lease));
-    if batch.uses_ending_lease() {
+    if !ending.is_empty() && batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());
     }
-    let attached: Vec<_> = leases
-        .iter()
-        .filter_map(|lease| batch.leases().read().keys(*lease))
-        .collect();
-    let mut size = DataSize::default();
-    for (keys, lease) in attached.iter().zip(&leases) {
+    for keys in ending {
+        batch.meter().charge(keys.len() as u64)?;
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
-        if rest.is_empty() {
-            continue;
-        }
-        // The data on one lease is limited when it is attached.
-        let is_first = size == DataSize::default();
-        size = size
-            + DataSize {
-                keys: rest.len() as i64,
-                ..batch.leases().read().size(*lease)
-            };
-        let has_many_keys = size.keys > FURTHER_KEYS_MAX && !rights.is_all();
-        if !is_first && (has_many_keys || size.weight() > COST_MAX as i64) {
-            return Err(Rejection::RequestTooLarge.into());
-        }
         delete(batch, rest)?;
     }
     Ok(())
-}
-
-/// The weight that an expiry may examine in several wait queues. Half of it is reserved in equal
-/// shares, because the wait queues have different writers. So a long wait queue cannot use up the
-/// share of a later one.
-struct LineBudget {
-    left: i64,
-    /// Reserved weight of each wait queue.
-    share: i64,
-    /// Sum of the shares of the remaining wait queues.
-    reserved: i64,
-}
-
-impl LineBudget {
-    fn new(left: i64, wait_queues: usize) -> Self {
-        let wait_queues = wait_queues.max(1) as i64;
-        let share = left.max(0) / 2 / wait_queues;
-        Self {
-            left,
-            share,
-            reserved: share * wait_queues,
-        }
-    }
-
-    /// Returns the next wait queue, or `None` if it is too heavy.
-    fn examine_next<'q>(
-        &mut self,
-        batch: &WriteBatch<'_>,
-        queues: &'q mut Queues,
-        prefix: &Bytes,
-    ) -> Result<Option<&'q WaitQueue>, ReadError> {
-        self.reserved -= self.share;
-        let search = SEARCH_WEIGHT.saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
-        let weight_max = self.left - self.reserved - search;
-        if weight_max <= 0 {
-            return Ok(None);
-        }
-        let before_turn = batch.end_lines_left.get();
-        let wait_queue = match queues.get(batch, prefix, weight_max.min(before_turn)) {
-            Ok(wait_queue) => Some(wait_queue),
-            Err(ReadError::Rejected(_)) if before_turn < weight_max => {
-                return Err(Rejection::NeedsTurn.into());
-            }
-            Err(ReadError::Rejected(_)) => None,
-            Err(fault) => return Err(fault),
-        };
-        let weight = wait_queue.map_or(weight_max, |wait_queue| wait_queue.weight);
-        batch.end_lines_left.set(before_turn - weight);
-        self.left -= weight + search;
-        Ok(wait_queue)
-    }
 }
 
 /// Deletes the keys of an expired lease, except the locks that stay taken. They move to the lease
@@ -246,8 +112,7 @@ pub(crate) fn expire(
         keys.push(kv);
         Ok(())
     })?;
-    let for_lines = EXAMINED_WEIGHT_MAX - 2 * batch.leases().read().size(lease).weight();
-    let staying = held(batch, queues, &delay, lease, &keys, for_lines)?;
+    let staying = held(batch, queues, &delay, lease, &keys)?;
     if !staying.is_empty() {
         if batch.lease_ttl(stay).is_some() {
             return Err(Rejection::LeaseExists.into());
@@ -271,9 +136,9 @@ pub(crate) fn expire(
             } else {
                 b""
             });
-            batch.replace_live(kv, value, stay);
+            batch.replace_live(kv, value, stay)?;
         } else {
-            batch.delete_live(kv);
+            batch.delete_live(kv)?;
         }
     }
     Ok(())
@@ -288,7 +153,7 @@ fn lock_delay(
         .iter()
         .filter(|key| recipes::is_session_record(key, lease));
     for key in records.take(SESSION_RECORDS_MAX) {
-        let record = batch.get(key)?.filter(recipes::has_own_settings);
+        let record = batch.get(key)?;
         if let Some(delay) = record.and_then(|record| LockDelay::read(key, &record.value)) {
             return Ok(Some(delay));
         }
@@ -305,7 +170,6 @@ fn held(
     delay: &LockDelay,
     lease: LeaseId,
     keys: &[KeyValue],
-    weight_max: i64,
 ) -> Result<BTreeSet<Bytes>, ReadError> {
     let mut held = BTreeSet::new();
     let claims = keys
@@ -317,9 +181,13 @@ fn held(
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
     let claims: Vec<_> = claims.take(DELAYED_LOCKS_MAX).collect();
-    let mut budget = LineBudget::new(weight_max, claims.len());
+    let mut work_left = price::LOCK_DELAY_WORK_MAX;
     for (key, prefix) in claims {
-        let wait_queue = budget.examine_next(batch, queues, &prefix)?;
+        let wait_queue = match work_left.checked_sub(price::OPEN) {
+            Some(size_max) => queues.open(batch, &prefix, size_max)?,
+            None => None,
+        };
+        work_left = wait_queue.map_or(0, |found| work_left - price::OPEN - found.size);
         if wait_queue
             .is_none_or(|wait_queue| wait_queue.queue.head().is_some_and(|head| head.key == key))
         {

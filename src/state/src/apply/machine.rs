@@ -14,12 +14,11 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{AppliedBatch, AuthChange, Change, ClusterVersion, LeaseChange, LogId, Rights};
+use model::{AppliedBatch, AuthChange, Change, ClusterVersion, LeaseChange, LogId};
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
 use crate::apply::queues::Queues;
-use crate::budget::Budget;
 use crate::compaction::CleanupJob;
 use crate::flush::FlushJob;
 use crate::format::Head;
@@ -28,6 +27,7 @@ use crate::memtable::FlushMetadata;
 use crate::metadata::MetadataTable;
 use crate::metadata::alarm::Alarms;
 use crate::metadata::auth::Auth;
+use crate::meter::Meter;
 use crate::read::count;
 use crate::snapshot::export::Export;
 use crate::snapshot::import::Imported;
@@ -76,27 +76,13 @@ pub(super) struct Group {
     pub(super) view: ReadView,
     /// Time of the present command's proposal in milliseconds since 1970.
     pub(super) now_ms: u64,
-    /// Cost of the present command's guards and checks of rights. It counts in the command's
-    /// budget.
-    pub(super) checks_cost: usize,
-    /// Whether the present command [has a turn](model::Proposal::has_turn).
-    pub(super) has_turn: bool,
+    /// The work of the present command.
+    pub(super) meter: Meter,
     /// Size of the present command's entry in bytes.
     pub(super) entry_bytes: usize,
     pub(super) changes: Vec<Change>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
-}
-
-impl Group {
-    /// The rest of the present command's budget.
-    pub(super) const fn budget(&self, rights: &Rights) -> Budget {
-        if rights.is_all() {
-            Budget::unlimited()
-        } else {
-            Budget::limited(self.checks_cost)
-        }
-    }
 }
 
 impl Machine {
@@ -288,8 +274,7 @@ impl Machine {
         let mut group = Group {
             view,
             now_ms: 0,
-            checks_cost: 0,
-            has_turn: false,
+            meter: Meter::unlimited(),
             entry_bytes: 0,
             changes,
             leases: Vec::new(),

@@ -23,11 +23,6 @@ impl QueueHeads {
             .map(|(_, since_ms)| *since_ms)
     }
 
-    /// Whether this member certainly has the queue in memory.
-    pub(crate) fn is_followed(&self, prefix: &[u8]) -> bool {
-        self.0.read().contains_key(prefix)
-    }
-
     /// Records that a queue has another first contender since `now_ms`, or none.
     pub(crate) fn change(&self, prefix: &Bytes, first: Option<Revision>, now_ms: u64) {
         let mut heads = self.0.write();

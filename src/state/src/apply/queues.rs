@@ -8,33 +8,28 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, KeyValue, Rejection, Revision};
+use model::{Event, EventKind, KeyRange, Revision};
 use recipes::{Contender, Queue};
 
-use crate::ReadError;
-use crate::apply::available_messages::{AvailableMessages, QUEUE_COST_MAX};
+use crate::apply::available_messages::AvailableMessages;
 use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
 use crate::apply::prefix_map::{PrefixMap, memory_of_key};
 use crate::apply::queue_heads::QueueHeads;
 use crate::apply::write_batch::WriteBatch;
-use crate::budget::COST_MAX;
 use crate::layers::ReadView;
 use crate::read::range::cost;
+use crate::{Fault, ReadError, price};
 
 /// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that
 /// is not enough, all.
 const QUEUES_MAX: usize = 16_384;
 
-/// Maximum [weight](weight_in_queue) of the keys of a queue. Clients can write any keys under a
-/// prefix, and all writes wait while they are read.
-pub(crate) const WAIT_QUEUE_WEIGHT_MAX: i64 = COST_MAX as i64;
-
-/// A queue, and the [weight](weight_in_queue) of its keys.
+/// A queue, and the size of its keys.
 #[derive(Debug, Default)]
 pub(crate) struct WaitQueue {
     pub(crate) queue: Queue,
-    pub(crate) weight: i64,
+    pub(crate) size: u64,
     /// Estimated memory of the queue in bytes.
     memory: usize,
 }
@@ -67,23 +62,46 @@ impl Queues {
         }
     }
 
-    /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than
-    /// `weight_max`, whether or not it is in memory.
-    pub(crate) fn get(
+    /// The wait queue of a prefix before the command of `batch`; `None` if it is larger than
+    /// `size_max`. An entry pays once for reading it, whether or not it is in memory.
+    pub(crate) fn open(
         &mut self,
         batch: &WriteBatch<'_>,
         prefix: &Bytes,
-        weight_max: i64,
-    ) -> Result<&WaitQueue, ReadError> {
+        size_max: u64,
+    ) -> Result<Option<&WaitQueue>, ReadError> {
+        let meter = batch.meter();
+        if !meter.note_wait_queue(prefix) {
+            return Ok(self.get(batch, prefix, size_max)?);
+        }
+        meter.charge(price::OPEN)?;
+        let size_max = size_max.min(meter.left());
+        let found = self.get(batch, prefix, size_max)?;
+        // A member without the index stops reading there, so the real size must not count.
+        meter.charge(found.map_or(size_max + 1, |wait_queue| wait_queue.size))?;
+        Ok(found)
+    }
+
+    fn get(
+        &mut self,
+        batch: &WriteBatch<'_>,
+        prefix: &Bytes,
+        size_max: u64,
+    ) -> Result<Option<&WaitQueue>, Fault> {
         if self.by_prefix.get(prefix).is_none() {
             let range = KeyRange::prefix(prefix.clone());
-            let mut wait_queue = Ok(WaitQueue::default());
+            if size_at_least(batch.view(), &range) > size_max {
+                return Ok(None);
+            }
+            let mut wait_queue = Ok(None);
             work_on(
                 scan_weight(batch.view(), &range),
                 self.long_work,
-                &mut || wait_queue = scan(batch, &range, weight_max),
+                &mut || wait_queue = scan(batch, &range, size_max),
             );
-            let wait_queue = wait_queue?;
+            let Some(wait_queue) = wait_queue? else {
+                return Ok(None);
+            };
             self.discarded.free(wait_queue.queue.len());
             self.built.extend(
                 wait_queue
@@ -95,48 +113,41 @@ impl Queues {
             self.by_prefix.insert(prefix, wait_queue);
         }
         self.by_prefix.mark_as_used(prefix);
-        self.by_prefix
-            .get(prefix)
-            .filter(|wait_queue| wait_queue.weight <= weight_max)
-            .ok_or(Rejection::RequestTooLarge.into())
+        let wait_queue = self.by_prefix.get(prefix);
+        Ok(wait_queue.filter(|wait_queue| wait_queue.size <= size_max))
     }
 
-    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond
-    /// [`QUEUE_COST_MAX`] or beyond the command's budget. A queue has the same cost whether or not
-    /// it is in memory.
+    /// The available messages of a work queue before the command of `batch`. The messages and the
+    /// holds have the price of two wait queues, and together the bound of one: beyond it the result
+    /// is `None`.
     pub(crate) fn available_messages(
         &mut self,
         batch: &WriteBatch<'_>,
         messages: &Bytes,
         holds: &Bytes,
-    ) -> Result<&Queue, ReadError> {
+    ) -> Result<Option<&Queue>, ReadError> {
         let view = batch.view();
-        let budget = batch.budget();
-        let fits = |cost: usize| cost <= QUEUE_COST_MAX && cost < budget.left();
+        let meter = batch.meter();
+        meter.charge(2 * price::OPEN)?;
+        let size_max = price::WAIT_QUEUE_SIZE_MAX.min(meter.left());
         if self.messages.get(messages, holds).is_none() {
             let ranges = [messages, holds].map(|prefix| KeyRange::prefix(prefix.clone()));
-            // The whole blocks are a part of the ranges, so the index would be too large too.
-            if !fits(
-                ranges
-                    .iter()
-                    .map(|range| view.shared.key_counts.read().size_within(range).units())
-                    .sum(),
-            ) {
-                return Err(Rejection::RequestTooLarge.into());
+            let at_least: u64 = ranges.iter().map(|range| size_at_least(view, range)).sum();
+            if at_least <= size_max {
+                let keys = ranges.map(|range| scan_weight(view, &range));
+                let mut built = Ok(());
+                let build = &mut || built = self.messages.build(view, messages, holds, size_max);
+                work_on(keys.iter().sum(), self.long_work, build);
+                built?;
             }
-            let keys = ranges.map(|range| scan_weight(view, &range));
-            let mut built = Ok(());
-            let build = &mut || built = self.messages.build(view, messages, holds);
-            work_on(keys.iter().sum(), self.long_work, build);
-            built?;
         }
         self.messages.mark_as_used(messages);
-        let (available, cost) = self.messages.get(messages, holds).expect("it was built");
-        if !fits(cost) {
-            return Err(Rejection::RequestTooLarge.into());
-        }
-        budget.spend(cost);
-        Ok(available)
+        let found = self
+            .messages
+            .get(messages, holds)
+            .filter(|(_, size)| *size <= size_max);
+        meter.charge(found.map_or(size_max + 1, |(_, size)| size))?;
+        Ok(found.map(|(available, _)| available))
     }
 
     /// Updates all indexes by the events of a command that was proposed at `now_ms`.
@@ -170,16 +181,16 @@ impl Queues {
             |prefix,
              WaitQueue {
                  queue,
-                 weight,
+                 size,
                  memory,
              }| {
-                *weight -= event.previous.as_ref().map_or(0, weight_in_queue);
+                *size -= event.previous.as_ref().map_or(0, cost);
                 *memory = memory
                     .saturating_sub(event.previous.as_ref().map_or(0, |_| memory_of_key(key)));
                 let before = first(queue);
                 match event.kind {
                     EventKind::Put => {
-                        *weight += weight_in_queue(&event.kv);
+                        *size += cost(&event.kv);
                         *memory += memory_of_key(key);
                         queue.join(&event.kv);
                     }
@@ -230,53 +241,47 @@ impl Queues {
     }
 }
 
-/// The weight of a key in a wait queue: the [cost] of reading it. It is at least the key's
-/// [weight](crate::DataSize::weight) in estimates.
-fn weight_in_queue(kv: &KeyValue) -> i64 {
-    cost(kv) as i64
-}
-
 /// Approximate weight of the keys and the garbage in a range.
-pub(crate) fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
+fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
     let live = view.shared.key_counts.read().size_within(range).weight();
     live + view.shared.garbage_within(range)
 }
 
-/// The contenders before the command of `batch`, unless they are heavier than `weight_max`.
-fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<WaitQueue, ReadError> {
-    // The whole blocks are a part of the range, so the scan would refuse it too.
-    if batch
-        .view()
-        .shared
-        .key_counts
-        .read()
-        .size_within(range)
-        .weight()
-        > weight_max
-    {
-        return Err(Rejection::RequestTooLarge.into());
-    }
+/// A lower bound for the size of a range. Members have different blocks, so it may only spare a
+/// scan that would end with the same refusal.
+fn size_at_least(view: &ReadView, range: &KeyRange) -> u64 {
+    price::read(view.shared.key_counts.read().size_within(range))
+}
+
+/// The contenders before the command of `batch`, unless they are larger than `size_max`.
+fn scan(
+    batch: &WriteBatch<'_>,
+    range: &KeyRange,
+    size_max: u64,
+) -> Result<Option<WaitQueue>, Fault> {
     let mut contenders = Vec::new();
-    let mut weight = 0;
+    let mut size = 0;
     let mut memory = 0;
     for found in batch.scan_wait_queue(range) {
         let kv = found?.into_kv()?;
-        weight += weight_in_queue(&kv);
-        if weight > weight_max {
-            return Err(Rejection::RequestTooLarge.into());
+        size += cost(&kv);
+        if size > size_max {
+            return Ok(None);
         }
         memory += memory_of_key(&kv.key);
         contenders.push(Contender::of(&kv));
     }
-    Ok(WaitQueue {
+    Ok(Some(WaitQueue {
         queue: contenders.into(),
-        weight,
+        size,
         memory,
-    })
+    }))
 }
 
 #[cfg(test)]
 mod tests {
+    use model::KeyValue;
+
     use super::*;
     use crate::apply::prefix_map::MEMORY_BYTES_MAX;
 
@@ -302,7 +307,7 @@ mod tests {
             assert_eq!(
                 (
                     queues.by_prefix.get(b"a/").is_some(),
-                    queues.heads.is_followed(b"a/")
+                    queues.heads.since(b"a/", Revision::ZERO).is_some()
                 ),
                 (is_kept, is_kept)
             );

@@ -11,29 +11,20 @@
 //! request is therefore refused, and is not a fault: a fault would stop every member, at each
 //! replay.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use model::{
-    Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights,
+    FixedBound, Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right,
+    Rights,
 };
-use recipes::{Ledger, Owner, Queue, RECORDS_MAX, contender_key};
+use recipes::{Ledger, Owner, Queue, contender_key};
 
-use crate::ReadError;
-use crate::apply::queues::{Queues, WAIT_QUEUE_WEIGHT_MAX};
+use crate::access::{Caller, LeaseAction};
+use crate::apply::queues::Queues;
 use crate::apply::write_batch::WriteBatch;
-use crate::budget::{COST_MAX, WAIT_QUEUE_COST, WAIT_QUEUE_SEARCH_COST};
 use crate::metadata::auth::Auth;
-use crate::metadata::lease::refuse_key_of_members;
-use crate::metadata::permission::Caller;
+use crate::{ReadError, price};
 
-/// Maximum cost of all that a limited command reads: its keys, its ranges, its wait queues, and the
-/// keys that it replaces.
-const LIMITED_COST_MAX: usize = COST_MAX / 2;
-
-/// The same for a command that releases something. A client must be able to leave a wait queue that
-/// is too long to join.
-const RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;
+const QUEUE_TOO_LARGE: Rejection = Rejection::TooLarge(FixedBound::WaitQueueSize);
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
@@ -48,22 +39,9 @@ pub(crate) struct BatchLedger<'a, 'd> {
     /// The last lease to which the caller may attach keys. The result does not change during a
     /// command.
     pub(crate) permitted: LeaseId,
-    /// The prefixes of the wait queues that were charged, if the command is [limited](Self::limit).
-    pub(crate) charged_wait_queues: Option<BTreeSet<Bytes>>,
 }
 
 impl BatchLedger<'_, '_> {
-    /// Applies the limits of a recipe for users other than root. They also cover what the recipe
-    /// does [as the member](Ledger::as_member).
-    pub(crate) fn limit(&mut self, is_release: bool) {
-        self.batch.limit_cost(if is_release {
-            RELEASE_COST_MAX
-        } else {
-            LIMITED_COST_MAX
-        });
-        self.charged_wait_queues = Some(BTreeSet::new());
-    }
-
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
         let rights = self.caller.rights;
         rights
@@ -72,20 +50,14 @@ impl BatchLedger<'_, '_> {
     }
 
     fn permit_lease(&mut self, lease: LeaseId) -> Result<(), Rejection> {
-        self.caller
-            .may_write_lease(self.batch.leases(), lease, self.batch.budget())?;
+        self.may(LeaseAction::Manage, lease)?;
         self.permitted = lease;
         Ok(())
     }
 
-    /// A write reads the key's present version again. For users other than root, that counts
-    /// towards the limit of reads.
-    fn check_write_cost(&self) -> Result<(), Rejection> {
-        if self.caller.rights.is_all() {
-            Ok(())
-        } else {
-            self.batch.check_cost()
-        }
+    fn may(&self, action: LeaseAction, lease: LeaseId) -> Result<(), Rejection> {
+        self.caller
+            .may(action, lease, self.batch.leases(), self.batch.meter())
     }
 }
 
@@ -102,7 +74,7 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, ReadError> {
         self.caller.rights.may_with_key(Right::Read, key)?;
-        self.batch.check_cost()?;
+        self.batch.meter().check()?;
         Ok(self.batch.get(&Bytes::copy_from_slice(key))?)
     }
 
@@ -114,33 +86,10 @@ impl Ledger for BatchLedger<'_, '_> {
         self.caller
             .rights
             .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
-        // A wait queue costs the same whether or not this member has it in memory.
-        let is_charged = self
-            .charged_wait_queues
-            .as_mut()
-            .is_some_and(|charged| charged.insert(prefix.clone()));
-        if is_charged {
-            self.batch.charge(WAIT_QUEUE_SEARCH_COST);
-            self.batch.check_cost()?;
-        }
-        let weight_max = if is_charged {
-            (self.batch.cost_left() / WAIT_QUEUE_COST) as i64
-        } else {
-            WAIT_QUEUE_WEIGHT_MAX
-        };
-        let wait_queue = self.queues.get(self.batch, prefix, weight_max)?;
-        if is_charged {
-            let weight = usize::try_from(wait_queue.weight).unwrap_or(0);
-            self.batch.charge(WAIT_QUEUE_COST * weight);
-            // Only the stored responses are read as the member. They must not stop the largest
-            // barrier or work queue.
-            if self.caller.rights.is_all() {
-                self.batch
-                    .budget()
-                    .refund(WAIT_QUEUE_COST * weight.min(RECORDS_MAX));
-            }
-        }
-        Ok(&wait_queue.queue)
+        let found = self
+            .queues
+            .open(self.batch, prefix, price::WAIT_QUEUE_SIZE_MAX)?;
+        Ok(&found.ok_or(QUEUE_TOO_LARGE)?.queue)
     }
 
     fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, ReadError> {
@@ -149,7 +98,10 @@ impl Ledger for BatchLedger<'_, '_> {
                 .rights
                 .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         }
-        self.queues.available_messages(self.batch, messages, holds)
+        let found = self
+            .queues
+            .available_messages(self.batch, messages, holds)?;
+        Ok(found.ok_or(QUEUE_TOO_LARGE)?)
     }
 
     /// Refuses a foreign session to every client. A user whose rights are only to read and to write
@@ -158,11 +110,7 @@ impl Ledger for BatchLedger<'_, '_> {
         if let Owner::Participant(lease) = owner
             && self.is_foreign(lease)
         {
-            return Ok(self.caller.may_use_lease(
-                self.batch.leases(),
-                lease,
-                self.batch.budget(),
-            )?);
+            return Ok(self.may(LeaseAction::Use, lease)?);
         }
         let Caller { identity, rights } = self.caller;
         if rights.is_all() || (identity.grant.is_none() && !rights.has_granted(Right::TakePart)) {
@@ -228,7 +176,6 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), ReadError> {
         self.may_write(&key)?;
-        self.check_write_cost()?;
         // A token may rewrite a key on any lease, because the owner of the command was checked. A
         // further key needs the right to the lease.
         let is_rewrite = || {
@@ -243,32 +190,21 @@ impl Ledger for BatchLedger<'_, '_> {
             lease,
             ..PutRequest::default()
         };
-        let is_limited = !self.caller.rights.is_all();
-        if is_limited {
-            refuse_key_of_members(&put.key, lease)?;
-        }
         self.batch.check_put(&put)?;
         self.batch.put(&put)?;
-        if is_limited {
-            // A recipe writes few keys on one lease, so it can exceed the limits only by those.
-            self.batch
-                .leases()
-                .read()
-                .admit(self.batch.last_event(), self.caller.identity)?;
-        }
         Ok(())
     }
 
     fn delete(&mut self, key: &Bytes) -> Result<(), ReadError> {
         self.may_write(key)?;
-        self.check_write_cost()?;
-        let victim = self.batch.get(key)?.ok_or(Rejection::KeyNotFound)?;
+        let victim = self
+            .batch
+            .get_to_write(key)?
+            .ok_or(Rejection::KeyNotFound)?;
         if victim.mod_revision == self.batch.revision() {
             return Err(Rejection::DuplicateKey.into());
         }
-        self.batch.budget().spend_on_detaching(&victim);
-        self.batch.delete_live(victim);
-        Ok(())
+        Ok(self.batch.delete_live(victim)?)
     }
 
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>) {
@@ -296,11 +232,8 @@ impl Ledger for BatchLedger<'_, '_> {
     }
 
     fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool {
-        let leases = self.batch.leases().read();
-        let Caller { identity, rights } = self.caller;
-        let stays = |key: &Bytes| !keys.contains(key) && !self.batch.has_written(key);
-        keys.iter().any(|key| leases.is_granted_for(id, key))
-            && leases.ends_for(id, identity, rights, stays)
+        let is_own_key = |key: &Bytes| self.batch.leases().read().is_granted_for(id, key);
+        keys.iter().any(is_own_key) && self.may(LeaseAction::EndWithKey, id).is_ok()
     }
 
     fn read(

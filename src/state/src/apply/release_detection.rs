@@ -21,7 +21,7 @@ mod tests {
         Proposal {
             id: 1,
             proposed_at_ms: 0,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity: Identity::default(),
             command,
         }

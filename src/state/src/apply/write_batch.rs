@@ -2,9 +2,9 @@
 //!
 //! The state is changed only after the command has succeeded. A refused command's batch is dropped,
 //! so nothing has to be undone. All writes have the next revision, and each key is written at most
-//! once.
+//! once. The batch charges the entry's meter for each write, and for each read but a bare scan.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{RefCell, RefMut};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,10 +16,10 @@ use model::{
 };
 use parking_lot::RwLock;
 
-use crate::budget::{Budget, COST_MAX, DELETE_COST};
 use crate::copies::Copies;
 use crate::layers::ReadView;
-use crate::metadata::lease::LeaseTable;
+use crate::metadata::lease::{Granted, LeaseTable, namespace_prefix};
+use crate::meter::Meter;
 use crate::read::count::count_by;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
 use crate::read::lookup;
@@ -27,7 +27,7 @@ use crate::read::range::{Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
-use crate::{Fault, ReadError};
+use crate::{Fault, ReadError, price};
 
 /// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs
 /// more than that search.
@@ -36,7 +36,7 @@ const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
 /// The writes of one command.
 pub(crate) struct WriteBatch<'a> {
     view: &'a ReadView,
-    leases: &'a RwLock<LeaseTable>,
+    meter: &'a Meter,
     events: Vec<Event>,
     /// Positions of the events of each wide delete. Their keys ascend.
     runs: Vec<Range<usize>>,
@@ -54,31 +54,11 @@ pub(crate) struct WriteBatch<'a> {
     looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
     /// Whether scans record what they read.
     records_scans: bool,
-    /// [Cost](cost) of what the command has read one by one, or deleted.
-    cost: Cell<usize>,
-    /// The cost from which a recipe is refused.
-    cost_max: usize,
-    budget: Budget,
-    /// Weight of the wait queues that the ends of leases may still examine before the command needs
-    /// a turn.
-    pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
     ending: BTreeSet<LeaseId>,
     now_ms: u64,
-}
-
-/// A lease that the command grants.
-pub(crate) struct Granted {
-    pub(crate) id: LeaseId,
-    pub(crate) ttl: i64,
-    /// See [`LeaseInfo::key`](crate::LeaseInfo::key).
-    pub(crate) key: Option<Bytes>,
-    /// See [`LeaseInfo::owner`](crate::LeaseInfo::owner).
-    pub(crate) owner: Box<str>,
-    /// See [`LeaseInfo::is_chosen`](crate::LeaseInfo::is_chosen).
-    pub(crate) is_chosen: bool,
 }
 
 /// The result of a command.
@@ -94,10 +74,10 @@ pub(crate) struct Written {
 }
 
 impl<'a> WriteBatch<'a> {
-    pub(crate) fn new(view: &'a ReadView, leases: &'a RwLock<LeaseTable>) -> Self {
+    pub(crate) fn new(view: &'a ReadView, meter: &'a Meter) -> Self {
         Self {
             view,
-            leases,
+            meter,
             events: Vec::new(),
             runs: Vec::new(),
             singles: Vec::new(),
@@ -107,10 +87,6 @@ impl<'a> WriteBatch<'a> {
             unrecorded: RefCell::default(),
             looked_up: RefCell::default(),
             records_scans: false,
-            cost: Cell::new(0),
-            cost_max: COST_MAX,
-            budget: Budget::unlimited(),
-            end_lines_left: Cell::new(i64::MAX),
             granted: Vec::new(),
             ended: Vec::new(),
             ending: BTreeSet::new(),
@@ -123,13 +99,8 @@ impl<'a> WriteBatch<'a> {
         Self { now_ms, ..self }
     }
 
-    /// Sets the budget of the command.
-    pub(crate) fn within(self, budget: Budget) -> Self {
-        Self { budget, ..self }
-    }
-
-    pub(crate) const fn budget(&self) -> &Budget {
-        &self.budget
+    pub(crate) const fn meter(&self) -> &'a Meter {
+        self.meter
     }
 
     /// Makes each scan record what it reads, because the same range may be read often.
@@ -146,8 +117,8 @@ impl<'a> WriteBatch<'a> {
         self.view
     }
 
-    pub(crate) const fn leases(&self) -> &'a RwLock<LeaseTable> {
-        self.leases
+    pub(crate) fn leases(&self) -> &'a RwLock<LeaseTable> {
+        &self.view.shared.leases
     }
 
     /// The revision of its writes.
@@ -164,22 +135,24 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    /// The event of the last write, if there is one.
-    pub(crate) fn last_event(&self) -> &[Event] {
-        &self.events[self.events.len().saturating_sub(1)..]
-    }
-
-    /// Returns the writes, and the rest of the budget.
-    pub(crate) fn finish(self) -> (Written, Budget) {
-        (
-            Written {
-                events: self.events,
-                granted: self.granted,
-                ended: self.ended,
-                charged: None,
-            },
-            self.budget,
-        )
+    /// Returns the writes. Each new lease of a client gets the namespace of its first key.
+    pub(crate) fn finish(mut self) -> Written {
+        for granted in &mut self.granted {
+            if !granted.id.is_of_the_cluster()
+                && let Some(first) = self
+                    .events
+                    .iter()
+                    .find(|event| event.kv.lease == granted.id)
+            {
+                granted.namespace = namespace_prefix(&first.kv.key).into();
+            }
+        }
+        Written {
+            events: self.events,
+            granted: self.granted,
+            ended: self.ended,
+            charged: None,
+        }
     }
 
     fn find(&self, key: &[u8]) -> Option<&Event> {
@@ -250,9 +223,11 @@ impl<'a> WriteBatch<'a> {
         self.singles.reserve(keys);
     }
 
-    fn push(&mut self, event: Event) {
+    fn push(&mut self, event: Event) -> Result<(), Rejection> {
+        self.meter.charge(price::event(&event))?;
         self.singles.push(self.events.len());
         self.events.push(event);
+        Ok(())
     }
 
     pub(crate) fn has_written(&self, key: &[u8]) -> bool {
@@ -261,6 +236,13 @@ impl<'a> WriteBatch<'a> {
 
     /// The key's present version, in memory that may be kept.
     pub(crate) fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
+        let found = self.get_to_write(key)?;
+        self.meter.record(found.as_ref().map_or(price::MISS, cost));
+        Ok(found)
+    }
+
+    /// As [`Self::get`], for a write of the key. Its price includes this read.
+    pub(crate) fn get_to_write(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
         match self.find(key) {
             Some(event) => Ok(Some(&event.kv)
                 .filter(|_| event.kind == EventKind::Put)
@@ -290,51 +272,19 @@ impl<'a> WriteBatch<'a> {
             Some(Entry::Occupied(known)) => known.get().clone(),
             Some(Entry::Vacant(unknown)) => unknown.insert(self.view.newest_to_keep(key)?).clone(),
         };
-        self.charge(found.as_ref().map_or(1, cost));
         Ok(found)
-    }
-
-    /// Counts the [cost] of a read, also in the budget.
-    pub(crate) fn charge(&self, cost: usize) {
-        self.budget.spend(cost);
-        self.cost.set(self.cost.get() + cost);
-    }
-
-    /// The [cost] of what the command has read one by one, or deleted, since the last call.
-    pub(crate) const fn take_cost(&self) -> usize {
-        self.cost.replace(0)
-    }
-
-    /// Lowers the [cost] from which a recipe is refused.
-    pub(crate) const fn limit_cost(&mut self, cost_max: usize) {
-        self.cost_max = cost_max;
-    }
-
-    /// The [cost] that a recipe may still have.
-    pub(crate) fn cost_left(&self) -> usize {
-        self.cost_max
-            .saturating_sub(self.cost.get())
-            .min(self.budget.left())
-    }
-
-    /// Refuses to go on after a recipe has read too much.
-    pub(crate) fn check_cost(&self) -> Result<(), Rejection> {
-        if self.cost.get() > self.cost_max {
-            Err(Rejection::RequestTooLarge)
-        } else {
-            self.budget.check()
-        }
     }
 
     pub(crate) fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
         let granted = self.granted.iter().find(|granted| granted.id == id);
         granted
             .map(|granted| granted.ttl)
-            .or_else(|| self.leases.read().ttl(id))
+            .or_else(|| self.leases().read().ttl(id))
     }
 
     /// Grants a lease. It ends with `key`, if one is given.
     pub(crate) fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>, owner: &str) {
+        self.meter.record(price::LEASE);
         // A copy, because the lease outlives the log entry.
         let key = key.map(|key| Bytes::copy_from_slice(key));
         self.granted.push(Granted {
@@ -343,6 +293,7 @@ impl<'a> WriteBatch<'a> {
             key,
             owner: owner.into(),
             is_chosen: false,
+            namespace: Box::default(),
         });
     }
 
@@ -355,6 +306,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Records that a lease ends with the command.
     pub(crate) fn end_lease(&mut self, id: LeaseId) {
+        self.meter.record(price::LEASE);
         self.ended.push(id);
         self.ending.insert(id);
     }
@@ -368,7 +320,7 @@ impl<'a> WriteBatch<'a> {
         let without = |event: &Event| {
             let lease = event.previous.as_ref()?.lease;
             let is_taken = lease.is_some() && event.kv.lease != lease && !self.is_ending(lease);
-            (is_taken && self.leases.read().is_granted_for(lease, &event.kv.key)).then_some(lease)
+            (is_taken && self.leases().read().is_granted_for(lease, &event.kv.key)).then_some(lease)
         };
         self.events.iter().filter_map(without).collect()
     }
@@ -425,7 +377,7 @@ impl<'a> WriteBatch<'a> {
         }
         let revision = self.revision();
         let response = previous.clone().filter(|_| put.prev_kv);
-        self.push(put_event(put, previous, revision));
+        self.push(put_event(put, previous, revision))?;
         Ok(PutResponse {
             revision,
             previous: response,
@@ -436,20 +388,20 @@ impl<'a> WriteBatch<'a> {
     pub(crate) fn delete(&mut self, delete: &DeleteRequest) -> Result<DeleteResponse, ReadError> {
         let first = self.events.len();
         match &delete.range {
-            KeyRange::Single(key) => self
-                .get(key)?
-                .into_iter()
-                .for_each(|victim| self.delete_live(victim)),
+            KeyRange::Single(key) => match self.get_to_write(key)? {
+                Some(victim) => self.delete_live(victim)?,
+                None => self.meter.charge(price::MISS)?,
+            },
             range => {
+                self.meter.charge(price::OPEN)?;
                 let revision = self.revision();
                 let mut copies = Copies::default();
                 let mut events = Vec::with_capacity(self.space_for(range));
                 for found in self.scan(range) {
                     let victim = found?.into_owned_kv(&mut copies)?;
-                    self.cost.set(self.cost.get() + cost(&victim));
-                    self.budget.spend_on_deleting(&victim);
-                    self.budget.check()?;
-                    events.push(delete_event(victim, revision));
+                    let event = delete_event(victim, revision);
+                    self.meter.charge(price::event(&event))?;
+                    events.push(event);
                 }
                 self.add_run(events);
                 self.deleted.clear(range);
@@ -497,43 +449,51 @@ impl<'a> WriteBatch<'a> {
         match self.view.shared.key_counts.read().size_within(range).keys {
             0 => 0,
             // Two further blocks can lie partly in the range.
-            keys => usize::try_from(keys + 2 * BLOCK_KEYS_MAX)
-                .unwrap_or(0)
-                .min(self.budget.left() / DELETE_COST),
+            keys => {
+                let affordable = self.meter.left() / price::WRITE;
+                usize::try_from((keys + 2 * BLOCK_KEYS_MAX).unsigned_abs().min(affordable))
+                    .unwrap_or(0)
+            }
         }
     }
 
     /// Deletes the key with this present version.
-    pub(crate) fn delete_live(&mut self, victim: KeyValue) {
-        self.push(delete_event(victim, self.revision()));
+    pub(crate) fn delete_live(&mut self, victim: KeyValue) -> Result<(), Rejection> {
+        self.push(delete_event(victim, self.revision()))
     }
 
     /// Replaces the value and the lease of the key with this present version.
-    pub(crate) fn replace_live(&mut self, present: KeyValue, value: Bytes, lease: LeaseId) {
+    pub(crate) fn replace_live(
+        &mut self,
+        present: KeyValue,
+        value: Bytes,
+        lease: LeaseId,
+    ) -> Result<(), Rejection> {
         let put = PutRequest {
             key: present.key.clone(),
             value,
             lease,
             ..PutRequest::default()
         };
-        self.push(put_event(&put, Some(present), self.revision()));
+        self.push(put_event(&put, Some(present), self.revision()))
     }
 
-    /// The keys for [`recipes::Ledger::read`], in memory that may be kept. Refuses to read too
-    /// much.
+    /// The keys for [`recipes::Ledger::read`], in memory that may be kept.
     pub(crate) fn read(
         &self,
         range: &KeyRange,
         limit: usize,
         bytes_max: usize,
     ) -> Result<Vec<KeyValue>, ReadError> {
+        if range.is_wide() {
+            self.meter.charge(price::OPEN)?;
+        }
         let mut copies = Copies::default();
         let mut kvs = Vec::new();
         let mut bytes = 0;
         for found in self.scan(range).take(limit) {
             let kv = found?.into_owned_kv(&mut copies)?;
-            self.charge(cost(&kv));
-            self.check_cost()?;
+            self.meter.charge(cost(&kv))?;
             bytes += kv.value.len();
             kvs.push(kv);
             if bytes > bytes_max {

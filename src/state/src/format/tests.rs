@@ -147,9 +147,9 @@ fn records_survive_a_round_trip() {
     };
     assert_eq!(Cursor::decode(&cursor.encode()).unwrap(), cursor);
     assert_eq!(decode_log_key(&log_key(position)).unwrap(), position);
-    for (key, owner, charged_to) in [
-        (&b""[..], "", ""),
-        (&b"lk/7"[..], "https://issuer#subject", "user"),
+    for (key, owner, charged_to, namespace) in [
+        (&b""[..], "", "", &b""[..]),
+        (&b"lk/7"[..], "https://issuer#subject", "user", b"/a/"),
     ] {
         let record = LeaseRecord {
             ttl: 1,
@@ -158,6 +158,7 @@ fn records_survive_a_round_trip() {
             owner,
             charged_to,
             is_chosen: !owner.is_empty(),
+            namespace,
         };
         assert_eq!(
             decode_lease(&lease_key(LeaseId::new(7)), &record.encode()).unwrap(),

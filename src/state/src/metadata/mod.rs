@@ -21,7 +21,7 @@ pub(crate) mod auth_record;
 pub(crate) mod cluster_record;
 pub(crate) mod downgrade;
 pub(crate) mod lease;
-pub(crate) mod permission;
+mod service_tokens;
 pub(crate) mod tenants;
 
 use std::collections::BTreeMap;

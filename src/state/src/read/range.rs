@@ -8,31 +8,21 @@ use std::cmp::Ordering;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use model::{
-    KeyRange, KeyValue, RangeRequest, RangeResponse, Rejection, Revision, SortOrder, SortTarget,
+    FixedBound, KeyRange, KeyValue, RangeRequest, RangeResponse, Rejection, Revision, SortOrder,
+    SortTarget,
 };
 
-use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
 use crate::read::count;
 use crate::read::scan::Merge;
-use crate::{Fault, ReadError};
+use crate::{DataSize, Fault, ReadError, price};
 
-/// Number of bytes of a key and its value that count as one more key. A transaction can keep all
-/// that it has read in memory: 256 MiB.
-pub(crate) const BYTES_OF_A_KEY: usize = 512;
-
-/// Number of bytes of a value that count as one more key in a sort by value. The sort compares each
-/// value many times.
-const SORTED_BYTES_OF_A_KEY: usize = 64;
-
-/// Maximum of that cost for one value. A range has few large values, so each needs few comparisons.
-const SORT_COST_MAX: usize = if cfg!(test) { 2 } else { 64 };
-
-/// Number of keys that a sorted range with a smaller limit keeps between two sorts.
-const SORT_KEYS: usize = if cfg!(test) { 2 } else { 1024 };
+/// Number of keys that a sorted range with a smaller limit keeps between two sorts. They count
+/// towards the size of the response, so this number and the next are part of the log format.
+const SORT_KEYS: usize = 1024;
 
 /// Size of the keys and values that such a range keeps between two sorts.
-const SORT_BYTES: usize = if cfg!(test) { 1024 } else { 16 * 1024 * 1024 };
+const SORT_BYTES: usize = 16 * 1024 * 1024;
 
 /// The keys at one revision.
 pub(crate) trait Keys {
@@ -70,13 +60,13 @@ impl Keys for KeysAt<'_> {
 /// A response and its cost.
 pub(crate) struct CostedResponse {
     pub(crate) response: RangeResponse,
-    /// The sum of [`cost`] for all keys that were read, and the cost of a sort by value.
-    pub(crate) cost: usize,
+    /// The price of reading, sorting and counting the keys.
+    pub(crate) cost: u64,
 }
 
-/// The cost of reading a key, in keys with short values.
-pub(crate) fn cost(kv: &KeyValue) -> usize {
-    1 + counted_bytes(kv) / BYTES_OF_A_KEY
+/// The price of reading a key.
+pub(crate) fn cost(kv: &KeyValue) -> u64 {
+    price::read(DataSize::of(kv))
 }
 
 /// Bounds of a read.
@@ -114,7 +104,10 @@ pub(crate) fn read(
             more: false,
             count,
         };
-        return Ok(Some(CostedResponse { response, cost: 0 }));
+        return Ok(Some(CostedResponse {
+            response,
+            cost: cost_of_count(count),
+        }));
     }
     let limit = usize::try_from(request.limit)
         .ok()
@@ -142,8 +135,12 @@ pub(crate) fn read(
             more,
             count,
         },
-        cost,
+        cost: cost + cost_of_count(keys_behind),
     }))
+}
+
+const fn cost_of_count(unread: i64) -> u64 {
+    if unread > 0 { price::COUNT } else { 0 }
 }
 
 /// Keys for a response.
@@ -153,8 +150,8 @@ struct Found {
     keys_read: usize,
     /// Number of keys after those that were read.
     keys_behind: i64,
-    /// See [`CostedResponse::cost`].
-    cost: usize,
+    /// The price of reading and sorting the keys.
+    cost: u64,
 }
 
 /// Reads as many keys as the response needs, within these bounds.
@@ -182,10 +179,11 @@ fn find(
     let wanted = limit
         .filter(|_| is_in_order(request))
         .map_or(usize::MAX, |limit| limit.saturating_add(1));
+    let is_sorted = request.target != SortTarget::Key || request.order == SortOrder::Descend;
     let mut kept_bytes = 0;
     let mut unsorted_bytes = 0;
     for next in keys.scan(&request.range) {
-        if found.cost >= cost_max {
+        if found.cost >= cost_max as u64 {
             return Ok(None);
         }
         let kv = next?.into_kv()?;
@@ -194,8 +192,8 @@ fn find(
         if !passes_filters(request, &kv) {
             continue;
         }
-        if request.target == SortTarget::Value {
-            found.cost += (kv.value.len() / SORTED_BYTES_OF_A_KEY).min(SORT_COST_MAX);
+        if is_sorted {
+            found.cost += cost(&kv);
         }
         // Otherwise the key would keep the memory of its value.
         let kv = if request.keys_only && request.target != SortTarget::Value {
@@ -215,10 +213,10 @@ fn find(
             };
             found.keys_behind = keys_behind;
         }
-        kept_bytes += memory_of(&kv);
-        unsorted_bytes += memory_of(&kv);
+        kept_bytes += response_bytes(&kv);
+        unsorted_bytes += response_bytes(&kv);
         if kept_bytes > bytes_max {
-            return Err(Rejection::RequestTooLarge.into());
+            return Err(Rejection::TooLarge(FixedBound::ResponseSize).into());
         }
         found.kvs.push(kv);
         if is_last {
@@ -231,14 +229,15 @@ fn find(
         {
             sort(&mut found.kvs, request);
             found.kvs.truncate(limit + 1);
-            (kept_bytes, unsorted_bytes) = (found.kvs.iter().map(memory_of).sum(), 0);
+            (kept_bytes, unsorted_bytes) = (found.kvs.iter().map(response_bytes).sum(), 0);
         }
     }
     Ok(Some(found))
 }
 
-fn memory_of(kv: &KeyValue) -> usize {
-    size_of::<KeyValue>() + kv.key.len() + kv.value.len()
+/// The size of a key in a response.
+pub(crate) const fn response_bytes(kv: &KeyValue) -> usize {
+    price::RESPONSE_KEY_BYTES + kv.key.len() + kv.value.len()
 }
 
 /// The smallest key after `key`.

@@ -12,15 +12,22 @@ use bytes::Bytes;
 use model::{KeyRange, KeyValue};
 
 use crate::Fault;
-use crate::budget::COST_MAX;
 use crate::copies::Copies;
 use crate::read::range::{after, cost};
 use crate::read::scan::Merge;
 use crate::stored::Candidate;
 
+/// Size of the recorded keys from which a command records no more. It bounds their memory, and
+/// changes no result.
+const RECORDED_SIZE_MAX: u64 = if cfg!(test) { 500 } else { 250_000 };
+
 /// The parts by their first key. They do not overlap.
 #[derive(Debug, Default)]
-pub(crate) struct ReadParts(BTreeMap<Bytes, Part>);
+pub(crate) struct ReadParts {
+    by_start: BTreeMap<Bytes, Part>,
+    /// [Size](cost) of all keys that scans have recorded.
+    recorded_size: u64,
+}
 
 #[derive(Clone, Debug)]
 struct Part {
@@ -52,18 +59,20 @@ impl ReadParts {
         self.divide(&start);
         end.iter().for_each(|end| self.divide(end));
         let inside = self
-            .0
+            .by_start
             .range(start.clone()..)
             .map(|(first, _)| first.clone());
         let inside: Vec<Bytes> = inside
             .take_while(|first| end.as_ref().is_none_or(|end| first < end))
             .collect();
-        inside.iter().for_each(|first| drop(self.0.remove(first)));
+        inside
+            .iter()
+            .for_each(|first| drop(self.by_start.remove(first)));
         let keys = Keys {
             indexes: 0..keys.len(),
             all: Arc::new(keys),
         };
-        self.0.insert(start, Part { end, keys });
+        self.by_start.insert(start, Part { end, keys });
     }
 
     /// Records a range as a part without keys.
@@ -73,7 +82,7 @@ impl ReadParts {
 
     /// Divides the part that contains `key`, so that another one begins there.
     fn divide(&mut self, key: &Bytes) {
-        let Some((first, part)) = self.0.range_mut::<Bytes, _>(..key).next_back() else {
+        let Some((first, part)) = self.by_start.range_mut::<Bytes, _>(..key).next_back() else {
             return;
         };
         if part.end.as_ref().is_some_and(|end| end <= key) {
@@ -87,7 +96,7 @@ impl ReadParts {
             start: first.clone(),
             end: key.clone(),
         });
-        self.0.insert(key.clone(), rest);
+        self.by_start.insert(key.clone(), rest);
     }
 
     /// The pieces of a range that lie in no part, in ascending order.
@@ -106,10 +115,10 @@ impl ReadParts {
     pub(crate) fn pieces(&self, range: &KeyRange) -> Vec<Piece> {
         let mut rest = range.clone();
         let mut pieces = Vec::new();
-        let before = self.0.range::<Bytes, _>(..range.start()).next_back();
+        let before = self.by_start.range::<Bytes, _>(..range.start()).next_back();
         for (first, part) in before
             .into_iter()
-            .chain(self.0.range::<Bytes, _>(range.start()..))
+            .chain(self.by_start.range::<Bytes, _>(range.start()..))
         {
             if part.end.as_ref().is_some_and(|end| end <= rest.start()) {
                 continue;
@@ -156,15 +165,13 @@ impl Keys {
     }
 }
 
-/// Reads an unread piece, and records its keys when it is dropped. Of a very large piece, it
-/// records only the first keys.
+/// Reads an unread piece, and records its keys when it is dropped. Beyond [`RECORDED_SIZE_MAX`],
+/// it only reads.
 pub(crate) struct Recorder<'a> {
     piece: KeyRange,
     keys: Merge<'a>,
     parts: &'a RefCell<ReadParts>,
     found: Vec<KeyValue>,
-    /// [Cost](cost) of the keys in `found`.
-    cost: usize,
     copies: Copies,
     is_complete: bool,
 }
@@ -176,7 +183,6 @@ impl<'a> Recorder<'a> {
             keys,
             parts,
             found: Vec::new(),
-            cost: 0,
             copies: Copies::default(),
             is_complete: false,
         }
@@ -187,7 +193,7 @@ impl Iterator for Recorder<'_> {
     type Item = Result<Candidate, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.cost > COST_MAX {
+        if self.parts.borrow().recorded_size > RECORDED_SIZE_MAX {
             return self.keys.next().map(|found| Ok(found?.into_candidate()));
         }
         let Some(next) = self.keys.next() else {
@@ -197,7 +203,7 @@ impl Iterator for Recorder<'_> {
         Some(
             next.and_then(|found| found.into_owned_kv(&mut self.copies))
                 .map(|kv| {
-                    self.cost += cost(&kv);
+                    self.parts.borrow_mut().recorded_size += cost(&kv);
                     self.found.push(kv.clone());
                     Candidate::whole(kv)
                 }),

@@ -17,14 +17,15 @@ use model::{
 };
 use recipes::InUse;
 
+use crate::access::{self, Caller, LeaseAction};
 use crate::apply::write_batch::WriteBatch;
 use crate::apply::{expiry, txn};
-use crate::budget::Budget;
 use crate::layers::{ReadView, Shared};
 use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseInfo;
 use crate::metadata::tenants::Tenant;
-use crate::metadata::{Metadata, alarm, cluster_record, downgrade, permission};
+use crate::metadata::{Metadata, alarm, cluster_record, downgrade};
+use crate::meter::Meter;
 use crate::read::abandon::CallerView;
 use crate::read::hash::{self, HashKv};
 use crate::read::history;
@@ -126,7 +127,7 @@ impl Reader {
     /// # Errors
     ///
     /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
-    /// revision; request another one. [`Rejection::RequestTooLarge`]: the response exceeds
+    /// revision; request another one. [`Rejection::TooLarge`]: the response exceeds
     /// `bytes_max`; read a smaller range. A fault: the store cannot be read; end the process.
     pub fn range_up_to(
         &self,
@@ -143,8 +144,8 @@ impl Reader {
         Ok(response.expect("there is no bound").response)
     }
 
-    /// Reads a range, if that costs at most `keys_max` keys; else returns none. Each 512 bytes of a
-    /// key and its value count as another key. For callers that must not block long.
+    /// Reads a range, if that costs at most `keys_max` keys; else returns none. Each KiB of a
+    /// key and its value counts as another key. For callers that must not block long.
     ///
     /// # Errors
     ///
@@ -207,15 +208,13 @@ impl Reader {
         self.shared.load().leases.read().size(id)
     }
 
-    /// The estimated work for the wait queues of locks that the end of a lease examines, from 0 to
-    /// 1,000 for long wait queues. The call takes time in proportion to the keys of the lease.
+    /// The wait queues that the expiry of a lease may examine for its lock delay. The call takes
+    /// time in proportion to the keys of the lease.
     #[must_use]
-    pub fn lines_per_mille_of_end(&self, id: LeaseId) -> i64 {
+    pub fn wait_queues_of_expiry(&self, id: LeaseId) -> Vec<KeyRange> {
         let view = self.view();
-        let keys = view.shared.leases.read().keys(id);
-        keys.map_or(0, |keys| {
-            expiry::lines_per_mille(&WriteBatch::new(&view, &view.shared.leases), id, &keys)
-        })
+        let keys = view.shared.leases.read().keys(id).unwrap_or_default();
+        expiry::wait_queues(&WriteBatch::new(&view, &Meter::unlimited()), id, &keys)
     }
 
     /// Serves a read-only transaction at one revision.
@@ -235,21 +234,25 @@ impl Reader {
             "a transaction that writes goes through the log"
         );
         let view = self.view();
-        txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request)
+        let mut response = txn::execute(&mut WriteBatch::new(&view, &Meter::unlimited()), request)?;
+        if request.reads_past() {
+            txn::read_past_ranges(&view, request, &mut response)?;
+        }
+        Ok(response)
     }
 
     /// Serves the ranges of a given revision in a transaction that has written: the machine leaves
-    /// them out. A response that would be too large, or whose revision was compacted meanwhile, has
-    /// no keys and shows that there are more.
+    /// them out.
     ///
     /// # Errors
     ///
-    /// The store cannot be read or is damaged. End the process.
+    /// [`Rejection::TooLarge`], or [`Rejection::Compacted`] after a compaction in the meantime:
+    /// there is no response, although the transaction has written. A fault: end the process.
     pub fn read_past_ranges(
         &self,
         request: &TxnRequest,
         response: &mut TxnResponse,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ReadError> {
         txn::read_past_ranges(&self.view(), request, response)
     }
 
@@ -395,12 +398,12 @@ impl Reader {
     ///
     /// The refusal that the machine would give in this state.
     pub fn permit(&self, identity: &Identity, command: &Command) -> Result<(), Rejection> {
-        permission::permit(
+        access::permit_command(
             &self.auth(),
             &self.shared.load().leases,
             identity,
             command,
-            &Budget::limited(0),
+            &Meter::unlimited(),
         )
     }
 
@@ -417,11 +420,8 @@ impl Reader {
         identity: &Identity,
         rights: &Rights,
     ) -> Result<(), Rejection> {
-        self.shared
-            .load()
-            .leases
-            .read()
-            .permit(id, identity, rights, &Budget::unlimited())
+        let leases = &self.shared.load().leases;
+        Caller { identity, rights }.may(LeaseAction::Manage, id, leases, &Meter::unlimited())
     }
 
     /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease

@@ -540,11 +540,7 @@ fn only_its_owner_uses_a_lease_with_a_chosen_id() {
         Command::LeaseTtl { id, ttl: 20 },
         Command::Recipe(claim.encode()),
     ] {
-        assert_eq!(
-            as_user(&mut harness, ROOT, command.clone()),
-            Err(Rejection::LeaseNotFound),
-            "{command:?}"
-        );
+        denied(&mut harness, ROOT, command.clone());
         denied(&mut harness, "reader", command.clone());
         allowed(&mut harness, "writer", command);
     }
@@ -651,7 +647,7 @@ fn a_notice_does_not_take_a_lease_from_its_owner() {
     ] {
         allowed(&mut harness, ROOT, auth(command));
     }
-    allowed(&mut harness, "writer", put_leased("/a/_sessions/1", 1));
+    allowed(&mut harness, ROOT, put_leased("/a/_sessions/1", 1));
     allowed(&mut harness, ROOT, put_leased("/a/_notices/1", 1));
     allowed(&mut harness, "writer", put_leased("/a/_sessions/other", 1));
     allowed(&mut harness, "writer", revoke(1));

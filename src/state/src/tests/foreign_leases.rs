@@ -2,16 +2,16 @@
 //! them.
 
 use bytes::Bytes;
-use model::{Command, Identity, LeaseId, Op, PutRequest, Rejection, Revision, Right, TxnRequest};
-use recipes::sync::{Arrive, Take};
+use model::{Command, FixedBound, Identity, LeaseId, PutRequest, Rejection, Revision, Right};
 use recipes::{
-    Enqueue, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Notice, OpenSession, Proclaim,
-    Session, SessionRecord, ValueMetadata, contender_key,
+    Enqueue, GiveUp, GiveUpExtent, IdempotentOutcome, Notice, Proclaim, Session, ValueMetadata,
 };
 
 use super::grants::{secured, subject, writer_of};
-use super::harness::{Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke};
-use crate::{DataSize, Outcome};
+use super::harness::{
+    Harness, bytes, delete, grant, idempotent, lock, put, put_leased, put_request, revoke, session,
+};
+use crate::Outcome;
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
 
@@ -55,38 +55,6 @@ fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
     run(&mut harness, &owner, proclaim(about())).unwrap();
 }
 
-fn session(namespace: &str, lease: i64) -> OpenSession {
-    let lease = LeaseId::new(lease);
-    let key = contender_key(format!("/{namespace}/_sessions/").as_bytes(), lease);
-    OpenSession {
-        lease,
-        ttl: 60,
-        record: Some(SessionRecord {
-            key,
-            value: Bytes::new(),
-        }),
-    }
-}
-
-#[test]
-fn only_its_owner_makes_a_session_span_namespaces() {
-    let mut harness = secured();
-    let owner = subject("owner", &READ_WRITE, "/");
-    let other = subject("other", &READ_WRITE, "/");
-    run(
-        &mut harness,
-        &owner,
-        Command::Recipe(recipes::Command::from(session("a", 1)).encode()),
-    )
-    .unwrap();
-    run(&mut harness, &other, put_leased("/a/kv/k", 1)).unwrap();
-    assert_eq!(
-        run(&mut harness, &other, put_leased("/b/kv/k", 1)),
-        Err(Rejection::PermissionDenied)
-    );
-    run(&mut harness, &owner, put_leased("/b/kv/k", 1)).unwrap();
-}
-
 /// Executes a command once for each `record`. With the same fingerprint, a record is as good as a
 /// forged one.
 fn once(
@@ -95,17 +63,7 @@ fn once(
     record: &str,
     command: recipes::Command,
 ) -> IdempotentOutcome {
-    let record = bytes(record);
-    let lease = LeaseId::of_the_cluster(1);
-    let command = Some(Box::new(command));
-    let once = recipes::Command::Idempotent(Idempotent {
-        record,
-        fingerprint: [0; 16],
-        lease,
-        ttl: 60,
-        command,
-    });
-    match run(harness, who, Command::Recipe(once.encode())) {
+    match run(harness, who, idempotent(record, command)) {
         Ok(Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => *outcome,
         other => panic!("{other:?}"),
     }
@@ -187,322 +145,12 @@ fn a_writer_of_the_namespace_forges_no_stored_response() {
         IdempotentOutcome::Before { .. }
     ));
     // Without its lease, the key is no response.
+    run(&mut harness, &forger, delete(record, "")).unwrap();
     run(&mut harness, &forger, forge(false)).unwrap();
     assert!(matches!(
         once(&mut harness, &victim, record, open(3)),
         IdempotentOutcome::First(_)
     ));
-}
-
-#[test]
-fn guards_share_the_budget_of_their_command() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    let token = harness.reader().revision().next();
-    for number in 0..240 {
-        run(
-            &mut harness,
-            &user,
-            put(&format!("/a/locks/x/{number}"), ""),
-        )
-        .unwrap();
-        run(
-            &mut harness,
-            &user,
-            put(&format!("/a/data/{}/{number}", number % 2), ""),
-        )
-        .unwrap();
-    }
-    let guards = recipes::encode_guards(&[recipes::Guard {
-        prefix: bytes("/a/locks/x/"),
-        token,
-    }])
-    .unwrap();
-    let guarded = |command| Command::Guarded {
-        guards: guards.clone(),
-        command: Box::new(command),
-    };
-    assert_eq!(
-        run(
-            &mut harness,
-            &user,
-            guarded(delete("/a/data/0/", "/a/data/00"))
-        ),
-        Err(Rejection::RequestTooLarge)
-    );
-    run(&mut harness, &user, delete("/a/data/", "/a/data0")).unwrap();
-    run(&mut harness, &user, guarded(put("/a/data/small", ""))).unwrap();
-}
-
-#[test]
-fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    run(&mut harness, &user, grant(1)).unwrap();
-    let token = harness.reader().revision().next();
-    for (folder, keys) in [("locks/x", 120), ("m", 420)] {
-        for number in 0..keys {
-            run(
-                &mut harness,
-                &user,
-                put(&format!("/a/{folder}/{number}"), &"v".repeat(180)),
-            )
-            .unwrap();
-        }
-    }
-    let [messages, holds, dead, attempts_max] =
-        ["/a/m/", "/a/h/", "/a/d/", "/a/attempts"].map(bytes);
-    let take = Take {
-        messages,
-        holds,
-        dead,
-        unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
-        attempts_max,
-        consumer_attempts_max: None,
-        session: Session::Existing(LeaseId::new(1)),
-    };
-    let take = Command::Recipe(recipes::Command::Take(take).encode());
-    let guards = recipes::encode_guards(&[recipes::Guard {
-        prefix: bytes("/a/locks/x/"),
-        token,
-    }])
-    .unwrap();
-    for _ in 0..2 {
-        let guarded = Command::Guarded {
-            guards: guards.clone(),
-            command: Box::new(take.clone()),
-        };
-        assert_eq!(
-            run(&mut harness, &user, guarded),
-            Err(Rejection::RequestTooLarge)
-        );
-        run(&mut harness, &user, take.clone()).unwrap();
-    }
-}
-
-#[test]
-fn each_byte_of_a_work_queue_counts_towards_its_limit() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    run(&mut harness, &user, grant(1)).unwrap();
-    // Each message has less than a KiB, and costs nearly 3.
-    let write = |harness: &mut Harness, numbers: std::ops::Range<usize>, bytes: usize| {
-        numbers.for_each(|number| {
-            _ = run(
-                harness,
-                &user,
-                put(&format!("/a/m/{number}"), &"v".repeat(bytes)),
-            )
-            .unwrap()
-        });
-    };
-    let [messages, holds, dead, attempts_max] =
-        ["/a/m/", "/a/h/", "/a/d/", "/a/attempts"].map(bytes);
-    let take = Take {
-        messages,
-        holds,
-        dead,
-        unhandled: [&attempts_max[..], b"-unhandled/"].concat().into(),
-        attempts_max,
-        consumer_attempts_max: None,
-        session: Session::Existing(LeaseId::new(1)),
-    };
-    let take = |harness: &mut Harness| {
-        run(
-            harness,
-            &user,
-            Command::Recipe(recipes::Command::Take(take.clone()).encode()),
-        )
-        .map(drop)
-    };
-    write(&mut harness, 0..300, 1000);
-    assert_eq!(take(&mut harness), Err(Rejection::RequestTooLarge));
-    write(&mut harness, 0..20, 0);
-    assert_eq!(take(&mut harness), Err(Rejection::RequestTooLarge));
-    write(&mut harness, 20..200, 0);
-    assert_eq!(take(&mut harness), Ok(()));
-    write(&mut harness, 0..150, 1000);
-    assert_eq!(
-        take(&mut harness),
-        Err(Rejection::RequestTooLarge),
-        "the same for a queue in memory"
-    );
-    write(&mut harness, 0..420, 0);
-    assert_eq!(take(&mut harness), Ok(()));
-    write(&mut harness, 420..430, 0);
-    assert_eq!(
-        take(&mut harness),
-        Err(Rejection::RequestTooLarge),
-        "an empty message costs 1.5"
-    );
-}
-
-#[test]
-fn each_wait_queue_of_a_claim_has_the_cost_of_a_search() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    let wait_queues: Vec<String> = (0..64)
-        .map(|number| format!("/a/locks/{number}/"))
-        .collect();
-    for (wait_queue, name) in wait_queues
-        .iter()
-        .flat_map(|wait_queue| ["x", "y"].map(|name| (wait_queue, name)))
-    {
-        run(&mut harness, &user, put(&format!("{wait_queue}{name}"), "")).unwrap();
-    }
-    let claim = |wait_queues: &[String]| {
-        let targets = wait_queues
-            .iter()
-            .map(|wait_queue| recipes::ClaimTarget::Mutex {
-                prefix: bytes(wait_queue),
-            })
-            .collect();
-        let one = lock("", Session::New(session("a", 1)), Enqueue::TryOnly);
-        let claim = recipes::Claim {
-            targets,
-            record: Some(bytes("/a/sets/s/1")),
-            ..one
-        };
-        Command::Recipe(recipes::Command::Claim(claim).encode())
-    };
-    assert_eq!(
-        run(&mut harness, &user, claim(&wait_queues)),
-        Err(Rejection::RequestTooLarge)
-    );
-    run(&mut harness, &user, claim(&wait_queues[..32])).unwrap();
-}
-
-#[test]
-fn a_transaction_rewrites_few_large_values() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    let keys = ["/a/1", "/a/2", "/a/3"];
-    for key in keys {
-        run(&mut harness, &user, put(key, &"v".repeat(30 * 1024))).unwrap();
-    }
-    let rewrite = |keys: &[&str]| {
-        let rewrite = |key: &&str| {
-            Op::Put(PutRequest {
-                ignore_value: true,
-                ..put_request(key, "")
-            })
-        };
-        Command::Txn(TxnRequest {
-            success: keys.iter().map(rewrite).collect(),
-            ..TxnRequest::default()
-        })
-    };
-    assert_eq!(
-        run(&mut harness, &user, rewrite(&keys)),
-        Err(Rejection::RequestTooLarge)
-    );
-    run(&mut harness, &user, rewrite(&keys[..2])).unwrap();
-}
-
-#[test]
-fn the_stored_responses_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    let arrive = |lease| {
-        let session = Session::New(session("a", lease));
-        recipes::Command::Arrive(Arrive {
-            prefix: bytes("/a/barrier/"),
-            session,
-            parties: 2,
-            generation: None,
-        })
-    };
-    run(&mut harness, &user, Command::Recipe(arrive(1).encode())).unwrap();
-    for number in 0..80 {
-        run(
-            &mut harness,
-            &user,
-            put_leased(&format!("/a/own/{number}"), 1),
-        )
-        .unwrap();
-        run(
-            &mut harness,
-            &Identity::cluster(),
-            put(&format!("/a/_requests/u/{number}"), ""),
-        )
-        .unwrap();
-    }
-    once(&mut harness, &user, "/a/_requests/u/last", arrive(2));
-    assert!(!harness.reader().has_lease(LeaseId::new(1)));
-}
-
-#[test]
-fn a_session_with_a_claim_in_another_namespace_outlives_the_key_for_which_it_was_opened() {
-    let mut harness = secured();
-    let owner = subject("owner", &READ_WRITE, "/");
-    let arrive = |namespace, lease| {
-        let session = Session::New(session(namespace, lease));
-        let arrive = Arrive {
-            prefix: bytes("/shared/barrier/"),
-            session,
-            parties: 2,
-            generation: None,
-        };
-        Command::Recipe(recipes::Command::Arrive(arrive).encode())
-    };
-    for (lease, namespace, other_key, stays) in [
-        (1, "shared", "/a/locks/x/1", true),
-        (2, "shared", "/z/lock-of-etcd/2", true),
-        (3, "shared", "/a/queues/x/message", true),
-        (4, "shared", "/shared/locks/x/4", false),
-        (5, "shared", "/a/kv/note", false),
-        (6, "shared", "/-/x/6", true),
-    ] {
-        for command in [
-            arrive(namespace, lease),
-            put_leased(other_key, lease),
-            arrive(namespace, 99),
-        ] {
-            run(&mut harness, &owner, command).unwrap();
-        }
-        assert_eq!(
-            harness.reader().has_lease(LeaseId::new(lease)),
-            stays,
-            "{other_key}"
-        );
-    }
-}
-
-#[test]
-fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    let session = Session::New(OpenSession {
-        lease: LeaseId::new(1),
-        ttl: 60,
-        record: None,
-    });
-    let claim = lock(
-        "/a/locks/x/",
-        session,
-        Enqueue::Enqueue { waiting_max: None },
-    );
-    run(
-        &mut harness,
-        &user,
-        Command::Recipe(recipes::Command::Claim(claim).encode()),
-    )
-    .unwrap();
-    for number in 0..80 {
-        run(
-            &mut harness,
-            &user,
-            put_leased(&format!("/a/own/{number}"), 1),
-        )
-        .unwrap();
-        run(&mut harness, &user, put(&format!("/a/locks/y{number}"), "")).unwrap();
-    }
-    assert_eq!(
-        run(&mut harness, &user, delete("/a/locks/", "/a/locks0")),
-        Err(Rejection::RequestTooLarge)
-    );
-    run(&mut harness, &user, delete("/a/locks/x/", "/a/locks/x0")).unwrap();
-    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]
@@ -585,81 +233,11 @@ fn lock_with_new_session(harness: &mut Harness, who: &Identity, prefix: &str, le
 }
 
 #[test]
-fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() {
-    let mut harness = secured();
-    let user = subject("u", &READ_WRITE, "/a/");
-    for lease in [1, 2] {
-        lock_with_new_session(&mut harness, &user, &format!("/a/locks/{lease}/"), lease);
-        for number in 0..30 {
-            run(
-                &mut harness,
-                &user,
-                put_leased(&format!("/a/own/{lease}/{number}"), lease),
-            )
-            .unwrap();
-        }
-    }
-    // Each session also has its record.
-    assert_eq!(
-        run(&mut harness, &user, delete("/a/locks/", "/a/locks0")),
-        Err(Rejection::RequestTooLarge)
-    );
-    run(&mut harness, &user, delete("/a/own/1/0", "/a/own/1/10")).unwrap();
-    run(&mut harness, &user, delete("/a/locks/", "/a/locks0")).unwrap();
-    assert_eq!(harness.reader().leases(), []);
-}
-
-#[test]
-fn other_clients_fill_only_a_part_of_a_lease() {
-    let mut harness = secured();
-    let owner = subject("owner", &READ_WRITE, "/");
-    let other = subject("other", &READ_WRITE, "/shared/");
-    let tenth = "v".repeat(usize::try_from(DataSize::USER_KIB_MAX).unwrap() / 10 * 1024);
-    let enlarge = |key: &str| {
-        Command::Put(PutRequest {
-            ignore_lease: true,
-            ..put_request(key, &tenth)
-        })
-    };
-    run(&mut harness, &owner, grant(1)).unwrap();
-    let keys: Vec<String> = (0..11).map(|number| format!("/shared/{number}")).collect();
-    for key in &keys {
-        run(&mut harness, &owner, put_leased(key, 1)).unwrap();
-    }
-    let mut enlarged = |who, keys: &[String]| {
-        keys.iter()
-            .filter(|key| run(&mut harness, who, enlarge(key)).is_ok())
-            .count()
-    };
-    assert_eq!(
-        (enlarged(&other, &keys), enlarged(&owner, &keys[5..])),
-        (5, 5)
-    );
-
-    run(&mut harness, &owner, grant(2)).unwrap();
-    run(&mut harness, &owner, put_leased("/shared/first", 2)).unwrap();
-    let is_attached = |number: &i64| {
-        run(
-            &mut harness,
-            &other,
-            put_leased(&format!("/shared/k/{number}"), 2),
-        )
-        .is_ok()
-    };
-    assert_eq!(
-        (1..DataSize::USER_LEASE_KEYS_MAX)
-            .take_while(is_attached)
-            .last(),
-        Some(DataSize::USER_LEASE_KEYS_MAX / 2 - 1)
-    );
-    run(&mut harness, &owner, put_leased("/private/k", 2)).unwrap();
-}
-
-#[test]
 fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
     let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/");
-    for (lease, other_key, stays) in [(1, "/b/locks/x/1", true), (2, "/a/locks/y/2", false)] {
+    let breaker = writer_of("breaker", ["/a/locks/"]);
+    for (lease, other_key, stays) in [(1, "/a/kv/k", true), (2, "/a/locks/y/2", false)] {
         lock_with_new_session(&mut harness, &owner, "/a/locks/x/", lease);
         run(&mut harness, &owner, put_leased(other_key, lease)).unwrap();
         let notice = Notice {
@@ -673,7 +251,7 @@ fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
             token: None,
             extent,
         });
-        run(&mut harness, &owner, Command::Recipe(give_up.encode())).unwrap();
+        run(&mut harness, &breaker, Command::Recipe(give_up.encode())).unwrap();
         let lease = LeaseId::new(lease);
         assert_eq!(
             (
@@ -712,7 +290,7 @@ fn keys_below_a_dash_need_only_the_right_to_write_them() {
 }
 
 #[test]
-fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
+fn a_planted_record_blocks_its_id() {
     let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let open = Command::Recipe(
@@ -732,7 +310,7 @@ fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
 }
 
 #[test]
-fn only_the_owner_and_root_change_the_settings_of_a_session() {
+fn only_the_owner_and_root_change_the_ttl_of_a_session() {
     let mut harness = secured();
     let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
     let owner = subject("owner", &READ_WRITE, "/");
@@ -747,7 +325,7 @@ fn only_the_owner_and_root_change_the_settings_of_a_session() {
         id: LeaseId::new(1),
         ttl,
     };
-    for command in [change(2), change(3600), put_leased("/a/_sessions/1", 1)] {
+    for command in [change(2), change(3600)] {
         assert_eq!(
             run(&mut harness, &other, command.clone()),
             Err(Rejection::PermissionDenied)
@@ -779,6 +357,9 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_attaches_a_key() {
     }
     harness.flush();
     harness.restart();
+    for client in [&owner, &other] {
+        harness.assume_leases(client, 199_800);
+    }
     run(&mut harness, &owner, grant(201)).unwrap();
     run(&mut harness, &owner, put_leased("/shared/201", 201)).unwrap();
     for command in [grant(202), put_leased("/a/201", 201)] {
@@ -803,7 +384,7 @@ fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
     let owner = subject("owner", &READ_WRITE, "/");
     let admin = subject("admin", &READ_WRITE, "/a/");
     run(&mut harness, &owner, grant(1)).unwrap();
-    for number in 0..300 {
+    for number in 0..600 {
         run(
             &mut harness,
             &owner,
@@ -828,8 +409,8 @@ fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
         .err()
     };
     assert_eq!(
-        [proclaim(1), proclaim(251)],
-        [None, Some(Rejection::RequestTooLarge)]
+        [proclaim(1), proclaim(501)],
+        [None, Some(Rejection::TooLarge(FixedBound::LeaseKeys))]
     );
 }
 
@@ -838,6 +419,9 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_repeats_its_ttl() {
     let mut harness = secured();
     let owner = writer_of("owner", ["/shared/"]);
     let other = writer_of("other", ["/shared/"]);
+    for client in [&owner, &other] {
+        harness.assume_leases(client, 199_800);
+    }
     for lease in 1..=201 {
         run(&mut harness, &owner, grant(lease)).unwrap();
         run(

@@ -5,6 +5,7 @@ use model::{Command, KeyRange, PutRequest, Revision, Right, RightSet, Rights};
 use super::harness::{Harness, delete, put, put_request, span};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
+use crate::meter::Meter;
 
 fn fill(harness: &mut Harness, prefix: &str) {
     harness.apply((0..10).map(|number| put(&format!("{prefix}{number}"), "v")));
@@ -59,7 +60,8 @@ fn the_scan_of_a_wait_queue_copies_its_keys_only_if_it_has_much_garbage_or_repea
         &harness.machine.as_ref().unwrap().shared(),
         harness.reader().revision(),
     );
-    let batch = WriteBatch::new(&view, &view.shared.leases);
+    let meter = Meter::unlimited();
+    let batch = WriteBatch::new(&view, &meter);
     let scan = |prefix: &'static str| {
         let wait_queue = KeyRange::prefix(prefix.into());
         (

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    Command, Compare, CompareResult, Grant, Identity, LeaseId, Op, Operand, PutRequest,
-    RangeRequest, Rejection, Revision, Right, RightSet, TxnRequest,
+    Command, FixedBound, Grant, Identity, LeaseId, Op, PutRequest, Rejection, Revision, Right,
+    RightSet,
 };
 use recipes::config::{EditDraft, Write};
 use recipes::sync::{Arrive, Increment};
@@ -17,8 +17,7 @@ use recipes::{
 
 use super::auth::{add_role, add_user, allow, grant_role};
 use super::harness::{
-    Harness, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read,
-    revoke, span, txn,
+    Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke, txn,
 };
 use crate::Outcome;
 
@@ -90,12 +89,13 @@ fn release(session: i64) -> Command {
     recipe(&recipes::Command::Release(Release { key, token: None }))
 }
 
-fn ok(harness: &mut Harness, who: &Identity, command: Command) -> Outcome {
+#[track_caller]
+pub(super) fn ok(harness: &mut Harness, who: &Identity, command: Command) -> Outcome {
     harness.reply_to(who.clone(), command).result.unwrap()
 }
 
 #[track_caller]
-fn denied(harness: &mut Harness, who: &Identity, command: Command) {
+pub(super) fn denied(harness: &mut Harness, who: &Identity, command: Command) {
     let revision = harness.reader().revision();
     let result = harness.reply_to(who.clone(), command.clone()).result;
     assert_eq!(
@@ -379,82 +379,6 @@ fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
     assert_eq!(harness.keys_of(LeaseId::new(7)), ["/private/locks/job/7"]);
 }
 
-/// Members check these limits before they propose a write, but only by an estimate and by the
-/// applied state.
-#[test]
-fn the_state_machine_limits_the_writes_of_users_other_than_root() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    let root = Identity::cluster();
-    let keys = ["/pay/1", "/pay/2", "/pay/3", "/pay/4"];
-    for key in keys {
-        ok(&mut harness, &user, put(key, &"v".repeat(260 * 1024)));
-    }
-    ok(&mut harness, &user, grant(1));
-    let attach = |key: &str| {
-        Command::Put(PutRequest {
-            ignore_value: true,
-            lease: LeaseId::new(1),
-            ..put_request(key, "")
-        })
-    };
-    ok(&mut harness, &user, attach(keys[0]));
-    assert_eq!(
-        harness.reply_to(user.clone(), attach(keys[1])).result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &root, attach(keys[1]));
-    let names = Op::Range(RangeRequest {
-        keys_only: true,
-        limit: 3,
-        ..read("/pay/", "/pay0")
-    });
-    let all = Compare {
-        range: span("/pay/", "/pay0"),
-        result: CompareResult::Greater,
-        operand: Operand::Version(0),
-    };
-    let other = Op::Put(put_request("/pay/x", ""));
-    let rewrite = Op::Put(PutRequest {
-        ignore_value: true,
-        ..put_request(keys[2], "")
-    });
-    let compared = TxnRequest {
-        compares: vec![all],
-        ..txn(vec![other.clone()])
-    };
-    for request in [
-        txn(vec![rewrite, other.clone()]),
-        txn(vec![names, other]),
-        compared,
-    ] {
-        assert_eq!(
-            harness
-                .reply_to(user.clone(), Command::Txn(request.clone()))
-                .result,
-            Err(Rejection::RequestTooLarge)
-        );
-        ok(&mut harness, &root, Command::Txn(request));
-    }
-}
-
-#[test]
-fn the_state_machine_limits_one_wide_delete_of_a_user() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    for key in ["/pay/1", "/pay/2", "/pay/3", "/pay/4"] {
-        ok(&mut harness, &user, put(key, &"v".repeat(80 * 1024)));
-    }
-    let in_txn = Command::Txn(txn(vec![Op::Delete(delete_request("/pay/", "/pay0"))]));
-    for all in [delete("/pay/", "/pay0"), in_txn] {
-        assert_eq!(
-            harness.reply_to(user.clone(), all).result,
-            Err(Rejection::RequestTooLarge)
-        );
-    }
-    ok(&mut harness, &user, delete("/pay/", "/pay/4"));
-}
-
 #[test]
 fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
     let mut harness = secured();
@@ -520,7 +444,7 @@ fn a_notice_is_exempt_only_with_the_right_to_its_session() {
     ok(&mut harness, &Identity::cluster(), put_leased(notice, 1));
     denied(&mut harness, &revoked, revoke(1));
     denied(&mut harness, &narrow, revoke(1));
-    ok(&mut harness, &wide, put_leased(record, 1));
+    ok(&mut harness, &Identity::cluster(), put_leased(record, 1));
     denied(&mut harness, &revoked, revoke(1));
     ok(&mut harness, &narrow, revoke(1));
 }
@@ -756,30 +680,16 @@ fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
 }
 
 #[test]
-fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    // Each session has 2 keys, and counts as 4 more.
-    for session in 1..=15 {
-        ok(&mut harness, &user, acquire(new_session(session)));
-    }
-    let all = || delete(LOCK, "/pay/locks/orders0");
-    assert_eq!(
-        harness.reply_to(user.clone(), all()).result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &user, release(1));
-    ok(&mut harness, &user, all());
-    assert_eq!(harness.reader().leases(), []);
-}
-
-#[test]
 fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
     let mut harness = secured();
     let owner = subject("o", &[Right::Read, Right::Write], "/");
     let tenant = subject("t", &[Right::Read, Right::Write], "/pay/");
     ok(&mut harness, &owner, acquire(new_session(1)));
-    ok(&mut harness, &owner, put_leased("/private/locks/job/1", 1));
+    ok(
+        &mut harness,
+        &Identity::cluster(),
+        put_leased("/private/locks/job/1", 1),
+    );
     ok(&mut harness, &tenant, delete(LOCK, "/pay/locks/orders0"));
     assert_eq!(
         harness.keys_of(LeaseId::new(1)),
@@ -795,7 +705,11 @@ fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
     ok(&mut harness, &owner, grant(1));
     ok(&mut harness, &owner, put_leased("/pay/locks/job/1", 1));
     denied(&mut harness, &tenant, put_leased("/pay/_sessions/1", 1));
-    ok(&mut harness, &owner, put_leased("/pay/_sessions/1", 1));
+    ok(
+        &mut harness,
+        &Identity::cluster(),
+        put_leased("/pay/_sessions/1", 1),
+    );
     ok(&mut harness, &owner, put_leased("/private/locks/job/1", 1));
     for command in [
         delete("/pay/_sessions/1", ""),
@@ -810,201 +724,9 @@ fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
         ..Default::default()
     };
     denied(&mut harness, &tenant, Command::Put(rewrite.clone()));
-    ok(&mut harness, &owner, Command::Put(rewrite));
+    denied(&mut harness, &owner, Command::Put(rewrite));
     ok(&mut harness, &owner, delete("/private/locks/job/1", ""));
     ok(&mut harness, &tenant, delete("/pay/", "/pay0"));
-}
-
-#[test]
-fn a_lease_of_a_user_has_few_long_keys() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut harness, &user, grant(1));
-    // Each counts as 13 KiB.
-    let attach = |number: usize| put_leased(&format!("/pay/{number:01895}"), 1);
-    for number in 0..38 {
-        ok(&mut harness, &user, attach(number));
-    }
-    assert_eq!(
-        harness.reply_to(user.clone(), attach(38)).result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &user, revoke(1));
-}
-
-#[test]
-fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    for number in 0..300 {
-        ok(&mut harness, &user, put(&format!("/pay/kv/{number}"), ""));
-    }
-    let ranges = [("/pay/kv/", "/pay/kv0"), ("/pay/x/", "/pay/x0")];
-    let success = ranges
-        .map(|(start, end)| Op::Delete(delete_request(start, end)))
-        .into();
-    let deletes = Command::Txn(TxnRequest {
-        success,
-        ..Default::default()
-    });
-    assert_eq!(
-        harness.reply_to(user, deletes.clone()).result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &Identity::cluster(), deletes);
-}
-
-#[test]
-fn deleted_keys_cost_a_user_more_if_they_are_long() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    for number in 0..120 {
-        ok(
-            &mut harness,
-            &user,
-            put(&format!("/pay/short/{number}"), ""),
-        );
-        ok(
-            &mut harness,
-            &user,
-            put(&format!("/pay/long/{number:0240}"), ""),
-        );
-        ok(
-            &mut harness,
-            &user,
-            put(&format!("/pay/large/{number}"), &"v".repeat(960)),
-        );
-        ok(
-            &mut harness,
-            &user,
-            put(&format!("/pay/large/{number}-"), ""),
-        );
-    }
-    assert_eq!(
-        harness
-            .reply_to(user.clone(), delete("/pay/large/", "/pay/large0"))
-            .result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &user, delete("/pay/short/", "/pay/short0"));
-    assert_eq!(
-        harness
-            .reply_to(user, delete("/pay/long/", "/pay/long0"))
-            .result,
-        Err(Rejection::RequestTooLarge)
-    );
-}
-
-#[test]
-fn deleted_keys_cost_a_user_more_if_they_are_on_a_lease() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    ok(&mut harness, &user, grant(1));
-    for number in 0..120 {
-        ok(
-            &mut harness,
-            &user,
-            put(&format!("/pay/plain/{number}"), ""),
-        );
-        ok(
-            &mut harness,
-            &user,
-            put_leased(&format!("/pay/leased/{number}"), 1),
-        );
-    }
-    let leased = || delete("/pay/leased/", "/pay/leased0");
-    ok(&mut harness, &user, delete("/pay/plain/", "/pay/plain0"));
-    assert_eq!(
-        harness.reply_to(user, leased()).result,
-        Err(Rejection::RequestTooLarge)
-    );
-    ok(&mut harness, &Identity::cluster(), leased());
-}
-
-#[test]
-fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
-    let mut harness = secured();
-    let owner = subject("u", &[Right::Read, Right::Write], "/");
-    // Each check examines one key in each range of this token.
-    let narrow = writer_of(
-        "u",
-        (0..60)
-            .map(|number| format!("/a/{number}/"))
-            .chain(["/pay".to_owned()]),
-    );
-    for lease in 1..=10 {
-        ok(&mut harness, &owner, grant(lease));
-        for number in 0..60 {
-            ok(
-                &mut harness,
-                &owner,
-                put_leased(&format!("/a/{number}/{lease}"), lease),
-            );
-        }
-        ok(
-            &mut harness,
-            &owner,
-            put_leased(&format!("/pay/kv/{lease}"), lease),
-        );
-    }
-    let puts = |leases: i64| {
-        let put = |lease| PutRequest {
-            key: format!("/pay/kv/{lease}").into(),
-            lease: LeaseId::new(lease),
-            ..PutRequest::default()
-        };
-        Command::Txn(TxnRequest {
-            success: (1..=leases).map(put).map(Op::Put).collect(),
-            ..Default::default()
-        })
-    };
-    ok(&mut harness, &narrow, puts(3));
-    assert_eq!(
-        harness.reply_to(narrow.clone(), puts(10)).result,
-        Err(Rejection::RequestTooLarge)
-    );
-
-    for number in 0..10 {
-        ok(
-            &mut harness,
-            &owner,
-            put_leased(&format!("/pay{number}/_sessions/1"), 1),
-        );
-    }
-    ok(&mut harness, &narrow, delete("/pay0", "/pay2"));
-    assert_eq!(
-        harness.reply_to(narrow, delete("/pay2", "/pay:")).result,
-        Err(Rejection::RequestTooLarge)
-    );
-}
-
-#[test]
-fn a_write_of_a_user_counts_few_ranges() {
-    let mut harness = secured();
-    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    for key in ["/pay/1", "/pay/2"] {
-        ok(&mut harness, &user, put(key, ""));
-    }
-    let all = read("/pay/", "/pay0");
-    for range in [
-        RangeRequest {
-            count_only: true,
-            ..all.clone()
-        },
-        all.with_limit(1),
-    ] {
-        let counts = |ranges| {
-            let mut ops = vec![Op::Range(range.clone()); ranges];
-            ops.push(Op::Put(put_request("/pay/1", "")));
-            Command::Txn(txn(ops))
-        };
-        ok(&mut harness, &user, counts(50));
-        assert_eq!(
-            harness.reply_to(user.clone(), counts(70)).result,
-            Err(Rejection::RequestTooLarge)
-        );
-        ok(&mut harness, &Identity::cluster(), counts(70));
-    }
 }
 
 #[test]
@@ -1016,11 +738,11 @@ fn only_root_creates_very_long_keys() {
     let with_zero = format!("{}\0", &long[..1899]);
     assert_eq!(
         harness.reply_to(user.clone(), put(&with_zero, "")).result,
-        Err(Rejection::RequestTooLarge)
+        Err(Rejection::TooLarge(FixedBound::KeySize))
     );
     assert_eq!(
         harness.reply_to(user.clone(), put(&long, "")).result,
-        Err(Rejection::RequestTooLarge)
+        Err(Rejection::TooLarge(FixedBound::KeySize))
     );
     ok(&mut harness, &Identity::cluster(), put(&long, ""));
     ok(&mut harness, &user, put(&long, "again"));
@@ -1299,7 +1021,7 @@ fn guest() -> Identity {
 }
 
 #[test]
-fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
+fn a_guest_makes_no_session_that_the_owner_of_the_namespace_cannot_end() {
     let mut harness = secured();
     let guest = guest();
     let puts = |keys: &[&str], lease| {
@@ -1332,22 +1054,19 @@ fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
     );
     ok(&mut harness, &guest, put_leased("/own/a", 3));
     denied(&mut harness, &guest, put_leased("/pay/_sessions/3", 3));
-    // A plain lease can span namespaces, and so can a session in the guest's own namespace.
+    // A plain lease can span namespaces.
     ok(
         &mut harness,
         &guest,
         acquire(Session::Existing(LeaseId::new(3))),
     );
-    ok(&mut harness, &guest, put_leased("/own/_sessions/3", 3));
+
     ok(
         &mut harness,
         &subject("owner", &[Right::Read, Right::Write], "/pay/"),
         delete("/pay/", "/pay0"),
     );
-    assert_eq!(
-        harness.keys_of(LeaseId::new(3)),
-        ["/own/_sessions/3", "/own/a"]
-    );
+    assert_eq!(harness.keys_of(LeaseId::new(3)), ["/own/a"]);
 }
 
 #[test]
@@ -1400,6 +1119,9 @@ fn a_subject_has_a_limited_number_of_leases_with_all_its_tokens() {
     }
     harness.flush();
     harness.restart();
+    for client in [&member("a"), &root] {
+        harness.assume_leases(client, 199_800);
+    }
     for command in [grant(201), acquire(new_session(201))] {
         assert_eq!(
             harness.reply_to(member("a"), command).result,

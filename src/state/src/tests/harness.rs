@@ -9,7 +9,8 @@ use model::{
     Change, Command, DeleteRequest, Identity, KeyRange, LeaseId, LogId, LogIndex, Op, Proposal,
     PutRequest, RangeRequest, Rejection, Revision, Term, TxnRequest,
 };
-use recipes::{Claim, Enqueue, Session};
+use recipes::sync::Take;
+use recipes::{Claim, Enqueue, Idempotent, OpenSession, Session, SessionRecord, contender_key};
 use tempfile::TempDir;
 
 use crate::{
@@ -144,15 +145,20 @@ impl Harness {
         self.machine().apply(vec![entry]).unwrap().replies.remove(0)
     }
 
-    /// Applies one command without a turn, in a group of its own. All other commands have a turn.
-    pub(super) fn reply_without_turn(&mut self, command: Command) -> Reply {
+    /// Applies one command with a budget, in a group of its own. All other commands are unlimited.
+    pub(super) fn reply_within(
+        &mut self,
+        budget: u32,
+        identity: Identity,
+        command: Command,
+    ) -> Reply {
         let id = self.log.len() as u64;
         let proposal = Proposal {
             id,
             proposed_at_ms: 0,
-            identity: Identity::default(),
+            identity,
             command,
-            has_turn: false,
+            budget,
         };
         let entry = Entry {
             log_id: log_id(id),
@@ -160,6 +166,39 @@ impl Harness {
         };
         self.log.push(entry.clone());
         self.machine().apply(vec![entry]).unwrap().replies.remove(0)
+    }
+
+    /// Applies a command of the cluster several times. The entries share their memory.
+    pub(super) fn repeat(&mut self, command: Command, times: usize) {
+        let first = entry_of(0, Identity::cluster(), command);
+        for _ in 0..times {
+            let entry = Entry {
+                log_id: log_id(self.log.len() as u64),
+                ..first.clone()
+            };
+            self.log.push(entry.clone());
+            self.machine().apply(vec![entry]).unwrap();
+        }
+    }
+
+    /// Applies a command, and checks that it needs exactly this budget.
+    #[track_caller]
+    pub(super) fn assert_price(&mut self, identity: &Identity, command: Command, price: u32) {
+        let before = (self.reader().revision(), self.reader().leases());
+        let refused = self.reply_within(price - 1, identity.clone(), command.clone());
+        assert_eq!(refused.result.err(), Some(Rejection::OverBudget));
+        assert_eq!((self.reader().revision(), self.reader().leases()), before);
+        let applied = self.reply_within(price, identity.clone(), command);
+        assert_eq!(applied.result.err(), None);
+    }
+
+    /// Until the next restart, counts further leases towards the limit of a client.
+    pub(super) fn assume_leases(&mut self, client: &Identity, count: usize) {
+        self.machine()
+            .shared()
+            .leases
+            .write()
+            .assume_leases(client, count);
     }
 
     pub(super) fn ok(&mut self, command: Command) -> Outcome {
@@ -282,7 +321,7 @@ pub(super) fn entry_of(index: u64, identity: Identity, command: Command) -> Entr
     let proposal = Proposal {
         id: index,
         proposed_at_ms: 0,
-        has_turn: true,
+        budget: Proposal::UNLIMITED,
         identity,
         command,
     };
@@ -334,6 +373,48 @@ pub(super) fn revoke(lease: i64) -> Command {
     Command::LeaseRevoke {
         id: LeaseId::new(lease),
     }
+}
+
+pub(super) fn recipe(command: impl Into<recipes::Command>) -> Command {
+    Command::Recipe(command.into().encode())
+}
+
+/// A session with an empty record.
+pub(super) fn session(namespace: &str, lease: i64) -> OpenSession {
+    let lease = LeaseId::new(lease);
+    let key = contender_key(format!("/{namespace}/_sessions/").as_bytes(), lease);
+    OpenSession {
+        lease,
+        ttl: 60,
+        record: Some(SessionRecord {
+            key,
+            value: Bytes::new(),
+        }),
+    }
+}
+
+/// Takes a message from the queue `q` of the namespace `a`.
+pub(super) fn take(session: Session) -> Take {
+    Take {
+        messages: bytes("/a/queues/q/"),
+        holds: bytes("/a/_meta/queues/q/holds/"),
+        dead: bytes("/a/queues/q.dead/"),
+        unhandled: bytes("/a/_meta/queues/q/unhandled/"),
+        attempts_max: bytes("/a/_meta/queues/q/attempts"),
+        consumer_attempts_max: None,
+        session,
+    }
+}
+
+/// Executes a command at most once, with its response in `record`.
+pub(super) fn idempotent(record: &str, command: impl Into<recipes::Command>) -> Command {
+    recipe(Idempotent {
+        record: bytes(record),
+        fingerprint: [0; 16],
+        lease: LeaseId::of_the_cluster(1),
+        ttl: 60,
+        command: Some(Box::new(command.into())),
+    })
 }
 
 pub(super) fn compact(revision: i64) -> Command {

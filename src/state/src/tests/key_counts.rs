@@ -5,6 +5,7 @@ use model::{KeyRange, RangeRequest};
 use super::harness::{Harness, delete, put, read};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
+use crate::meter::Meter;
 use crate::read::range::Keys;
 
 fn blocks(harness: &Harness) -> Vec<i64> {
@@ -157,7 +158,8 @@ fn a_count_reads_only_its_range_and_scans_do_not_read_that_again() {
         }
         let revision = harness.reader().revision();
         let view = ReadView::at(&harness.machine.as_ref().unwrap().shared(), revision);
-        let mut batch = WriteBatch::new(&view, &view.shared.leases);
+        let meter = Meter::unlimited();
+        let mut batch = WriteBatch::new(&view, &meter);
         batch.record_scans();
         let is_read = |key: &'static str| batch.unread(&KeyRange::prefix(key.into())).is_empty();
         assert_eq!(

@@ -2,6 +2,7 @@
 
 mod auth;
 mod auth_programs;
+mod bounds;
 mod chunks;
 mod crashes;
 mod foreign_leases;
@@ -14,6 +15,8 @@ mod installs;
 mod key_counts;
 mod locations;
 mod metadata;
+mod ownership;
+mod prices;
 mod programs;
 mod readers;
 mod rebuilds;
@@ -25,5 +28,6 @@ mod rules_kv;
 mod rules_lease;
 mod rules_quota;
 mod rules_txn;
+mod service_tokens;
 mod space;
 mod storages;

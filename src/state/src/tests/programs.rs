@@ -1,18 +1,22 @@
 //! Random programs on the machine and on the reference. Every response, every change and every read
 //! must agree, for each storage and for each moment of a flush, a cleanup or a crash.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use model::{
-    Command, Compare, CompareResult, DeleteRequest, KeyRange, LeaseCheckpoint, LeaseId, LogId, Op,
-    Operand, PutRequest, RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
+    Command, Compare, CompareResult, DeleteRequest, Identity, KeyRange, LeaseCheckpoint, LeaseId,
+    LogId, Op, Operand, PutRequest, RangeRequest, Rejection, Revision, SortOrder, SortTarget,
+    TxnRequest,
 };
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use recipes::sync::{Send, Take};
-use recipes::{Enqueue, OpenSession, Release, Session, contender_key};
+use recipes::{Enqueue, Guard, OpenSession, Release, Session, contender_key};
 
+use super::grants::{secured, writer_of};
 use super::harness::{Harness, lock, without_previous};
 use super::reference::Reference;
 use crate::{DataSize, Fault, Import, Outcome, ReadError};
@@ -522,4 +526,62 @@ fn programs_in_memory_can_be_taken_over_on_disk() {
         Ok(())
     });
     result.unwrap();
+}
+
+/// A command of root or of a user, its budget, and whether a restart precedes it.
+fn budgeted() -> impl Strategy<Value = (Command, bool, u32, bool)> {
+    let guard =
+        (prop::sample::select(vec!["l/", "a"]), 1..6_i64).prop_map(|(prefix, token)| Guard {
+            prefix: prefix.into(),
+            token: Revision::new(token),
+        });
+    let guarded = (vec(guard, 1..3), command()).prop_map(|(guards, command)| Command::Guarded {
+        guards: recipes::encode_guards(&guards).unwrap(),
+        command: Box::new(command),
+    });
+    let recipe = recipe().prop_map(|recipe| Command::Recipe(recipe.encode()));
+    // Most budgets are close to the price of a few keys, with up to two ranges.
+    let budget = prop_oneof![0..40_u32, 250..290_u32, 500..540_u32, 5_250..5_800_u32];
+    (
+        prop_oneof![6 => command(), 2 => recipe, 1 => guarded],
+        any::<bool>(),
+        budget,
+        prop::bool::weighted(0.3),
+    )
+}
+
+#[test]
+fn a_budget_decides_only_whether_an_entry_applies_and_caches_do_not_matter() {
+    let refused = Cell::new(0);
+    let result = runner(1000).run(&vec(budgeted(), 1..24), |program| {
+        let [mut warm, mut cold, mut unlimited] = [secured(), secured(), secured()];
+        for (command, is_user, budget, restarts) in program {
+            let who = if is_user {
+                writer_of("u", ["a", "b", "h", "l", "q"])
+            } else {
+                Identity::cluster()
+            };
+            if restarts {
+                cold.flush();
+                cold.restart();
+            }
+            let reply = warm.reply_within(budget, who.clone(), command.clone());
+            assert_eq!(
+                cold.reply_within(budget, who.clone(), command.clone()),
+                reply
+            );
+            if reply.result == Err(Rejection::OverBudget) {
+                refused.set(refused.get() + 1);
+                unlimited.reply_to(Identity::cluster(), Command::LeaseCheckpoint(Vec::new()));
+            } else {
+                assert_eq!(unlimited.reply_to(who, command), reply);
+            }
+        }
+        let state = warm.everything();
+        assert_eq!(cold.everything(), state);
+        assert_eq!(unlimited.everything(), state);
+        Ok(())
+    });
+    result.unwrap();
+    assert!(refused.get() > 500, "{refused:?}");
 }

@@ -45,7 +45,7 @@ fn no_member_forwards_a_change_of_the_cluster_version() {
         let forwarded = Proposal {
             id: 1,
             proposed_at_ms: 0,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity,
             command,
         }

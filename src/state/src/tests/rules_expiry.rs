@@ -4,14 +4,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, PutRequest, Rejection};
+use model::{
+    Command, EventKind, Identity, KeyRange, KeyValue, LeaseChange, LeaseId, PutRequest, Rejection,
+};
 use recipes::{
     Claim, ClaimOutcome, ClaimStatus, ClaimTarget, Enqueue, OpenSession, Session, SessionRecord,
 };
 
 use super::harness::{Harness, grant, put, put_leased, put_request, revoke};
-use crate::apply::expiry::SHORT_END_WEIGHT;
-use crate::apply::queues::WAIT_QUEUE_WEIGHT_MAX;
 use crate::{DataSize, Outcome};
 
 const DELAYED: &str = r#"{"lock_delay":{"seconds":15,"locks":"/a/locks/"}}"#;
@@ -159,32 +159,13 @@ fn locks_of_closed_sessions_and_without_a_delay_are_free_at_once() {
 }
 
 #[test]
-fn a_rewritten_record_has_no_delay_and_a_record_of_another_namespace_cancels_none() {
-    let mut harness = Harness::in_memory();
-    let leased = |key, value, lease| {
-        Command::Put(PutRequest {
-            lease: id(lease),
-            ..put_request(key, value)
-        })
-    };
-    harness.apply([
-        open(1, "{}"),
-        open(2, DELAYED),
-        claim(1, &["x"]),
-        claim(2, &["y"]),
-    ]);
-    harness.apply([
-        leased("/a/_sessions/1", DELAYED, 1),
-        leased("/b/k", r#"{"keys":["/a/locks/y/2","none"]}"#, 2),
-    ]);
-    harness.apply([expire(1, 98), expire(2, 99)]);
-    assert_eq!(key(&harness, "/a/locks/x/1"), None);
-    assert_eq!(key(&harness, "/a/locks/y/2").unwrap().lease, id(99));
-}
-
-#[test]
 fn only_the_record_of_a_set_cancels_a_delay() {
-    for forged in ["/a/kv/k", "/a/elections/e/1", "/a/_meta/elections/e/1"] {
+    for forged in [
+        "/b/_meta/lock-sets/s/1",
+        "/a/kv/k",
+        "/a/elections/e/1",
+        "/a/_meta/elections/e/1",
+    ] {
         let mut harness = Harness::in_memory();
         let put = PutRequest {
             lease: id(1),
@@ -240,56 +221,20 @@ fn crowd(harness: &mut Harness, lock: &str, keys: i64) {
 }
 
 #[test]
-fn a_wait_queue_with_too_many_keys_is_refused_whether_or_not_it_is_in_memory() {
-    for is_in_memory in [true, false] {
+fn claims_beyond_the_work_for_wait_queues_stay_for_the_lock_delay() {
+    // 992 wait queues of two keys cost 249,984.
+    for (further_keys, last_stays) in [(16, false), (17, true)] {
         let mut harness = Harness::in_memory();
-        harness.apply([
-            open(1, "{}"),
-            open(2, "{}"),
-            open(3, "{}"),
-            claim(1, &["x"]),
-        ]);
-        crowd(&mut harness, "x", WAIT_QUEUE_WEIGHT_MAX - 1);
-        claimed(harness.ok(claim(2, &["x"])));
-        if !is_in_memory {
-            harness.flush();
-            harness.restart();
+        harness.apply([grant(1), open(2, DELAYED)]);
+        for lease in [1, 2] {
+            let join = |lock| put_leased(&format!("/a/locks/{lock:03}/{lease}"), lease);
+            harness.apply((1..=993).map(join));
         }
-        assert_eq!(
-            harness.refused(claim(3, &["x"])),
-            Rejection::RequestTooLarge
-        );
-        harness.ok(revoke(2));
-        claimed(harness.ok(claim(3, &["x"])));
+        crowd(&mut harness, "001", further_keys);
+        harness.ok(expire(2, 99));
+        let stays = |lock| key(&harness, &format!("/a/locks/{lock}/2")).is_some();
+        assert_eq!([991, 992, 993].map(stays), [false, last_stays, true]);
     }
-}
-
-#[test]
-fn claims_in_wait_queues_that_are_too_long_to_read_stay_for_the_lock_delay() {
-    let mut harness = Harness::in_memory();
-    harness.apply([open(1, DELAYED), open(2, DELAYED)]);
-    for lock in ["x", "y"] {
-        harness.apply([claim(1, &[lock]), claim(2, &[lock])]);
-        crowd(&mut harness, lock, WAIT_QUEUE_WEIGHT_MAX / 8);
-    }
-    harness.ok(expire(2, 99));
-    assert_eq!(key(&harness, "/a/locks/x/2"), None, "it waited");
-    assert_eq!(key(&harness, "/a/locks/y/2").unwrap().lease, id(99));
-}
-
-#[test]
-fn a_long_wait_queue_does_not_use_up_the_share_of_the_next_one() {
-    let mut harness = Harness::in_memory();
-    harness.apply([
-        open(1, DELAYED),
-        open(2, DELAYED),
-        claim(1, &["b"]),
-        claim(2, &["b"]),
-        claim(2, &["a"]),
-    ]);
-    crowd(&mut harness, "a", WAIT_QUEUE_WEIGHT_MAX / 2);
-    harness.ok(expire(2, 99));
-    assert_eq!(key(&harness, "/a/locks/b/2"), None, "it waited");
 }
 
 #[test]
@@ -349,82 +294,26 @@ fn the_end_of_a_lease_that_is_not_small_is_long_work() {
 #[test]
 fn the_end_of_a_session_examines_the_wait_queues_of_its_delayed_locks() {
     let mut harness = Harness::in_memory();
-    harness.apply([open(1, DELAYED), open(2, "{}"), open(3, DELAYED)]);
-    harness.apply([claim(1, &["x"]), claim(2, &["x"]), claim(3, &["y"])]);
+    harness.apply([open(1, DELAYED), open(2, "{}")]);
+    harness.apply([claim(1, &["x"]), claim(2, &["x"])]);
+    assert_eq!(
+        [1, 2].map(|lease| harness.reader().wait_queues_of_expiry(id(lease))),
+        [vec![KeyRange::prefix("/a/locks/x/".into())], vec![]]
+    );
+}
+
+#[test]
+fn a_small_budget_refuses_an_expiry_and_does_not_make_a_waiting_claim_count_as_held() {
+    let mut harness = Harness::in_memory();
+    harness.apply([open(1, DELAYED), open(2, DELAYED)]);
+    harness.apply([claim(1, &["x"]), claim(2, &["x"])]);
     crowd(&mut harness, "x", 200);
-    assert_eq!(
-        [1, 2].map(|lease| harness.reader().lines_per_mille_of_end(id(lease))),
-        [1000, 0]
-    );
-    assert!(harness.reader().lines_per_mille_of_end(id(3)) < 100);
-}
-
-#[test]
-fn the_end_of_a_lease_with_many_keys_or_long_wait_queues_needs_a_turn_whether_or_not_they_are_in_memory()
- {
-    for is_restarted in [false, true] {
-        let mut harness = Harness::in_memory();
-        harness.apply([open(1, DELAYED), open(3, DELAYED), open(4, DELAYED)]);
-        harness.apply([
-            claim(1, &["x"]),
-            claim(3, &["y"]),
-            claim(3, &["z"]),
-            claim(4, &["w"]),
-        ]);
-        crowd(&mut harness, "x", SHORT_END_WEIGHT);
-        crowd(&mut harness, "y", SHORT_END_WEIGHT / 2);
-        crowd(&mut harness, "z", SHORT_END_WEIGHT / 2);
-        crowd(&mut harness, "w", SHORT_END_WEIGHT - 1);
-        for lease in [2, 5] {
-            harness.ok(grant(lease));
-            let put = |number| put_leased(&format!("{lease}/{number}"), lease);
-            harness.apply((0..=SHORT_END_WEIGHT).map(put));
-        }
-        if is_restarted {
-            harness.flush();
-            harness.restart();
-        }
-        for end in [expire(1, 91), revoke(2), expire(3, 93), expire(5, 95)] {
-            assert_eq!(
-                harness.reply_without_turn(end.clone()).result,
-                Err(Rejection::NeedsTurn),
-                "{end:?}"
-            );
-            assert_eq!(harness.ok(end), Outcome::LeaseRevoked);
-        }
-        assert_eq!(
-            harness.reply_without_turn(expire(4, 94)).result,
-            Ok(Outcome::LeaseRevoked)
-        );
+    // The lease, its record, the wait queue, and two deletes.
+    let price = 10 + 1 + (250 + 202) + 2 * 14;
+    for budget in 0..price {
+        let reply = harness.reply_within(budget, Identity::cluster(), expire(2, 99));
+        assert_eq!(reply.result, Err(Rejection::OverBudget), "{budget}");
     }
-}
-
-#[test]
-fn short_wait_queues_add_to_the_end_of_a_session_if_they_are_not_in_memory() {
-    let mut harness = Harness::in_memory();
-    harness.apply([open(1, DELAYED), claim(1, &["x"])]);
-    let in_memory = harness.reader().lines_per_mille_of_end(id(1));
-    harness.flush();
-    harness.restart();
-    assert!((in_memory + 1..1000).contains(&harness.reader().lines_per_mille_of_end(id(1))));
-}
-
-#[test]
-fn the_expiry_of_a_large_session_examines_no_wait_queues() {
-    let mut harness = Harness::in_memory();
-    harness.apply([
-        open(1, DELAYED),
-        open(2, DELAYED),
-        claim(1, &["x"]),
-        claim(2, &["x"]),
-    ]);
-    harness.apply(
-        (0..WAIT_QUEUE_WEIGHT_MAX / 8).map(|number| put_leased(&format!("/a/kv/{number}"), 2)),
-    );
-    harness.ok(expire(2, 99));
-    assert_eq!(
-        key(&harness, "/a/locks/x/2").unwrap().lease,
-        id(99),
-        "the waiting claim counts as held"
-    );
+    harness.assert_price(&Identity::cluster(), expire(2, 99), price);
+    assert_eq!(key(&harness, "/a/locks/x/2"), None);
 }

@@ -404,7 +404,7 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
     let proposal = Proposal {
         id: 1,
         proposed_at_ms: 7_000,
-        has_turn: false,
+        budget: Proposal::UNLIMITED,
         identity: Identity::default(),
         command: release(1),
     };
@@ -503,34 +503,6 @@ proptest! {
             rights.beyond(&[Right::Write], &keys, |_| ()).eq(keys.iter().filter(|key| !may(key)))
         );
     }
-}
-
-/// A client can attach keys to the lease of an expiring key, and deletes them all with that key.
-#[test]
-fn one_command_ends_few_leases_with_many_keys() {
-    let mut harness = Harness::in_memory();
-    for lease in [1, 2] {
-        let own = OpenSession {
-            lease: id(lease),
-            ttl: 10,
-            record: None,
-        };
-        let put = PutExpiring {
-            key: format!("own{lease}").into(),
-            value: Bytes::new(),
-            lease: own,
-            expect: vec![],
-        };
-        harness.ok(Command::Recipe(recipes::Command::PutExpiring(put).encode()));
-        harness.apply((0..600).map(|n| put_leased(&format!("{lease}/{n}"), lease)));
-    }
-    assert_eq!(
-        harness.refused(delete("own", "owo")),
-        Rejection::RequestTooLarge
-    );
-    harness.ok(delete("own1", ""));
-    harness.ok(delete("own", "owo"));
-    assert_eq!(harness.reader().leases(), []);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::harness::{
 };
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
+use crate::meter::Meter;
 use crate::read::range::{self, Keys, ReadBounds};
 use crate::{Outcome, Payload, ReadError};
 
@@ -452,34 +453,6 @@ fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
     harness.ok(under("lk/", second));
 }
 
-/// Otherwise a client could have one large range copied a hundred times into one response.
-#[test]
-fn ranges_of_one_transaction_return_so_much_together() {
-    let mut harness = Harness::in_memory();
-    harness.put("a", &"x".repeat(33 * 1024 * 1024));
-    let reads = |count| TxnRequest {
-        success: vec![get("a"); count],
-        ..TxnRequest::default()
-    };
-    assert_eq!(run(&mut harness, reads(1)).responses.len(), 1);
-    assert_eq!(
-        harness.refused(Command::Txn(reads(2))),
-        Rejection::RequestTooLarge
-    );
-    let inner = TxnRequest {
-        success: vec![get("a"), Op::Txn(reads(1)), put("b")],
-        ..TxnRequest::default()
-    };
-    assert_eq!(
-        harness.refused(Command::Txn(inner)),
-        Rejection::RequestTooLarge
-    );
-    assert!(matches!(
-        harness.reader().read_txn(&reads(2)),
-        Err(ReadError::Rejected(Rejection::RequestTooLarge))
-    ));
-}
-
 /// A scan takes time for each deleted key, and a transaction can have more than a hundred scans.
 #[test]
 fn a_transaction_reads_each_part_of_the_store_once() {
@@ -496,7 +469,8 @@ fn a_transaction_reads_each_part_of_the_store_once() {
             &harness.machine.as_ref().unwrap().shared(),
             harness.reader().revision(),
         );
-        let mut batch = WriteBatch::new(&view, &view.shared.leases);
+        let meter = Meter::unlimited();
+        let mut batch = WriteBatch::new(&view, &meter);
         batch.record_scans();
         let first = found(&batch, &read("k10", "l").with_limit(2));
         assert_eq!((first.kvs[0].key.as_ref(), first.count), (&b"k20"[..], 20));
@@ -529,151 +503,34 @@ fn a_transaction_reads_each_part_of_the_store_once() {
 }
 
 #[test]
-fn a_transaction_reads_the_store_once_and_not_again_and_again() {
+fn a_long_sorted_range_with_a_limit_keeps_the_right_keys() {
     let mut harness = Harness::in_memory();
-    harness.apply((0..600).map(|n| Command::Put(put_request(&format!("k{n}"), "v"))));
-    let sorted = || {
-        Op::Range(RangeRequest {
-            order: SortOrder::Descend,
-            ..read("k", "l")
-        })
+    let value = |n: usize| format!("{:04}", (n * 7 + 1) % 2500);
+    harness.apply((0..2500).map(|n| Command::Put(put_request(&format!("k{n:04}"), &value(n)))));
+    let request = RangeRequest {
+        order: SortOrder::Descend,
+        target: model::SortTarget::Value,
+        ..read("k", "l").with_limit(3)
     };
-    let counted = || {
-        Op::Range(RangeRequest {
-            count_only: true,
-            ..read("k", "l")
-        })
-    };
-    let all = || Compare {
-        range: span("k", "l"),
-        result: CompareResult::Greater,
-        operand: Operand::Version(0),
-    };
-    harness.ok(Command::Txn(txn(vec![sorted(), sorted()])));
-    assert_eq!(
-        harness.refused(Command::Txn(txn(vec![sorted(), sorted(), sorted()]))),
-        Rejection::RequestTooLarge
-    );
-    let compares = |count| {
-        Command::Txn(TxnRequest {
-            compares: vec![all(); count],
-            ..txn(vec![])
-        })
-    };
-    harness.ok(compares(2));
-    assert_eq!(harness.refused(compares(3)), Rejection::RequestTooLarge);
-    let deletes = Command::Txn(txn(vec![
-        sorted(),
-        sorted(),
-        Op::Delete(delete_request("k", "l")),
-    ]));
-    assert_eq!(harness.refused(deletes), Rejection::RequestTooLarge);
-    // Reads of the past are never refused, because members keep different parts of it. The
-    // transaction still ends.
-    let past = || Op::Range(read("k", "l").at(Revision::new(600)));
-    let response = run(&mut harness, txn(vec![past(), past(), past(), put("a")]));
-    let found = response.responses[..3]
-        .iter()
-        .map(|response| match response {
-            OpResponse::Range(response) => (response.kvs.len(), response.more),
-            other => panic!("{other:?}"),
-        });
-    assert_eq!(
-        found.collect::<Vec<_>>(),
-        [(599, false), (599, false), (0, true)]
-    );
-    assert_eq!(
-        harness.refused(Command::Txn(txn(vec![past(), past(), past()]))),
-        Rejection::RequestTooLarge
-    );
-    // The responses are short, but the keys are read.
-    for n in 0..3 {
-        harness.put(&format!("long{n}"), &"v".repeat(2 * 1024 * 1024));
-    }
-    let names = |count| {
-        txn(vec![
-            Op::Range(RangeRequest {
-                keys_only: true,
-                ..read("long", "m")
-            });
-            count
-        ])
-    };
-    harness.ok(Command::Txn(names(1)));
-    assert_eq!(
-        harness.refused(Command::Txn(names(2))),
-        Rejection::RequestTooLarge
-    );
-    // Counting reads almost nothing.
-    harness.ok(Command::Txn(txn((0..100).map(|_| counted()).collect())));
+    let found = harness.reader().range(&request).unwrap();
+    let values: Vec<_> = found.kvs.into_iter().map(|kv| kv.value).collect();
+    assert_eq!(values, ["2499", "2498", "2497"]);
+    assert_eq!((found.count, found.more), (2500, true));
 }
 
 #[test]
-fn a_sort_by_value_costs_more_than_other_sorts() {
-    let mut harness = Harness::in_memory();
-    harness.apply((0..300).map(|n| Command::Put(put_request(&format!("k{n}"), &"v".repeat(1000)))));
-    let sorted = |target| {
-        Op::Range(RangeRequest {
-            order: SortOrder::Descend,
-            target,
-            ..read("k", "l")
-        })
-    };
-    let twice = |target| Command::Txn(txn(vec![sorted(target), sorted(target)]));
-    harness.ok(twice(model::SortTarget::Mod));
-    assert_eq!(
-        harness.refused(twice(model::SortTarget::Value)),
-        Rejection::RequestTooLarge
-    );
-}
-
-/// Conditions on single keys, and the previous versions of written ones, can be as large as ranges.
-#[test]
-fn a_transaction_reads_single_large_values_only_so_often() {
-    let mut harness = Harness::in_memory();
-    harness.put("a", &"x".repeat(50_000));
-    let condition = || Compare {
-        range: span("a", ""),
-        result: CompareResult::Greater,
-        operand: Operand::Version(0),
-    };
-    let compares = |count| {
-        Command::Txn(TxnRequest {
-            compares: vec![condition(); count],
-            ..txn(vec![])
-        })
-    };
-    harness.ok(compares(10));
-    assert_eq!(harness.refused(compares(30)), Rejection::RequestTooLarge);
-    let large: Vec<String> = (0..30).map(|n| format!("k{n}")).collect();
-    for key in &large {
-        harness.put(key, &"x".repeat(50_000));
-    }
-    let written = |op: fn(&str) -> Op| Command::Txn(txn(large.iter().map(|key| op(key)).collect()));
-    assert_eq!(harness.refused(written(put)), Rejection::RequestTooLarge);
-    assert_eq!(
-        harness.refused(written(|key| Op::Delete(delete_request(key, "")))),
-        Rejection::RequestTooLarge
-    );
-}
-
-#[test]
-fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
+fn large_values_are_not_all_recorded() {
     let mut harness = Harness::in_memory();
     for key in ["a1", "b1", "c1"] {
         harness.put(key, &"x".repeat(600_000));
     }
     harness.flush();
-    let deletes = ["a", "b"].map(|start| Op::Delete(delete_request(start, &format!("{start}2"))));
-    assert_eq!(
-        harness.refused(Command::Txn(txn(deletes.into()))),
-        Rejection::RequestTooLarge
-    );
     let view = ReadView::at(
         &harness.machine.as_ref().unwrap().shared(),
         harness.reader().revision(),
     );
-    let mut batch = WriteBatch::new(&view, &view.shared.leases);
+    let meter = Meter::unlimited();
+    let mut batch = WriteBatch::new(&view, &meter);
     batch.record_scans();
     assert_eq!(batch.scan(&span("a", "d")).count(), 3);
     assert_eq!(batch.unread(&span("a", "d")), [span("a1\0", "d")]);

@@ -1,15 +1,14 @@
 //! Waiters with a state machine whose changes arrive late.
 
 use model::{
-    Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term,
-    TxnRequest,
+    Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Term, TxnRequest,
 };
 use recipes::{TARGETS_MAX, contender_key};
 use state::{Machine, MemoryLocation, Payload};
 
 use super::*;
 use crate::WAIT_QUEUE_KEYS_MAX;
-use crate::claims::local_contenders::USER_WEIGHT_MAX;
+use crate::followed_keys::followed_memory;
 use crate::inbox::{ApplyEventSender, apply_events};
 
 const WAIT_QUEUE: &[u8] = b"/locks/a/";
@@ -34,7 +33,12 @@ fn prepare() -> (Harness, WaitersHandle, Waiters) {
         Machine::open(Arc::new(MemoryLocation::new()), state::Options::default()).unwrap();
     let (sender, receiver) = apply_events();
     let metrics = Arc::<Metrics>::default();
-    let (handle, waiters) = waiters(machine.reader(), Arc::clone(&metrics), receiver);
+    let (handle, waiters) = waiters(
+        machine.reader(),
+        Arc::clone(&metrics),
+        MemoryAccount::default(),
+        receiver,
+    );
     (
         Harness {
             machine,
@@ -58,7 +62,7 @@ impl Harness {
         let proposal = Proposal {
             id: self.next,
             proposed_at_ms: 0,
-            has_turn: false,
+            budget: Proposal::UNLIMITED,
             identity: Identity::default(),
             command,
         };
@@ -240,7 +244,7 @@ async fn a_claim_on_too_many_contenders_is_refused() {
         .watch(on(&wait_queues))
         .await
         .map(|watched| watched.head);
-    assert_eq!(refused, Err(Rejection::RequestTooLarge.into()));
+    assert_eq!(refused, Err(Limit::WaitQueueSize.into()));
     assert!(handle.watch(on(&wait_queues[1..2])).await.is_ok());
 }
 
@@ -506,37 +510,49 @@ async fn a_key_joins_all_its_wait_queues_among_similar_ones() {
     }
 }
 
+/// Weight that [`nearly_fill`] leaves free.
+const FREE_WEIGHT: i64 = 10_000;
+
+/// Takes most of the memory that the tenant `a` has for the followed keys of a namespace.
+fn nearly_fill(waiters: &Waiters, namespace: &[u8]) -> admission::MemoryReservation {
+    let mut memory = followed_memory(&waiters.contenders.memory, "a", namespace);
+    memory.set(admission::FOLLOWED_BYTES_MAX - usize::try_from(FREE_WEIGHT).unwrap() * 1024);
+    memory
+}
+
 #[tokio::test]
 async fn many_short_wait_queues_of_one_namespace_end_no_wait_in_a_longer_wait_queue_of_another() {
     let (mut harness, _handle, mut waiters) = prepare();
+    let _others = nearly_fill(&waiters, b"shared");
     let own = wait_in(&mut harness, &mut waiters, "/own/x/", "a");
-    waiters.follow(&harness.put("/own/x/large".to_owned(), USER_WEIGHT_MAX / 8));
+    waiters.follow(&harness.put("/own/x/large".to_owned(), FREE_WEIGHT / 8));
     let prefixes: Vec<_> = (0..10).map(|nth| format!("/shared/{nth}/")).collect();
     let shared: Vec<_> = prefixes
         .iter()
         .map(|prefix| wait_in(&mut harness, &mut waiters, prefix, "a"))
         .collect();
     for prefix in prefixes {
-        waiters.follow(&harness.put(format!("{prefix}large"), USER_WEIGHT_MAX / 10));
+        waiters.follow(&harness.put(format!("{prefix}large"), FREE_WEIGHT / 10));
     }
     assert!(!own.is_closed());
     assert!(shared.iter().any(ClaimWatch::is_closed));
 }
 
 #[tokio::test]
-async fn wait_queues_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
+async fn a_wait_queue_that_grows_beyond_the_limit_ends_only_its_own_waits() {
     for is_missed in [false, true] {
         let (mut harness, _handle, mut waiters) = prepare();
+        let _others = nearly_fill(&waiters, b"a");
         let wait_queues = [
             ("/a/", "a"),
-            ("/a/x/", "a"),
+            ("/a/x/", "b"),
             ("/a/small/", "a"),
             ("/b/", "b"),
         ];
         let followed =
             wait_queues.map(|(prefix, user)| wait_in(&mut harness, &mut waiters, prefix, user));
-        for (nth, prefix) in (0..7).flat_map(|nth| [(nth, "/a/x/"), (nth, "/b/")]) {
-            let made = harness.put(format!("{prefix}large{nth}"), USER_WEIGHT_MAX / 10);
+        for (nth, prefix) in (0..14).flat_map(|nth| [(nth, "/a/x/"), (nth, "/b/")]) {
+            let made = harness.put(format!("{prefix}large{nth}"), FREE_WEIGHT / 10);
             if !is_missed {
                 waiters.follow(&made);
             }

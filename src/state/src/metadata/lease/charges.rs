@@ -2,15 +2,14 @@
 //! client attaches a key to it or renews it. Otherwise that client could keep the owner's unused
 //! leases alive, and so fill the owner's limit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use model::{Event, Identity, LeaseId, Rejection};
-use recipes::names::notified_session;
+use model::{Identity, LeaseId, Rejection};
 
-use super::{Lease, LeaseTable, attaches_key};
+use super::{Lease, LeaseTable};
 
 /// Maximum number of leases of a user other than root, or of a subject with all its tokens.
-const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
+const USER_LEASES_MAX: usize = 200_000;
 
 /// Number of leases that are charged to each [client](Identity::owner).
 #[derive(Debug, Default)]
@@ -63,23 +62,10 @@ impl LeaseTable {
         !client.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
     }
 
-    /// The leases of other clients to which `client` attaches keys with these events, unless they
-    /// are already charged to it.
-    pub(crate) fn leases_to_charge(
-        &self,
-        events: &[Event],
-        client: &Identity,
-    ) -> BTreeSet<LeaseId> {
-        let is_charged = |Event { kv, .. }: &&Event| {
-            // Any client's command can make a member attach a notice.
-            self.needs_charge(kv.lease, client) && notified_session(&kv.key, kv.lease).is_none()
-        };
-        events
-            .iter()
-            .filter(|event| attaches_key(event))
-            .filter(is_charged)
-            .map(|event| event.kv.lease)
-            .collect()
+    /// Counts leases that do not exist, so that a test need not grant them.
+    #[cfg(test)]
+    pub(crate) fn assume_leases(&mut self, client: &Identity, count: usize) {
+        *self.charges.0.entry(client.owner().into()).or_default() += count;
     }
 
     /// Counts a lease towards the limit of this [client](Identity::owner) from now on.

@@ -5,40 +5,17 @@
 //! change for the next flush. Keys are copied, because they outlive their log entries.
 
 mod charges;
-mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use model::{Event, Identity, LeaseId, LogIndex, Rejection, Right, Rights, namespace_of};
-use recipes::names::notified_session;
-use recipes::{InUse, ResourceCounts, contender_key, is_managed, is_session_record, lists_keys};
+use model::{Event, Identity, LeaseId, LogIndex, Rejection, namespace_of};
+use recipes::{InUse, ResourceCounts};
 
 use self::charges::Charges;
-use crate::budget::Budget;
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
-
-/// Maximum number of exempt keys that the check of a lease skips.
-const EXEMPT_KEYS_MAX: usize = 100;
-
-/// Maximum size to which its owner fills a lease.
-const SIZE_FOR_OWNER_MAX: DataSize = DataSize {
-    keys: DataSize::USER_LEASE_KEYS_MAX,
-    kib: DataSize::USER_KIB_MAX,
-};
-
-/// Maximum size to which other clients fill a lease. It is far below the limits for the end of a
-/// session, so their data leaves the owner's later locks their `lock_delay`.
-const SIZE_FOR_OTHERS_MAX: DataSize = DataSize {
-    keys: OTHERS_MAX,
-    kib: OTHERS_MAX,
-};
-const OTHERS_MAX: i64 = if cfg!(test) { 250 } else { 500 };
-
-/// The rights by which a client attaches keys to its own lease.
-const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
 
 /// Owner of the leases of deleted users. An empty owner would open them to all users.
 const DELETED_USER: &str = "\0deleted";
@@ -67,17 +44,30 @@ impl LeaseInfo {
     }
 }
 
+/// A lease that a command grants. See [`Lease`] for the fields.
+pub(crate) struct Granted {
+    pub(crate) id: LeaseId,
+    pub(crate) ttl: i64,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) owner: Box<str>,
+    pub(crate) is_chosen: bool,
+    pub(crate) namespace: Box<[u8]>,
+}
+
+/// A lease with its keys. [`LeaseInfo`] explains the fields that it shares.
 #[derive(Debug, Default)]
-struct Lease {
-    ttl: i64,
+pub(crate) struct Lease {
+    pub(crate) ttl: i64,
     remaining: i64,
     /// Shared with a command that ends the lease.
-    keys: Arc<BTreeSet<Bytes>>,
+    pub(crate) keys: Arc<BTreeSet<Bytes>>,
     /// Amount of data of these keys.
     size: DataSize,
-    /// See [`LeaseInfo::key`].
-    key: Option<Bytes>,
-    owner: Box<str>,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) owner: Box<str>,
+    /// The [prefix](namespace_prefix) of the namespace in which a recipe has granted the lease.
+    /// Empty if the lease may span namespaces.
+    pub(crate) namespace: Box<[u8]>,
     /// The last [client](Identity::owner) other than the owner and root that has attached a key or
     /// renewed the lease. Empty if there is none.
     charged_to: Box<str>,
@@ -95,6 +85,7 @@ impl Lease {
             remaining,
             ref owner,
             ref charged_to,
+            ref namespace,
             is_chosen,
             ..
         } = *self;
@@ -105,110 +96,29 @@ impl Lease {
             owner,
             charged_to,
             is_chosen,
+            namespace,
         }
         .encode()
     }
 
+    /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
+    pub(crate) fn is_foreign(&self, client: &Identity) -> bool {
+        !client.user.is_empty() && self.is_chosen && self.is_of_another(client)
+    }
+
     /// Whether the lease has an owner other than `client`. A deleted user counts as an owner.
-    fn is_of_another(&self, client: &Identity) -> bool {
+    pub(crate) fn is_of_another(&self, client: &Identity) -> bool {
         !self.owner.is_empty() && !client.owns(&self.owner)
     }
-
-    /// A lease without keys belongs to its owner alone. One with keys belongs to every client that
-    /// may write all of them, as in etcd. The owner needs less: a right to each key that it has
-    /// attached itself, directly or by a recipe. Until it has attached one, nothing shows the
-    /// tenant of the lease. So a token must have the rights of the granting one.
-    fn permit(
-        &self,
-        id: LeaseId,
-        identity: &Identity,
-        rights: &Rights,
-        budget: &Budget,
-    ) -> Result<(), Rejection> {
-        let is_notice = |key: &Bytes| self.is_notice(key, id);
-        let is_permitted = if rights.is_all() {
-            true
-        } else if identity.owns(&self.owner) {
-            let mut first_keys = self
-                .keys
-                .iter()
-                .take(EXEMPT_KEYS_MAX)
-                .inspect(|key| budget.spend_on_examining(key));
-            let is_of_tenant = *identity.lease_owner() == *self.owner || !first_keys.all(is_notice);
-            is_of_tenant && self.is_within(rights, &OWN_KEYS, budget, is_notice)
-        } else {
-            // Any client that can attach a key may have granted a lease without an owner.
-            let may_have_granted =
-                || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
-            (!self.keys.is_empty() || may_have_granted())
-                && self.is_within(rights, &[Right::Write], budget, is_notice)
-        };
-        if is_permitted {
-            budget.check()
-        } else {
-            Err(Rejection::PermissionDenied)
-        }
-    }
-
-    /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
-    fn is_within(
-        &self,
-        rights: &Rights,
-        needed: &[Right],
-        budget: &Budget,
-        is_exempt: impl Fn(&Bytes) -> bool,
-    ) -> bool {
-        let mut beyond = rights.beyond(needed, &self.keys, |key| budget.spend_on_examining(key));
-        beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
-    }
-
-    /// Whether this key is the notice to a session whose record is on the lease. Members attach it,
-    /// so the rights to the record decide for both.
-    fn is_notice(&self, key: &Bytes, id: LeaseId) -> bool {
-        notified_session(key, id).is_some_and(|record| self.keys.contains(&record))
-    }
-
-    /// Whether the lease has a key of a recipe in another namespace than its own
-    /// [key](LeaseInfo::key), and that key `stays` after the command.
-    fn has_recipe_key_elsewhere(&self, id: LeaseId, stays: impl Fn(&Bytes) -> bool) -> bool {
-        let home = self.key.as_deref().and_then(namespace);
-        let end_of_claims = contender_key(b"/", id);
-        let is_of_recipe = |key: &Bytes| key.ends_with(&end_of_claims) || is_managed(key);
-        self.keys
-            .iter()
-            .any(|key| namespace(key) != home && is_of_recipe(key) && stays(key))
-    }
 }
 
-/// Refuses a put of a notice to a session or of a stored response, for users other than root.
-/// Clients trust these keys, so only members write them. The stored responses are the keys on the
-/// leases of the cluster.
-pub(crate) fn refuse_key_of_members(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
-    let is_of_members =
-        lease.is_of_the_cluster() || (lease.is_some() && notified_session(key, lease).is_some());
-    if is_of_members {
-        Err(Rejection::PermissionDenied)
-    } else {
-        Ok(())
-    }
-}
-
-/// As [`refuse_key_of_members`], and also refuses a put of a claim's separate record. The record
-/// names keys that a release deletes.
-pub(crate) fn refuse_forgery(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
-    if lease.is_some() && lists_keys(key) {
-        Err(Rejection::PermissionDenied)
-    } else {
-        refuse_key_of_members(key, lease)
-    }
-}
-
-fn namespace(key: &[u8]) -> Option<&[u8]> {
-    namespace_of(key).map(|(name, _)| name)
+/// The prefix of the namespace of a key. All keys outside namespaces form one more, `/`.
+pub(crate) fn namespace_prefix(key: &[u8]) -> &[u8] {
+    namespace_of(key).map_or(b"/", |(_, rest)| &key[..key.len() - rest.len()])
 }
 
 /// Whether an event attaches its key to a lease that did not have the key.
-fn attaches_key(Event { kv, previous, .. }: &Event) -> bool {
+pub(crate) fn attaches_key(Event { kv, previous, .. }: &Event) -> bool {
     kv.lease.is_some()
         && previous
             .as_ref()
@@ -285,6 +195,7 @@ impl LeaseTable {
                     owner,
                     charged_to,
                     is_chosen,
+                    namespace,
                 },
             ) = format::decode_lease(key, record)?;
             let key = (!key.is_empty()).then(|| Bytes::copy_from_slice(key));
@@ -299,6 +210,7 @@ impl LeaseTable {
                     owner,
                     charged_to,
                     is_chosen,
+                    namespace: namespace.into(),
                     ..Lease::default()
                 },
             );
@@ -318,6 +230,10 @@ impl LeaseTable {
     /// Numbers of sessions, locks and elections with attached keys.
     pub(crate) const fn in_use(&self) -> InUse {
         self.tally.in_use()
+    }
+
+    pub(crate) fn get(&self, id: LeaseId) -> Option<&Lease> {
+        self.leases.get(&id)
     }
 
     pub(crate) fn contains(&self, id: LeaseId) -> bool {
@@ -362,38 +278,6 @@ impl LeaseTable {
             .unwrap_or_default()
     }
 
-    /// Refuses events that would add keys or data to a lease beyond the limits for users other than
-    /// root.
-    pub(crate) fn admit(&self, events: &[Event], identity: &Identity) -> Result<(), Rejection> {
-        let mut added = BTreeMap::<LeaseId, DataSize>::new();
-        for event in events.iter().filter(|event| event.kv.lease.is_some()) {
-            let attached = event
-                .previous
-                .as_ref()
-                .filter(|previous| previous.lease == event.kv.lease);
-            let sum = added.entry(event.kv.lease).or_default();
-            *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
-        }
-        let fits = |(id, added): (LeaseId, DataSize)| {
-            let is_of_another = self
-                .leases
-                .get(&id)
-                .is_some_and(|lease| lease.is_of_another(identity));
-            let size = self.size(id) + added;
-            let max = if is_of_another {
-                SIZE_FOR_OTHERS_MAX
-            } else {
-                SIZE_FOR_OWNER_MAX
-            };
-            (added.keys <= 0 || size.keys <= max.keys) && (added.kib <= 0 || size.kib <= max.kib)
-        };
-        if added.into_iter().all(fits) {
-            Ok(())
-        } else {
-            Err(Rejection::RequestTooLarge)
-        }
-    }
-
     /// Whether a key is attached to a lease.
     pub(crate) fn has_key(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases
@@ -401,111 +285,32 @@ impl LeaseTable {
             .is_some_and(|lease| lease.keys.contains(key))
     }
 
-    /// Whether a lease was granted for this key. [`Self::ends_for`] decides whether the lease ends
-    /// with the key.
+    /// Whether a lease was granted for this key.
     pub(crate) fn is_granted_for(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases
             .get(&id)
             .is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
-    /// Checks that a client has the rights to attach keys to a lease, renew it and end it. A
-    /// missing lease is not refused here. One command can check thousands of leases, so the check
-    /// spends its `budget`.
-    pub(crate) fn permit(
-        &self,
-        id: LeaseId,
-        identity: &Identity,
-        rights: &Rights,
-        budget: &Budget,
-    ) -> Result<(), Rejection> {
-        self.leases
-            .get(&id)
-            .map_or(Ok(()), |lease| lease.permit(id, identity, rights, budget))
-    }
-
-    /// As [`Self::permit`], for a client that uses the lease as its own. A foreign lease does not
-    /// exist for that.
-    pub(crate) fn permit_use(
-        &self,
-        id: LeaseId,
-        identity: &Identity,
-        rights: &Rights,
-        budget: &Budget,
-    ) -> Result<(), Rejection> {
-        self.permit(id, identity, rights, budget)?;
-        if self.is_foreign(id, identity) {
-            Err(Rejection::LeaseNotFound)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Refuses a different TTL to a client other than the owner of a lease and root. A deleted user
-    /// counts as an owner.
-    pub(crate) fn permit_ttl(
-        &self,
-        id: LeaseId,
-        ttl: i64,
-        identity: &Identity,
-        rights: &Rights,
-    ) -> Result<(), Rejection> {
-        let is_changed_by_another =
-            |lease: &Lease| lease.ttl != ttl && lease.is_of_another(identity);
-        let is_refused =
-            !rights.is_all() && self.leases.get(&id).is_some_and(is_changed_by_another);
-        if is_refused {
-            Err(Rejection::PermissionDenied)
-        } else {
-            Ok(())
-        }
-    }
-
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
     pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
-        let is_of_another = |lease: &Lease| lease.is_chosen && lease.is_of_another(identity);
-        !identity.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
+        self.get(id).is_some_and(|lease| lease.is_foreign(identity))
     }
 
-    /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease
-    /// has keys of others too. A client other than the owner needs the right to write the further
-    /// keys, because the end deletes them.
-    ///
-    /// A claim in another namespace also keeps the lease, because the writers of the key's
-    /// namespace can make the owner delete the key. `stays` is false for the keys that the command
-    /// has written.
-    pub(crate) fn ends_for(
-        &self,
-        id: LeaseId,
-        identity: &Identity,
-        rights: &Rights,
-        stays: impl Fn(&Bytes) -> bool,
-    ) -> bool {
-        // The command has paid for all keys of the lease.
-        let paid = &Budget::unlimited();
-        self.leases.get(&id).is_some_and(|lease| {
-            let is_owner = identity.owns(&lease.owner);
-            let is_exempt = |key: &Bytes| lease.is_notice(key, id) || is_session_record(key, id);
-            let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
-            !lease.has_recipe_key_elsewhere(id, stays)
-                && lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
-                && (is_owner
-                    || lease.is_within(rights, &[Right::Write], paid, |key| {
-                        is_exempt(key) || is_own_key(key)
-                    }))
-        })
-    }
-
-    /// Adds a new lease. For `key`, `owner` and `is_chosen` see [`LeaseInfo`].
+    /// Adds a new lease.
     pub(crate) fn grant(
         &mut self,
-        id: LeaseId,
-        ttl: i64,
-        key: Option<Bytes>,
-        owner: &str,
-        is_chosen: bool,
+        granted: Granted,
         granted_at: LogIndex,
     ) -> Result<(), Rejection> {
+        let Granted {
+            id,
+            ttl,
+            key,
+            owner,
+            is_chosen,
+            namespace,
+        } = granted;
         if !id.is_some() {
             return Err(Rejection::LeaseNotFound);
         }
@@ -515,7 +320,8 @@ impl LeaseTable {
         let lease = Lease {
             ttl,
             key,
-            owner: owner.into(),
+            owner,
+            namespace,
             is_chosen,
             granted_at,
             ..Lease::default()

@@ -1,0 +1,68 @@
+//! Deletion of the oldest stored responses of a client.
+//!
+//! Finding them costs a read of all its responses. So this is a command of its own, which members
+//! propose once for many requests.
+
+use bytes::Bytes;
+use model::wire;
+
+use crate::Ledger;
+use crate::invalid::{Invalid, check_key};
+
+/// Maximum number of responses that one command deletes.
+const KEYS_AT_ONCE: usize = 2048;
+
+/// Deletes the oldest records of [`Idempotent`](crate::Idempotent) in a folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrimResponses {
+    /// Prefix of the records. A client must never choose it: the command needs no right to them.
+    pub folder: Bytes,
+    /// Number of the newest records that stay.
+    pub keep: u32,
+}
+
+wire!(TrimResponses { folder, keep });
+
+impl TrimResponses {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check_key(&self.folder)
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<usize, L::Fault> {
+        ledger.as_member(|ledger| {
+            let records = ledger.contenders(&self.folder)?;
+            let excess = records.len().saturating_sub(self.keep as usize);
+            let oldest = records.iter().take(excess.min(KEYS_AT_ONCE));
+            let oldest: Vec<Bytes> = oldest.map(|record| record.key.clone()).collect();
+            oldest.iter().try_for_each(|key| ledger.delete(key))?;
+            Ok(oldest.len())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{KeyRange, LeaseId};
+
+    use super::*;
+    use crate::testing::MemoryLedger;
+
+    #[test]
+    fn the_oldest_responses_of_one_folder_are_deleted_in_steps() {
+        let mut ledger = MemoryLedger::default();
+        let record = |key: &str| (key.to_owned().into(), Bytes::new(), LeaseId::NONE);
+        ledger.put_all([record("bob/old")]);
+        ledger.put_all((0..2050).map(|number| record(&format!("ann/old{number}"))));
+        ledger.put_all([record("ann/new")]);
+        for deleted in [2048, 2, 0] {
+            let trim = TrimResponses {
+                folder: "ann/".into(),
+                keep: 1,
+            };
+            assert_eq!(ledger.run(trim), deleted);
+        }
+        let all = KeyRange::From("a".into());
+        let left: Vec<_> = ledger.range(&all).map(|kv| kv.key.clone()).collect();
+        assert_eq!(left, ["ann/new", "bob/old"]);
+    }
+}

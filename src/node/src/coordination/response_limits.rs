@@ -1,0 +1,199 @@
+//! The limits for the stored responses of one client, and of one namespace.
+//!
+//! The member checks them by its counts of keys, so a request reads no other response. A client's
+//! oldest responses are deleted beside its requests. Otherwise one busy client would make the
+//! leader [end the responses of all](super::response_leases) early.
+
+use admission::Limit;
+use bytes::Bytes;
+use model::{Command, Identity, KeyRange, Rejection, Right, namespace_of};
+use recipes::TrimResponses;
+use tokio::time::timeout;
+
+use super::idempotency::RequestKey;
+use super::response_leases::QUOTA_BYTES_OF_A_RESPONSE;
+use crate::error::{Error, Unavailable};
+use crate::handle::Handle;
+
+/// Number of the newest responses that a client keeps in a namespace.
+const KEPT: u32 = 65_536;
+
+/// Number of a client's responses above which the member trims them.
+const TRIM_ABOVE: i64 = KEPT as i64 + 1024;
+
+/// Number of a client's responses above which its requests wait for that.
+const WAIT_ABOVE: i64 = 100_000;
+
+impl Handle {
+    /// Makes space for the response to a request, or refuses the request.
+    pub(crate) async fn admit_response(
+        &self,
+        identity: &Identity,
+        request: &RequestKey,
+    ) -> Result<(), Error> {
+        let reader = &self.context().reader;
+        let size_below = |prefix: &Bytes| reader.size_within(&KeyRange::prefix(prefix.clone()));
+        let in_namespace = size_below(&request.responses);
+        if in_namespace.keys > TRIM_ABOVE {
+            let folder = request.folder(identity);
+            let stored = size_below(&folder).keys;
+            if stored > TRIM_ABOVE {
+                self.start_trim(identity, folder.clone());
+            }
+            if stored > WAIT_ABOVE {
+                Box::pin(self.wait_for_trim(&folder)).await?;
+            }
+        }
+        // A repetition stores nothing.
+        if in_namespace.weight().unsigned_abs() > self.namespace_weight_max()
+            && !reader
+                .lease_of(&request.record(identity))?
+                .is_of_the_cluster()
+        {
+            self.permit_namespace(identity, &request.responses)?;
+            return Err(Limit::StoredResponses.into());
+        }
+        Ok(())
+    }
+
+    /// Refuses a client without rights in the namespace of a key. It must not learn of its load.
+    fn permit_namespace(&self, identity: &Identity, key: &Bytes) -> Result<(), Rejection> {
+        let (_, rest) = namespace_of(key).unwrap_or_default();
+        let namespace = KeyRange::prefix(key.slice(..key.len() - rest.len()));
+        let auth = self.auth().current();
+        let rights = auth.present_rights(identity)?;
+        rights
+            .may_with_some(Right::Read, &namespace)
+            .or_else(|_| rights.may_with_some(Right::TakePart, &namespace))
+    }
+
+    /// Half as much again as the leader keeps in total. So a namespace reaches it only with
+    /// responses that are too young to end, and that would soon fill a small store.
+    fn namespace_weight_max(&self) -> u64 {
+        let quota = self.config().maintenance.quota_bytes;
+        quota.map_or(u64::MAX, |bytes| bytes / QUOTA_BYTES_OF_A_RESPONSE * 3 / 2)
+    }
+
+    /// Trims a folder as its client, unless this member is already doing that.
+    fn start_trim(&self, identity: &Identity, folder: Bytes) {
+        let Ok(permit) = self.inner().response_trims.of(&folder).try_acquire_owned() else {
+            return;
+        };
+        let handle = self.plain();
+        let identity = identity.clone();
+        let trim = recipes::Command::from(TrimResponses { folder, keep: KEPT });
+        tokio::spawn(async move {
+            let command = Command::Recipe(trim.encode());
+            if let Err(error) = handle.write(identity, command, Some(&trim)).await {
+                tracing::debug!(%error, "could not trim stored responses");
+            }
+            drop(permit);
+        });
+    }
+
+    async fn wait_for_trim(&self, folder: &[u8]) -> Result<(), Unavailable> {
+        let ended = self.inner().response_trims.of(folder).acquire_owned();
+        timeout(self.config().request_timeout(), ended)
+            .await
+            .map(drop)
+            .map_err(|_elapsed| Unavailable::TooManyRequests)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Op, PutRequest, RangeRequest, TxnRequest};
+    use recipes::sync::Increment;
+
+    use super::*;
+    use crate::{Node, testing};
+
+    fn request(namespace: &str, name: &str) -> RequestKey {
+        RequestKey::new(
+            format!("/{namespace}/_requests/").into(),
+            name.to_owned(),
+            [7; 16],
+        )
+    }
+
+    async fn send(handle: &Handle, request: RequestKey) -> Result<(), Error> {
+        let increment = Increment {
+            key: "n".into(),
+            by: 1,
+            min: None,
+            max: None,
+        };
+        handle
+            .for_request(request)
+            .run(Identity::default(), increment)
+            .await
+            .map(drop)
+    }
+
+    /// Fills the client's folder in the namespace `a`, and returns the folder.
+    async fn fill(handle: &Handle, thousands: usize) -> Bytes {
+        let folder = request("a", "").folder(&Identity::default());
+        for part in 0..thousands {
+            let put = |number| {
+                let key = [&folder[..], format!("{part:03}.{number:03}").as_bytes()].concat();
+                Op::Put(PutRequest {
+                    key: key.into(),
+                    ..PutRequest::default()
+                })
+            };
+            let txn = TxnRequest {
+                success: (0..1000).map(put).collect(),
+                ..TxnRequest::default()
+            };
+            handle
+                .propose(Identity::default(), Command::Txn(txn))
+                .await
+                .unwrap();
+        }
+        folder
+    }
+
+    #[tokio::test]
+    async fn a_request_starts_the_deletion_of_the_oldest_responses_of_its_client() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let folder = fill(&handle, 68).await;
+        handle
+            .admit_response(&Identity::default(), &request("a", "new"))
+            .await
+            .unwrap();
+        let oldest = RangeRequest::new(KeyRange::prefix(folder)).with_limit(1);
+        let trims = handle.inner().response_trims.of(oldest.range.start());
+        drop(trims.acquire().await.unwrap());
+        let left = handle.context().reader.range(&oldest).unwrap();
+        assert_eq!(left.count, 68_000 - 2048);
+        assert!(left.kvs[0].key.ends_with(b"/002.048"));
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_responses_of_one_namespace_do_not_fill_a_small_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut config = testing::config(directory.path().join("a"));
+        // A namespace may have 3,072 responses. The counts can miss a thousand.
+        config.maintenance.quota_bytes = Some(4 << 20);
+        let node = testing::leading(Node::start(config).await.unwrap()).await;
+        let handle = node.handle();
+        fill(&handle, 3).await;
+        send(&handle, request("a", "first")).await.unwrap();
+        fill(&handle, 5).await;
+        let refused = send(&handle, request("a", "second")).await;
+        assert_eq!(refused, Err(Limit::StoredResponses.into()));
+        send(&handle, request("a", "first")).await.unwrap();
+        send(&handle, request("b", "second")).await.unwrap();
+        let stranger = testing::enable_auth(&handle).await;
+        let refused = handle
+            .admit_response(&stranger, &request("a", "third"))
+            .await;
+        assert_eq!(refused, Err(Rejection::PermissionDenied.into()));
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+}

@@ -1,0 +1,103 @@
+//! Permissions of a command, checked before its execution: for every key that it could read, show
+//! or write, whichever branch runs.
+
+use std::collections::BTreeSet;
+
+use model::{
+    Command, DeleteRequest, Identity, LeaseId, Op, PutRequest, Rejection, Right, TxnRequest,
+};
+use parking_lot::RwLock;
+
+use super::leases::is_reserved;
+use super::{Caller, LeaseAction};
+use crate::metadata::auth::Auth;
+use crate::metadata::lease::LeaseTable;
+use crate::meter::Meter;
+
+/// Refuses a command that `identity` may not execute. Recipes and guards always pass.
+pub(crate) fn permit_command(
+    auth: &Auth,
+    leases: &RwLock<LeaseTable>,
+    identity: &Identity,
+    command: &Command,
+    meter: &Meter,
+) -> Result<(), Rejection> {
+    let caller = || {
+        auth.present_rights(identity)
+            .map(|rights| Caller { identity, rights })
+    };
+    match command {
+        Command::Put(put) => {
+            let caller = caller()?;
+            caller.may_put(put)?;
+            caller.may(LeaseAction::Use, put.lease, leases, meter)
+        }
+        Command::Delete(delete) => caller()?.may_delete(delete),
+        Command::Txn(txn) => {
+            let caller = caller()?;
+            // Many puts can name one lease with many keys.
+            let mut named = BTreeSet::new();
+            caller.may_txn(txn, &mut named)?;
+            named
+                .into_iter()
+                .try_for_each(|id| caller.may(LeaseAction::Use, id, leases, meter))
+        }
+        Command::LeaseGrant { id, .. } if is_reserved(*id, identity) => Err(Rejection::LeaseExists),
+        // Without a user the lease would have no owner.
+        Command::LeaseGrant { .. } => auth.permit_user(identity),
+        Command::LeaseTtl { id, ttl } => {
+            caller()?.may(LeaseAction::SetTtl(*ttl), *id, leases, meter)
+        }
+        Command::LeaseRevoke { id } => caller()?.may(LeaseAction::Manage, *id, leases, meter),
+        Command::Guarded { command, .. } => permit_command(auth, leases, identity, command, meter),
+        Command::Recipe(_) => Ok(()),
+        Command::Compact { .. }
+        | Command::LeaseExpire { .. }
+        | Command::LeaseCheckpoint(_)
+        | Command::LeaseShorten { .. }
+        | Command::Auth(_)
+        | Command::SetQuota(_)
+        | Command::Alarm(_)
+        | Command::Cluster(_)
+        | Command::Downgrade { .. }
+        | Command::RaiseClusterVersion(_) => auth.permit_root(identity),
+    }
+}
+
+impl Caller<'_> {
+    fn may_put(self, put: &PutRequest) -> Result<(), Rejection> {
+        self.rights.may_with_key(Right::Write, &put.key)?;
+        if put.prev_kv {
+            self.rights.may_with_key(Right::Read, &put.key)?;
+        }
+        Ok(())
+    }
+
+    fn may_delete(self, delete: &DeleteRequest) -> Result<(), Rejection> {
+        self.rights.may(Right::Write, &delete.range)?;
+        if delete.prev_kv {
+            self.rights.may(Right::Read, &delete.range)?;
+        }
+        Ok(())
+    }
+
+    /// Checks both branches, including nested transactions: the choice of the branch must not
+    /// reveal data that the user may not read. Adds the leases of the puts to `named`.
+    fn may_txn(self, txn: &TxnRequest, named: &mut BTreeSet<LeaseId>) -> Result<(), Rejection> {
+        self.rights.may_read_txn(txn)?;
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                Op::Range(_) => {}
+                Op::Put(put) => {
+                    self.may_put(put)?;
+                    if put.lease.is_some() {
+                        named.insert(put.lease);
+                    }
+                }
+                Op::Delete(delete) => self.may_delete(delete)?,
+                Op::Txn(inner) => self.may_txn(inner, named)?,
+            }
+        }
+        Ok(())
+    }
+}

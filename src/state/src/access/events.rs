@@ -1,0 +1,103 @@
+//! The rules for the events of a user other than root, beyond the rights to their keys.
+//!
+//! **Only the responsible recipe puts or overwrites a record.**
+//!
+//! | role | put or overwrite | delete |
+//! |---|---|---|
+//! | ordinary | anybody | anybody |
+//! | session | the recipe that opens the session, if the key is new | whoever may end the lease |
+//! | notice | `Notify`, and `GiveUp` when it breaks a claim | anybody |
+//! | response | `Idempotent` | anybody |
+//! | metadata | the recipes of its kind | anybody |
+//!
+//! **A lease that a recipe has granted takes only keys of its namespace.** So the writers of a
+//! namespace can end all its sessions, and that deletes no key elsewhere.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use model::{Event, EventKind, KeyValue, Rejection};
+use parking_lot::RwLock;
+use recipes::{Campaign, Command, GiveUpExtent, Proclaim, ResourceKind};
+
+use super::role::Role;
+use super::{Caller, LeaseAction, permit_if};
+use crate::apply::write_batch::Written;
+use crate::metadata::lease::{Granted, LeaseTable, attaches_key, namespace_prefix};
+use crate::meter::Meter;
+
+/// Refuses writes that break one of these rules. `recipe` is their command, if that is a recipe.
+pub(crate) fn permit_events(
+    caller: Caller<'_>,
+    recipe: Option<&Command>,
+    written: &Written,
+    leases: &RwLock<LeaseTable>,
+    meter: &Meter,
+) -> Result<(), Rejection> {
+    let ended: BTreeSet<_> = written.ended.iter().collect();
+    for event in &written.events {
+        let Event { kind, kv, previous } = event;
+        if *kind == EventKind::Put {
+            let granted = written
+                .granted
+                .iter()
+                .find(|granted| granted.id == kv.lease);
+            let may_write = |version: &KeyValue| match Role::of(version) {
+                Role::Ordinary => true,
+                Role::Session => granted.is_some_and(|granted| opens_session(event, granted)),
+                role => recipe.is_some_and(|recipe| is_responsible(recipe, role, &kv.key)),
+            };
+            permit_if(may_write(kv) && previous.as_ref().is_none_or(may_write))?;
+            permit_if(!attaches_key(event) || fits_namespace(kv, granted, &leases.read()))?;
+        } else if let Some(deleted) = previous
+            && !ended.contains(&deleted.lease)
+            && Role::of(deleted) == Role::Session
+        {
+            // Nobody can renew a session without its record.
+            caller.may(LeaseAction::Manage, deleted.lease, leases, meter)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a put writes the record for a new lease. The key for which a lease is granted has a name
+/// and a value that the client chose.
+fn opens_session(event: &Event, granted: &Granted) -> bool {
+    event.is_create() && granted.key.as_ref() != Some(&event.kv.key)
+}
+
+/// Whether `recipe` writes `key` as a record with this role. The kind of command is not always
+/// enough, because etcd's API takes any prefix as the name of a lock or an election.
+fn is_responsible(recipe: &Command, role: Role, key: &Bytes) -> bool {
+    use ResourceKind::{Elections, LockSets, Queues, RwLocks};
+    match (role, recipe) {
+        (Role::Response, Command::Idempotent(once)) => once.record == key,
+        (_, Command::Idempotent(once)) => {
+            let inner = once.command.as_deref();
+            inner.is_some_and(|inner| is_responsible(inner, role, key))
+        }
+        (Role::Notice, Command::Notify(_)) => true,
+        (Role::Notice, Command::GiveUp(give_up)) => {
+            matches!(give_up.extent, GiveUpExtent::Broken(_))
+        }
+        (Role::Metadata(RwLocks | LockSets), Command::Claim(claim)) => claim.record.is_some(),
+        (Role::Metadata(RwLocks | LockSets), Command::Amend(_) | Command::GiveUp(_)) => true,
+        (
+            Role::Metadata(Elections),
+            Command::Campaign(Campaign { about, .. }) | Command::Proclaim(Proclaim { about, .. }),
+        ) => about
+            .as_ref()
+            .is_some_and(|about| key.starts_with(&about.prefix)),
+        (Role::Metadata(Queues), Command::Send(_) | Command::Take(_) | Command::Settle(_)) => true,
+        _ => false,
+    }
+}
+
+/// Whether the lease of `kv` takes keys of its namespace. `granted` is that lease, if it is new.
+fn fits_namespace(kv: &KeyValue, granted: Option<&Granted>, leases: &LeaseTable) -> bool {
+    let namespace = match granted {
+        Some(granted) => Some(&*granted.namespace),
+        None => leases.get(kv.lease).map(|lease| &*lease.namespace),
+    };
+    namespace.is_none_or(|prefix| prefix.is_empty() || prefix == namespace_prefix(&kv.key))
+}

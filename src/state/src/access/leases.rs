@@ -1,0 +1,151 @@
+//! The rights to a lease. They follow from its owner, and from the rights to its keys.
+
+use bytes::Bytes;
+use model::{Identity, LeaseId, Rejection, Right};
+use parking_lot::RwLock;
+use recipes::is_session_record;
+use recipes::names::notified_session;
+
+use super::{Caller, permit_if};
+use crate::metadata::lease::{Lease, LeaseTable};
+use crate::meter::Meter;
+use crate::{DataSize, price};
+
+/// Maximum number of exempt keys that the check of a lease skips.
+const EXEMPT_KEYS_MAX: usize = 100;
+
+/// The rights by which a client attaches keys to its own lease.
+const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
+
+/// What a caller does with a lease.
+#[derive(Clone, Copy)]
+pub(crate) enum LeaseAction {
+    /// Ends the lease, or acts on it for its owner.
+    Manage,
+    /// Uses the lease as its own. So it must not be [foreign](crate::Reader::is_foreign).
+    Use,
+    /// Uses the lease, and sets this TTL. Only the owner and root set a different one, because it
+    /// also applies to the owner's later keys.
+    SetTtl(i64),
+    /// Ends the lease by deleting the key for which it was granted.
+    EndWithKey,
+}
+
+/// One check of a lease that exists.
+struct Check<'a> {
+    caller: Caller<'a>,
+    id: LeaseId,
+    lease: &'a Lease,
+    meter: &'a Meter,
+}
+
+impl Caller<'_> {
+    /// Refuses an action that the caller may not take. A missing lease is not refused here.
+    pub(crate) fn may(
+        self,
+        action: LeaseAction,
+        id: LeaseId,
+        leases: &RwLock<LeaseTable>,
+        meter: &Meter,
+    ) -> Result<(), Rejection> {
+        let Self { identity, rights } = self;
+        permit_if(!is_reserved(id, identity))?;
+        if !id.is_some() || (rights.is_all() && identity.user.is_empty()) {
+            return Ok(());
+        }
+        let leases = leases.read();
+        let Some(lease) = leases.get(id) else {
+            return Ok(());
+        };
+        let check = Check {
+            caller: self,
+            id,
+            lease,
+            meter,
+        };
+        match action {
+            LeaseAction::Manage => permit_if(check.may_manage())?,
+            LeaseAction::Use => check.permit_use()?,
+            LeaseAction::SetTtl(ttl) => {
+                check.permit_use()?;
+                permit_if(ttl == lease.ttl || rights.is_all() || !lease.is_of_another(identity))?;
+            }
+            LeaseAction::EndWithKey => permit_if(check.may_end_with_key())?,
+        }
+        // After the rights, so that the error does not show the size of another client's lease.
+        meter.check()
+    }
+}
+
+impl Check<'_> {
+    /// A user may mean its own ended lease with the id of a foreign one, and learns that it has
+    /// ended. Root sees all leases, so it is never told that a living one does not exist.
+    fn permit_use(&self) -> Result<(), Rejection> {
+        permit_if(self.may_manage())?;
+        if !self.lease.is_foreign(self.caller.identity) {
+            Ok(())
+        } else if self.caller.rights.is_all() {
+            Err(Rejection::PermissionDenied)
+        } else {
+            Err(Rejection::LeaseNotFound)
+        }
+    }
+
+    /// A lease without keys belongs to its owner alone. One with keys belongs to every client that
+    /// may write all of them, as in etcd. The owner needs less: a right to each key that it has
+    /// attached itself, directly or by a recipe. Until it has attached one, nothing shows the
+    /// tenant of the lease. So a token must have the rights of the granting one.
+    fn may_manage(&self) -> bool {
+        let Caller { identity, rights } = self.caller;
+        let Lease { owner, keys, .. } = self.lease;
+        let is_notice = |key: &Bytes| self.is_notice(key);
+        if rights.is_all() {
+            true
+        } else if identity.owns(owner) {
+            let mut first_keys = keys
+                .iter()
+                .take(EXEMPT_KEYS_MAX)
+                .inspect(|key| self.examine(key));
+            let is_of_tenant = *identity.lease_owner() == **owner || !first_keys.all(is_notice);
+            is_of_tenant && self.has_rights(&OWN_KEYS, is_notice)
+        } else {
+            // Any client that can attach a key may have granted a lease without an owner.
+            let may_have_granted =
+                || owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
+            (!keys.is_empty() || may_have_granted()) && self.has_rights(&[Right::Write], is_notice)
+        }
+    }
+
+    /// The lease stays if it has keys of others too. A client other than the owner needs the right
+    /// to write the further keys, because the end deletes them.
+    fn may_end_with_key(&self) -> bool {
+        let is_exempt = |key: &Bytes| self.is_notice(key) || is_session_record(key, self.id);
+        let is_own_key = |key: &Bytes| self.lease.key.as_ref() == Some(key);
+        self.has_rights(&OWN_KEYS, is_exempt)
+            && (self.caller.identity.owns(&self.lease.owner)
+                || self.has_rights(&[Right::Write], |key| is_exempt(key) || is_own_key(key)))
+    }
+
+    /// Whether the caller has one of the `needed` rights to each key, apart from exempt ones. It
+    /// examines one key in each range of these rights.
+    fn has_rights(&self, needed: &[Right], is_exempt: impl Fn(&Bytes) -> bool) -> bool {
+        let rights = self.caller.rights;
+        let mut beyond = rights.beyond(needed, &self.lease.keys, |key| self.examine(key));
+        beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
+    }
+
+    /// Whether this key is the notice to a session whose record is on the lease. Members attach it,
+    /// so the rights to the record decide for both.
+    fn is_notice(&self, key: &Bytes) -> bool {
+        notified_session(key, self.id).is_some_and(|record| self.lease.keys.contains(&record))
+    }
+
+    fn examine(&self, key: &[u8]) {
+        self.meter.record(price::read(DataSize::of_put(key, b"")));
+    }
+}
+
+/// Whether the cluster keeps the lease for itself, and `identity` is a client. Root is one too.
+pub(super) fn is_reserved(lease: LeaseId, identity: &Identity) -> bool {
+    lease.is_of_the_cluster() && !identity.is_cluster()
+}

@@ -1,0 +1,82 @@
+//! The limits for what a user other than root stores. Like the [prices](crate::price), they are
+//! part of the log format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{Event, FixedBound, Identity, LeaseId, Rejection};
+
+use super::role::Role;
+use crate::DataSize;
+use crate::apply::write_batch::Written;
+use crate::metadata::lease::{LeaseTable, attaches_key};
+
+/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates.
+/// The longest name of a recipe fits.
+///
+/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that
+/// index gets as large as the data. Flushes wait while fjall loads it after a merge.
+const USER_KEY_BYTES_MAX: usize = 1900;
+
+/// Maximum size to which its owner fills a lease.
+const SIZE_FOR_OWNER_MAX: DataSize = DataSize {
+    keys: DataSize::USER_LEASE_KEYS_MAX,
+    kib: DataSize::USER_KIB_MAX,
+};
+
+/// Maximum size to which other clients fill a lease. The rest is left for the owner.
+const SIZE_FOR_OTHERS_MAX: DataSize = DataSize {
+    keys: 500,
+    kib: 500,
+};
+
+/// Refuses writes beyond the limits of `client`. Sets [`Written::charged`].
+pub(crate) fn admit(
+    client: &Identity,
+    written: &mut Written,
+    leases: &LeaseTable,
+) -> Result<(), Rejection> {
+    let mut growth = BTreeMap::<LeaseId, DataSize>::new();
+    let mut charged = BTreeSet::new();
+    for event in &written.events {
+        let Event { kv, .. } = event;
+        if event.is_create() && model::stored_key_bytes(&kv.key) > USER_KEY_BYTES_MAX {
+            return Err(Rejection::TooLarge(FixedBound::KeySize));
+        }
+        // Members attach notices and responses, whoever causes them.
+        if !kv.lease.is_some() || matches!(Role::of(kv), Role::Notice | Role::Response) {
+            continue;
+        }
+        let sum = growth.entry(kv.lease).or_default();
+        if attaches_key(event) {
+            *sum = *sum + DataSize::of(kv);
+            if leases.needs_charge(kv.lease, client) {
+                charged.insert(kv.lease);
+            }
+        } else {
+            *sum = *sum + DataSize::step(event);
+        }
+    }
+    let owned = written
+        .granted
+        .iter()
+        .filter(|granted| !granted.owner.is_empty());
+    leases.admit_leases(client, owned.count() + charged.len())?;
+    if !growth
+        .into_iter()
+        .all(|(id, added)| may_grow(client, id, added, leases))
+    {
+        return Err(Rejection::TooLarge(FixedBound::LeaseKeys));
+    }
+    written.charged = (!charged.is_empty()).then(|| (charged, client.owner().into_owned()));
+    Ok(())
+}
+
+/// Only growth is refused, so a client can still overwrite the keys of a full lease.
+fn may_grow(client: &Identity, id: LeaseId, added: DataSize, leases: &LeaseTable) -> bool {
+    let max = match leases.get(id) {
+        Some(lease) if lease.is_of_another(client) => SIZE_FOR_OTHERS_MAX,
+        Some(_) | None => SIZE_FOR_OWNER_MAX,
+    };
+    let size = leases.size(id) + added;
+    (added.keys <= 0 || size.keys <= max.keys) && (added.kib <= 0 || size.kib <= max.kib)
+}

@@ -1,0 +1,46 @@
+//! The role of a key. Members and clients trust *records*, and decide about other keys by them.
+//!
+//! The key and its lease together make a record. The name alone is not enough: a client of etcd may
+//! have a key `/app/_sessions/abc123`, and a mirror copies all keys without their leases.
+
+use model::{KeyValue, namespace_of};
+use recipes::names::notified_session;
+use recipes::{ResourceKind, is_session_record};
+
+/// What a key is. The names are those below `/NAMESPACE/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// No record: data, claims, messages, configurations, and settings without a lease.
+    Ordinary,
+    /// `_sessions/ID` on the lease ID.
+    Session,
+    /// `_notices/ID` on the lease ID.
+    Notice,
+    /// A key on a lease of the cluster. These are the stored responses below `_requests/`.
+    Response,
+    /// A key below `_meta/KIND/` on any lease.
+    Metadata(ResourceKind),
+}
+
+impl Role {
+    pub(super) fn of(KeyValue { key, lease, .. }: &KeyValue) -> Self {
+        if !lease.is_some() {
+            Self::Ordinary
+        } else if lease.is_of_the_cluster() {
+            Self::Response
+        } else if is_session_record(key, *lease) {
+            Self::Session
+        } else if notified_session(key, *lease).is_some() {
+            Self::Notice
+        } else {
+            kind_of_metadata(key).map_or(Self::Ordinary, Self::Metadata)
+        }
+    }
+}
+
+fn kind_of_metadata(key: &[u8]) -> Option<ResourceKind> {
+    let (_, rest) = namespace_of(key)?;
+    let rest = rest.strip_prefix(b"_meta/")?;
+    let folder = &rest[..rest.iter().position(|byte| *byte == b'/')?];
+    ResourceKind::of_folder(std::str::from_utf8(folder).ok()?)
+}
