@@ -8,6 +8,7 @@
 mod address;
 mod audit;
 mod auth_flags;
+mod backup_flags;
 mod certificates;
 mod cluster;
 mod discovery;
@@ -16,6 +17,7 @@ mod file;
 mod go_flags;
 pub(crate) mod ignored_flags;
 mod maintenance;
+mod memory;
 mod port;
 mod secrets;
 mod settings;
@@ -26,6 +28,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, ValueEnum};
 
 use audit::AuditFlags;
+use backup_flags::BackupFlags;
 use certificates::TlsFlags;
 use cluster::MembershipFlags;
 use discovery::DiscoveryFlags;
@@ -90,13 +93,13 @@ pub(crate) enum LogFormat {
 pub(crate) struct ServerFlags {
     /// Name of this member, unique in the cluster
     #[arg(long, env = "ETCD_NAME", default_value = "default")]
-    name: String,
+    pub(crate) name: String,
     /// Data directory of this member [default: NAME.quorate]
     #[arg(long, env = "ETCD_DATA_DIR")]
-    data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// Directory of the write-ahead log [default: wal in the data directory]
     #[arg(long, env = "ETCD_WAL_DIR")]
-    wal_dir: Option<PathBuf>,
+    pub(crate) wal_dir: Option<PathBuf>,
     /// YAML file of settings, in etcd's format; flags and environment variables override it
     #[arg(long, env = "ETCD_CONFIG_FILE")]
     pub(crate) config_file: Option<PathBuf>,
@@ -191,7 +194,7 @@ pub(crate) struct ServerFlags {
         env = "ETCD_INITIAL_CLUSTER_TOKEN",
         default_value = "etcd-cluster"
     )]
-    initial_cluster_token: String,
+    pub(crate) initial_cluster_token: String,
     #[command(flatten, next_help_heading = "Cluster")]
     membership: MembershipFlags,
     /// Interval of the leader's heartbeats, in milliseconds
@@ -261,14 +264,37 @@ pub(crate) struct ServerFlags {
         default_value_t = 128
     )]
     max_txn_ops: usize,
-    /// Maximum size of a write, in bytes
+    /// Maximum size of a write
     #[arg(
         long,
         help_heading = "Clients",
         env = "ETCD_MAX_REQUEST_BYTES",
-        default_value_t = 1_572_864
+        value_name = "SIZE",
+        value_parser = ctl::byte_size::<usize>,
+        default_value = "1.5MiB"
     )]
     max_request_bytes: usize,
+    /// Memory for the requests, responses and streams of all clients, such as 2GiB. The default is
+    /// half of the machine or cgroup
+    #[arg(
+        long,
+        help_heading = "Clients",
+        env = "QUORATE_MAX_CLIENT_MEMORY",
+        value_name = "SIZE",
+        value_parser = ctl::byte_size::<usize>
+    )]
+    max_client_memory: Option<usize>,
+    /// Maximum work of a write by a user other than root: 1 for each key or KiB that it reads, 4
+    /// for each that it writes or deletes
+    #[arg(
+        long,
+        help_heading = "Clients",
+        env = "QUORATE_MAX_WRITE_WORK",
+        value_name = "UNITS",
+        default_value_t = node::DEFAULT_WORK_MAX,
+        value_parser = clap::value_parser!(u32).range(10_000..=1_000_000_000)
+    )]
+    max_write_work: u32,
     #[command(flatten, next_help_heading = "Clients")]
     port: PortFlags,
     /// Automatic compaction: by age, or by number of revisions
@@ -302,6 +328,8 @@ pub(crate) struct ServerFlags {
     auth: AuthFlags,
     #[command(flatten, next_help_heading = "Logs")]
     audit: AuditFlags,
+    #[command(flatten, next_help_heading = "Backups")]
+    backup: BackupFlags,
     #[command(flatten, next_help_heading = "Logs")]
     traces: TraceFlags,
     /// Least severe log lines to write: debug, info, warn or error; or a filter such as

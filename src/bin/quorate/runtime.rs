@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use api::{Audit, AuditScope, AuditTarget, Counter, Port, Traces};
+use api::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
+use backup::Scheduler;
 use net::socket::{Socket, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
@@ -17,13 +18,14 @@ use tokio::sync::watch as latest;
 
 use crate::banner::banner;
 use crate::config::{ListenAddress, Settings, flag_of};
+use crate::initial_root;
 
 /// Maximum number of connections that wait in the kernel to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Maximum number of threads for blocking work, such as long reads and flushes. This is enough to
-/// keep a disk busy. Each thread also needs memory of its own in the allocator.
-const BLOCKING_THREADS_MAX: usize = 16;
+/// Threads for the blocking work outside the limiters, such as flushes, log reads and passwords.
+/// Each thread also needs memory of its own in the allocator.
+const SPARE_BLOCKING_THREADS: usize = 12;
 
 /// Environment variable from which tokio reads the number of its worker threads.
 const WORKERS: &str = "TOKIO_WORKER_THREADS";
@@ -50,7 +52,7 @@ pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl F
         runtime.worker_threads(workers());
     }
     let runtime = runtime
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .max_blocking_threads(node::Limiters::threads() + SPARE_BLOCKING_THREADS)
         .thread_name("quorate")
         .enable_all()
         .build()
@@ -91,6 +93,11 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
     let Some(mut node) = start(settings, &mut signals, &reload).await? else {
         return Ok(());
     };
+    let password_file = settings.initial_root_password_file.as_deref();
+    let root_password = match initial_root::password(password_file, &node.handle()) {
+        Ok(password) => password,
+        Err(error) => return stop_unserved(node, STOP_MAX).await.and(Err(error)),
+    };
     let sockets: Vec<_> = match bound.into_iter().map(Bound::listen).collect() {
         Ok(sockets) => sockets,
         Err(error) => return stop_unserved(node, STOP_MAX).await.and(Err(error)),
@@ -104,11 +111,19 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
             return stop_unserved(node, STOP_MAX).await;
         }
     };
-    if settings.api.access_tokens.is_some() && !node.handle().auth().is_enabled() {
+    let stays_open = root_password.is_none() && !node.handle().auth().is_enabled();
+    if stays_open && settings.api.access_tokens.has_external_issuers() {
         tracing::warn!(
             "--jwt-issuers has no effect until authentication is on: `etcdctl auth enable`"
         );
     }
+    let start_backups = |schedule| Scheduler::start(node.handle(), schedule);
+    let backups = settings
+        .backups
+        .clone()
+        .map(start_backups)
+        .transpose()
+        .context("--backup-to")?;
     let options = api::Options {
         audit: audit.clone(),
         lost_log_lines,
@@ -118,28 +133,47 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
     };
     let server = api::Server::new(node.handle(), options, rest::router);
     let mut serving = tokio::task::JoinSet::new();
+    let mut after_root = Vec::new();
     for (listen, listener) in settings.listen.iter().zip(sockets) {
         let port = Port {
             listener,
             tls: tls.clone().filter(|_| listen.is_tls),
             apis: listen.apis,
         };
-        serving.spawn(server.clone().run_at(port, stopping.clone()));
+        let serve = server.clone().run_at(port, stopping.clone());
+        if root_password.is_some() && listen.apis != ServedApis::Monitoring {
+            after_root.push(serve);
+        } else {
+            serving.spawn(serve);
+        }
     }
     if std::io::stdout().is_terminal() {
         print!("{}", banner(&urls, settings));
     }
     let urls = urls.join(",");
-    if !is_ready {
+    if !is_ready && root_password.is_none() {
         tracing::warn!(
             %urls,
             "serving clients before this member is ready: requests that need a majority may fail"
         );
     }
+    let handle = node.handle();
     let ready = node.ready();
     let ready = async {
+        if let Some(password) = root_password {
+            handle.auth().ensure_root(&password).await;
+            for serve in after_root {
+                serving.spawn(serve);
+            }
+        }
         ready.await;
         node::forget_former_data(&settings.node.data_dir);
+        if settings.node.is_client_port_open && !handle.auth().is_enabled() {
+            tracing::warn!(
+                "authentication is off, so every process that reaches the client port can read \
+                 and change everything: add the user root and run `quorate auth enable`"
+            );
+        }
         tracing::info!(%urls, "ready to serve client requests");
         notify_systemd(&[
             NotifyState::Ready,
@@ -158,7 +192,9 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
         }
         ended = ready => ended,
     };
+    drop(handle);
     notify_systemd(&[NotifyState::Stopping]);
+    drop(backups);
     let _ = stop.send(true);
     if ended.as_ref().is_err_and(node::Failure::is_disk_stall) {
         // A stop would wait for the disk. So can a drop, which joins the log's thread.

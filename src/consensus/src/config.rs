@@ -62,6 +62,9 @@ pub struct Config {
     pub snapshot_count: u64,
     /// Size of applied entries in bytes with the same effect; default 64 MiB, one WAL segment.
     pub snapshot_bytes: u64,
+    /// Time spent on applying entries with the same effect; default 5 s. It bounds the replay after
+    /// a crash, because refused entries take time but fill no memtable.
+    pub snapshot_apply_time: Duration,
     /// Log entries kept behind a snapshot; default [`CATCH_UP_ENTRIES`].
     pub catch_up_entries: u64,
     /// Maximum number of proposals in progress, from admission until applied; default 5,000 (etcd's
@@ -108,6 +111,7 @@ impl Config {
             snapshot_count: 10_000,
             catch_up_entries: CATCH_UP_ENTRIES,
             snapshot_bytes: 64 << 20,
+            snapshot_apply_time: Duration::from_secs(5),
             proposals_max: 5_000,
             proposal_bytes_max: 64 << 20,
             reconfiguration: Reconfiguration {

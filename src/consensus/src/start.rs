@@ -235,6 +235,7 @@ impl Storage {
             bounds: FlushBounds {
                 entries: config.snapshot_count,
                 bytes: config.snapshot_bytes,
+                apply_time: config.snapshot_apply_time,
             },
             maintenance: worker,
             log: log.writer.clone(),

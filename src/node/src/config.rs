@@ -35,6 +35,9 @@ pub struct Config {
     pub peer_tls: Option<PeerTls>,
     /// URLs at which clients reach this member.
     pub client_urls: Vec<String>,
+    /// Whether other machines can connect to a client port without a certificate. Only for
+    /// warnings.
+    pub is_client_port_open: bool,
     /// Interval of the leader's heartbeats.
     pub heartbeat_interval: Duration,
     /// etcd's election timeout; also the grace that a new leader gives every lease.
@@ -47,6 +50,12 @@ pub struct Config {
     pub catch_up_entries: u64,
     /// Largest proposal in bytes.
     pub request_bytes_max: usize,
+    /// Memory for the requests, responses and streams of all clients, in bytes.
+    pub client_memory_max: usize,
+    /// Largest budget of a write, in units of work. Trusted clients have no limit.
+    pub write_work_max: u32,
+    /// Largest budget of the first attempt of a write. Tests lower it to force retries.
+    pub first_budget_max: u32,
     /// Bounds of a transaction.
     pub limits: Limits,
     /// Automatic compaction.

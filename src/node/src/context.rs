@@ -8,6 +8,7 @@ use state::Reader;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
 use crate::proposer::Proposer;
+use crate::writes::writer::Writer;
 
 /// Access to the replicated state on behalf of this member.
 #[derive(Clone)]
@@ -16,6 +17,7 @@ pub(crate) struct Context {
     pub(crate) execution: Execution,
     pub(crate) consensus: consensus::Handle,
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) writer: Arc<Writer>,
     pub(crate) reader: Reader,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clocks: Arc<Clocks>,

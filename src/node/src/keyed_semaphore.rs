@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use crate::weak_map::WeakMap;
+use admission::WeakMap;
 
 /// Semaphores by key.
 #[derive(Debug)]

@@ -27,9 +27,8 @@ mod inbox;
 mod keyed_semaphore;
 mod leases;
 mod lifecycle;
-mod long_requests;
+mod limiters;
 mod maintenance;
-mod memory_budget;
 mod metrics;
 mod peer_checks;
 mod permission_watch;
@@ -42,16 +41,21 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod traffic;
-mod weak_map;
+mod writes;
 
+pub use admission::{Limit, MemoryReservation};
 pub use auth::auth_config::{AuthConfig, AuthConfigError, BcryptCost, JwtConfig, TokenKind};
 pub use auth::jwt_tokens::JwtKeyError;
-pub use auth::passwords::LoginPriority;
-pub use backup::backup_file::{BackupError, BackupOrigin};
-pub use backup::import_etcd::{EtcdImported, import_etcd};
-pub use backup::restore::{BackupStatus, RestoreConfig, RestoreError, inspect, restore};
+pub use auth::passwords::{LoginPriority, PASSWORD_BYTES_MAX};
+pub use auth::service_tokens::{NewServiceToken, restored_tokens_notice};
+pub use backup::backup_file::{BackupError, BackupOrigin, rfc3339};
+pub use backup::export_etcd::{ExportError, export_etcd};
+pub use backup::import_etcd::{EtcdImport, EtcdImported};
+pub use backup::restore::{
+    BackupStatus, RestoreConfig, RestoreError, restore, scratch_folder, verify,
+};
 pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
-pub use backup::{Backup, BackupPart};
+pub use backup::{Backup, BackupHealth, BackupPart};
 pub use claims::candidacies::CampaignRequest;
 pub use claims::claim_counts::ClaimCounts;
 pub use claims::claim_outcome::{Claim, ClaimOutcome, Session};
@@ -87,13 +91,14 @@ pub use lifecycle::failure::BootstrapError;
 pub use lifecycle::failure::Failure;
 pub use lifecycle::node::Node;
 pub use lifecycle::start::Environment;
+pub use limiters::Limiters;
 pub use maintenance::namespaces::NamePage;
 pub use maintenance::store_quota::StoreUsage;
-pub use memory_budget::{Exceeded, MemoryBudget, MemoryReservation};
 pub use metrics::{Metrics, QueueCensus, QueueCounts};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
+pub use state::price::DEFAULT_WORK_MAX;
 pub use state::{DataSize, LeaseInfo, Outcome, RevisionBump, Tenant};
 pub use sub_handles::{
     AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues,
@@ -105,4 +110,3 @@ pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
     WatchRequest, WatchStream,
 };
-pub use weak_map::WeakMap;

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use consensus::LogObserver;
 use model::{AppliedBatch, Durations, EventKind, LeaseChange};
+use parking_lot::Mutex;
 use recipes::config::RolloutState;
 use tokio::sync::{Notify, watch};
 
+use crate::backup::BackupHealth;
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
 
@@ -27,6 +29,8 @@ pub struct Metrics {
     pub proposals_pending: AtomicU64,
     /// Proposals that got no response from the state machine.
     pub proposals_failed: AtomicU64,
+    /// Writes that were proposed again with a larger budget.
+    pub write_retries: AtomicU64,
     /// Keys written.
     pub puts: AtomicU64,
     /// Keys deleted.
@@ -86,6 +90,7 @@ pub struct Metrics {
     pub queues: QueueCensus,
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
+    pub(crate) backups: Mutex<BackupHealth>,
 }
 
 /// Numbers of messages, including delayed ones and those in flight.
@@ -122,6 +127,7 @@ impl Default for Metrics {
             traffic: Arc::default(),
             proposals_pending: AtomicU64::default(),
             proposals_failed: AtomicU64::default(),
+            write_retries: AtomicU64::default(),
             puts: AtomicU64::default(),
             deletes: AtomicU64::default(),
             leases_granted: AtomicU64::default(),
@@ -149,12 +155,18 @@ impl Default for Metrics {
             rollouts: Default::default(),
             ticks_skipped: AtomicU64::default(),
             queues: QueueCensus::default(),
+            backups: Mutex::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }
     }
 }
 
 impl Metrics {
+    /// State of the scheduled backups.
+    pub fn backups(&self) -> BackupHealth {
+        self.backups.lock().clone()
+    }
+
     /// Counts what a batch changed.
     pub(crate) fn applied(&self, batch: &AppliedBatch) {
         let count = |counter: &AtomicU64, things: usize| {

@@ -35,6 +35,7 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         wal_dir: None,
         initial_cluster: alone("a", "before"),
         listens_for_cluster: false,
+        is_client_port_open: false,
         discovery: None,
         peer_urls: vec![URL.to_owned()],
         peer_listen: PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
@@ -45,6 +46,9 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         snapshot_count: 100_000,
         catch_up_entries: 5_000,
         request_bytes_max: 1 << 20,
+        write_work_max: crate::DEFAULT_WORK_MAX,
+        first_budget_max: u32::MAX,
+        client_memory_max: 8 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,
         watch_progress_interval: Duration::from_secs(600),
@@ -66,20 +70,25 @@ pub(crate) async fn start(data_dir: PathBuf) -> Node {
 
 /// Does the same with a wall clock of the test, and with the log in an existing directory.
 pub(crate) async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
-    let environment = Environment {
-        log: LogLocation::on_disk(directory.join("wal")),
-        location: Arc::new(MemoryLocation::new()),
-        dialer: Arc::new(Network::default()),
-        serve: Arc::new(|_peer| {}),
-        wall_clock,
-        disks: Vec::new(),
-    };
+    let environment = environment(wall_clock, directory);
     leading(
         Node::start_in(config(directory.to_owned()), environment)
             .await
             .unwrap(),
     )
     .await
+}
+
+/// An environment with the log in an existing directory, and the store in memory.
+pub(crate) fn environment(wall_clock: WallClock, directory: &Path) -> Environment {
+    Environment {
+        log: LogLocation::on_disk(directory.join("wal")),
+        location: Arc::new(MemoryLocation::new()),
+        dialer: Arc::new(Network::default()),
+        serve: Arc::new(|_peer| {}),
+        wall_clock,
+        disks: Vec::new(),
+    }
 }
 
 /// Waits until a member leads.
@@ -91,26 +100,6 @@ pub(crate) async fn leading(node: Node) -> Node {
         .await
         .unwrap();
     node
-}
-
-/// Writes and flushes so many keys below `prefix` that a write notices their garbage after a
-/// delete.
-pub(crate) async fn store_many_keys(handle: &crate::Handle, prefix: &str) {
-    use model::{Identity, Op, PutRequest, TxnRequest};
-    for part in 0..crate::request_size::SCANNED_GARBAGE_MAX / 100 {
-        let put = |key| {
-            Op::Put(PutRequest {
-                key: format!("{prefix}{part}.{key}").into(),
-                ..PutRequest::default()
-            })
-        };
-        let txn = TxnRequest {
-            success: (0..100).map(put).collect(),
-            ..TxnRequest::default()
-        };
-        handle.txn(Identity::default(), txn).await.unwrap();
-    }
-    handle.context().consensus.flush().await.unwrap();
 }
 
 /// Enables authentication. Returns a user who may read and write below `/eve/`.

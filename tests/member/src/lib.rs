@@ -117,7 +117,8 @@ impl Member {
                 initial_cluster: config.initial_cluster.clone(),
                 bump: Some(node::RevisionBump(0)),
             };
-            node::restore(&file, &restored).expect("a data directory");
+            let input = std::fs::File::open(&file).expect("the backup");
+            node::restore("backup", input, &restored).expect("a data directory");
             // The two found their cluster, and stop before they elect a leader.
             let slow = Config {
                 election_timeout: Duration::from_secs(600),
@@ -266,6 +267,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
             state: node::ClusterState::New,
         },
         listens_for_cluster: false,
+        is_client_port_open: false,
         discovery: None,
         peer_urls: vec![PEER_URL.to_owned()],
         peer_listen: node::PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
@@ -276,6 +278,9 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         snapshot_count: 10_000,
         catch_up_entries: node::CATCH_UP_ENTRIES,
         request_bytes_max: 1_572_864,
+        write_work_max: node::DEFAULT_WORK_MAX,
+        first_budget_max: u32::MAX,
+        client_memory_max: 2 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,
         watch_progress_interval: Duration::from_secs(600),

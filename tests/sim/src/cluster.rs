@@ -23,6 +23,7 @@ use crate::disk::{Disk, HEALTHY};
 use crate::member::{self, MemberSetup};
 use crate::network::{Network, NodeIndex};
 use crate::store::Store;
+use crate::tenants::Tenants;
 use crate::trace::{Trace, trace, violation};
 
 /// Cause of a member's death.
@@ -79,6 +80,7 @@ pub(crate) struct Cluster {
     slots: Arc<Mutex<BTreeMap<NodeIndex, Slot>>>,
     pub(crate) network: Network,
     pub(crate) trace: Trace,
+    pub(crate) tenants: Tenants,
     seed: u64,
 }
 
@@ -98,6 +100,7 @@ impl Cluster {
             slots: Arc::default(),
             network,
             trace,
+            tenants: Tenants::of(seed),
             seed,
         }
     }

@@ -120,7 +120,7 @@ async fn written(cluster: &Cluster) -> Vec<KeyValue> {
         for node in cluster.nodes() {
             let all = RangeRequest::new(prefixed("k"));
             let request = cluster.send_request(node, TIMEOUT, |handle| async move {
-                handle.range(&Identity::default(), all).await
+                handle.range(&Identity::cluster(), all).await
             });
             if let Ok(response) = request.await {
                 return response.kvs;

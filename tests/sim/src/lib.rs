@@ -28,6 +28,7 @@ mod run;
 mod scenario;
 mod seeds;
 mod store;
+mod tenants;
 mod trace;
 mod watchdog;
 

@@ -53,6 +53,8 @@ pub(crate) struct MemberSetup {
     pub(crate) late: u64,
     /// Applied entries after which the state is flushed and the log purged.
     pub(crate) snapshot_count: u64,
+    /// Largest first budget of a write. A tiny one forces retries.
+    pub(crate) first_budget_max: u32,
     /// The first members of the cluster, or the members that exist when this one joins.
     pub(crate) members: Vec<NodeIndex>,
     /// Whether it may begin the cluster, or can only join it.
@@ -85,6 +87,11 @@ impl MemberSetup {
             clock: 1000,
             late: 0,
             snapshot_count: 100,
+            first_budget_max: Rng::for_part(seed, &format!("budget {node}")).pick(&[
+                1,
+                20,
+                u32::MAX,
+            ]),
             members,
             cluster,
             has_left: false,
@@ -115,6 +122,7 @@ impl MemberSetup {
             wal_dir: None,
             initial_cluster,
             listens_for_cluster: true,
+            is_client_port_open: false,
             discovery: None,
             peer_urls: vec![url(self.address)],
             peer_listen: PeerListen::At(Vec::new()),
@@ -126,6 +134,9 @@ impl MemberSetup {
             // This is also the largest number of entries in a message.
             catch_up_entries: (self.snapshot_count / 2).min(16),
             request_bytes_max: 1 << 20,
+            write_work_max: node::DEFAULT_WORK_MAX,
+            first_budget_max: self.first_budget_max,
+            client_memory_max: 8 << 30,
             limits: Limits::default(),
             auto_compaction: AutoCompaction::Off,
             watch_progress_interval: Duration::from_secs(2),

@@ -9,7 +9,8 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
 use super::encode::{
-    counter, family, gauge, gauge_sample, histogram, histogram_sample, labelled, read, signed,
+    counter, counter_sample, family, gauge, gauge_sample, histogram, histogram_sample, labelled,
+    read, signed,
 };
 
 /// etcd's number for a store without a quota.
@@ -91,6 +92,7 @@ impl Collector for MemberCollector {
             Duration::from_millis(self.0.cluster().clock_offset_ms().unsigned_abs()).as_secs_f64(),
         )?;
         self.encode_alarms(&mut encoder)?;
+        encode_backups(&mut encoder, &self.0)?;
         self.encode_features(&mut encoder)?;
         encode_counters(&mut encoder, &self.0)?;
         encode_gauges(&mut encoder, &self.0)?;
@@ -180,6 +182,32 @@ impl MemberCollector {
     }
 }
 
+/// All are zero on a member that makes no backups.
+fn encode_backups(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
+    let backups = handle.metrics().backups();
+    let gauges = [
+        (
+            "quorate_backup_failed",
+            "Whether the last scheduled backup failed.",
+            u64::from(backups.error.is_some()),
+        ),
+        (
+            "quorate_backup_last_success_timestamp_seconds",
+            "Time of the newest verified backup in seconds since 1970; 0 if none is known.",
+            backups.newest_ms.unwrap_or(0) / 1000,
+        ),
+        (
+            "quorate_backup_interval_seconds",
+            "Time between two scheduled backups.",
+            backups.interval.as_secs(),
+        ),
+    ];
+    for (name, help, value) in gauges {
+        gauge(encoder, name, help, signed(value))?;
+    }
+    Ok(())
+}
+
 fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
     let measured = handle.metrics();
     for (name, help, value) in [
@@ -192,6 +220,11 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
             "etcd_server_proposals_failed",
             "Proposals without a response.",
             read(&measured.proposals_failed),
+        ),
+        (
+            "quorate_write_retries",
+            "Writes that were proposed again with a larger work budget.",
+            read(&measured.write_retries),
         ),
         (
             "etcd_server_read_indexes_failed",
@@ -240,7 +273,17 @@ fn encode_counters(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Resu
     ] {
         counter(encoder, name, help, value)?;
     }
-    Ok(())
+    let waits = handle.limiters().waits();
+    family(
+        encoder,
+        (
+            "quorate_limiter_waits",
+            "Jobs that had to wait for the permits of a limiter.",
+            MetricType::Counter,
+        ),
+        waits.map(|(name, waits)| ([("limiter", name)], waits)),
+        counter_sample,
+    )
 }
 
 /// Encodes gauges. Some are counters that etcd names without the suffix that the format requires.

@@ -1,6 +1,7 @@
 //! Authentication from the first user to the last refusal, and a table of every method for every
 //! kind of user.
 
+use admission::Purpose;
 use api::Options;
 use futures::future::BoxFuture;
 use proto::authpb::{Permission, UserAddOptions};
@@ -588,7 +589,7 @@ fn reading_inside(key: &'static str) -> pb::TxnRequest {
 }
 
 #[tokio::test]
-async fn a_flood_of_writes_waits_for_the_places_of_its_user() {
+async fn a_flood_of_writes_waits_for_the_permits_of_its_user() {
     let member = secured().await;
     let token = log_in(&member, "writer").await;
     let handle = member.handle();
@@ -1066,7 +1067,7 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
 }
 
 #[tokio::test]
-async fn the_watchers_of_a_user_have_a_limit_over_all_streams() {
+async fn only_memory_limits_the_watchers_of_a_user() {
     let member = secured().await;
     let watch = async |user: &str, count: usize| {
         let create = pb::WatchCreateRequest {
@@ -1096,14 +1097,14 @@ async fn the_watchers_of_a_user_have_a_limit_over_all_streams() {
         }
         (stream, reason)
     };
-    let (full, reason) = watch("reader", 50_000).await;
+    let (_first, reason) = watch("reader", 50_001).await;
     assert_eq!(reason, "");
-    assert!(
-        watch("reader", 1)
-            .await
-            .1
-            .ends_with("watcher limit reached")
-    );
+    let reader = member.handle().auth().identify_certificate("reader");
+    let account = member.handle().memory().tenant(reader.tenant());
+    let free = account.bytes_max(Purpose::Streams) - account.used(Purpose::Streams);
+    let full = account.count(Purpose::Streams, free - 100_000);
+    let (_second, reason) = watch("reader", 100).await;
+    assert!(reason.contains("limit client-memory"), "{reason}");
     assert_eq!(watch("writer", 1).await.1, "");
     drop(full);
     member.stop().await;

@@ -1,5 +1,6 @@
 //! The settings of a member, and the checks of its flags against each other.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -24,8 +25,12 @@ pub(crate) struct Settings {
     /// Certificate for peers that this member issues at its start. None without a cluster secret.
     pub(crate) cluster_certificate: Option<tls::ClusterCertificate>,
     pub(crate) api: api::Options,
+    /// File with the password of root, for a cluster that has no such user.
+    pub(crate) initial_root_password_file: Option<PathBuf>,
     /// Destination and scope of the audit log. None: there is no audit log.
     pub(crate) audit: Option<(AuditTarget, AuditScope)>,
+    /// None: the member makes no backups.
+    pub(crate) backups: Option<backup::Schedule>,
     /// Settings of traces. None: requests are not traced.
     pub(crate) traces: Option<TraceOptions>,
     pub(crate) log_level: String,
@@ -80,6 +85,10 @@ impl ServerFlags {
         );
         ensure!(self.max_txn_ops > 0, "--max-txn-ops must be above 0");
         ensure!(
+            self.max_client_memory.is_none_or(|bytes| bytes >= 16 << 20),
+            "--max-client-memory must be at least 16MiB"
+        );
+        ensure!(
             self.max_request_bytes > 0,
             "--max-request-bytes must be above 0"
         );
@@ -122,6 +131,9 @@ impl ServerFlags {
                 peer_listen: self.peer_listen(),
                 peer_tls,
                 client_urls: self.client_urls().to_vec(),
+                is_client_port_open: listen
+                    .iter()
+                    .any(|listen| listen.is_open(client_tls.as_ref())),
                 heartbeat_interval: Duration::from_millis(self.heartbeat_interval),
                 election_timeout: Duration::from_millis(self.election_timeout),
                 snapshot_count: match self.snapshot_count {
@@ -130,6 +142,11 @@ impl ServerFlags {
                 },
                 catch_up_entries: self.snapshot_catchup_entries,
                 request_bytes_max: self.max_request_bytes,
+                client_memory_max: self
+                    .max_client_memory
+                    .unwrap_or_else(super::memory::default_for_clients),
+                write_work_max: self.max_write_work,
+                first_budget_max: u32::MAX,
                 limits: Limits {
                     txn_ops_max: self.max_txn_ops,
                 },
@@ -156,7 +173,9 @@ impl ServerFlags {
                 access_tokens: self.auth.access_tokens()?,
                 ..self.port.options(self.max_request_bytes)?
             },
+            initial_root_password_file: self.auth.initial_root_password_file.clone(),
             audit: self.audit.audit(),
+            backups: self.backup.schedule()?,
             traces: self.traces.traces()?,
             log_level: self.log_level.clone(),
             log_format: self.log_format,
@@ -198,7 +217,7 @@ impl ServerFlags {
 
     /// Returns the URLs at which the other members reach this one. If a flag lists the members,
     /// they expect etcd's default.
-    pub(super) fn advertised_peer_urls(&self) -> Vec<String> {
+    pub(crate) fn advertised_peer_urls(&self) -> Vec<String> {
         let is_address = |url: &&String| !url.contains("//0.0.0.0:") && !url.contains("//[::]:");
         let listened: Vec<_> = self
             .listen_peer_urls

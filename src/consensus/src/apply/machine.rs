@@ -7,6 +7,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{Stream, TryStreamExt};
 use model::{AppliedBatch, ClusterVersion};
@@ -55,12 +56,29 @@ pub trait ApplySink: Send {
     fn replaced(&mut self);
 }
 
-/// Limits at which the state is flushed although its memory is not full, so that the log does not
-/// grow without bound.
+/// Limits at which the state is flushed although its memory is not full, so that neither the log
+/// nor its replay grows without bound.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FlushBounds {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
+    pub(crate) apply_time: Duration,
+}
+
+/// What was applied since the last flush began.
+#[derive(Default)]
+struct Unflushed {
+    entries: u64,
+    bytes: u64,
+    apply_time: Duration,
+}
+
+impl Unflushed {
+    fn reaches(&self, bounds: FlushBounds) -> bool {
+        self.entries >= bounds.entries
+            || self.bytes >= bounds.bytes
+            || self.apply_time >= bounds.apply_time
+    }
 }
 
 /// Adapter between openraft and the state machine.
@@ -77,8 +95,7 @@ pub(crate) struct StateMachine {
     pub(crate) revisions: RevisionSamples,
     /// Greatest term whose blank entry was applied.
     pub(crate) blank_term: watch::Sender<u64>,
-    unflushed_entries: u64,
-    unflushed_bytes: u64,
+    unflushed: Unflushed,
     /// Number of entries in the last group. Reserving as much space for the next one avoids
     /// reallocations.
     group_entries: usize,
@@ -211,8 +228,7 @@ impl StateMachine {
             pending: Pending::default(),
             revisions,
             blank_term: watch::Sender::new(0),
-            unflushed_entries: 0,
-            unflushed_bytes: 0,
+            unflushed: Unflushed::default(),
             group_entries: 0,
         })
     }
@@ -229,7 +245,8 @@ impl StateMachine {
             .machine
             .apply(group.entries)
             .map_err(|fault| failed(&self.parts.fault, fault))?;
-        self.parts.metrics.applied(begun.elapsed());
+        let took = begun.elapsed();
+        self.parts.metrics.applied(took);
         assert_eq!(applied.replies.len(), count, "one reply for each entry");
         let revisions = applied.replies.iter().map(|reply| reply.revision);
         self.revisions
@@ -257,8 +274,9 @@ impl StateMachine {
             self.blank_term.send_replace(term);
         }
 
-        self.unflushed_entries += count as u64;
-        self.unflushed_bytes += group.bytes as u64;
+        self.unflushed.entries += count as u64;
+        self.unflushed.bytes += group.bytes as u64;
+        self.unflushed.apply_time += took;
         self.record_cluster_version();
         self.maintain(last).await
     }
@@ -288,9 +306,7 @@ impl StateMachine {
         }
         // Also after that wait, because a quiet member may get no further entry.
         if !self.parts.maintenance.is_flushing() {
-            let is_due = self.unflushed_entries >= self.parts.bounds.entries
-                || self.unflushed_bytes >= self.parts.bounds.bytes;
-            let job = if is_due {
+            let job = if self.unflushed.reaches(self.parts.bounds) {
                 Some(machine.start_flush())
             } else {
                 machine.take_flush()
@@ -305,8 +321,7 @@ impl StateMachine {
     }
 
     fn hand_over(&mut self, job: state::FlushJob, last: RaftLogId) {
-        self.unflushed_entries = 0;
-        self.unflushed_bytes = 0;
+        self.unflushed = Unflushed::default();
         self.parts.maintenance.flush(
             job,
             Durable {
@@ -399,7 +414,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.parts.maintenance.replaced(durable.clone());
         self.membership = durable.membership.clone();
         self.roster.set(durable.membership);
-        (self.unflushed_entries, self.unflushed_bytes) = (0, 0);
+        self.unflushed = Unflushed::default();
         self.parts.watermark.advance(last.index + 1);
         self.pending.replaced(last.index);
         self.revisions.reset(&owned.machine);

@@ -13,11 +13,12 @@ pub(crate) mod submissions;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::admission::Permit;
 use bytes::Bytes;
 use model::{MemberId, Term};
 use openraft::alias::CommittedLeaderIdOf;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::Handle;
@@ -26,10 +27,13 @@ use crate::propose::admission::ProposalKind;
 use crate::propose::forward::{Forward, Forwarded};
 use crate::propose::submissions::Submission;
 use crate::types::{Command, Outcome, ProposalResponder, ProposeResult, TypeConfig, model_log_id};
-use crate::{Committed, Leadership, ProposeError};
+use crate::{Committed, Leadership, ProposeError, ReadIndexError};
 
 /// Interval of retries with a leader that has lost its quorum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Timeout of one attempt to catch up. It is longer than the backlog of a busy member.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a proposal in a record of the log, in bytes. The crate `api` has a much lower
 /// limit; a larger proposal would make the log fail.
@@ -58,9 +62,9 @@ impl Handle {
         self.propose_with_permit(payload, deadline, None)
     }
 
-    /// Proposes a command like [`Handle::propose`]. A submitted entry holds `permit` until the
-    /// proposal ends, even if the caller drops the future. A dropped future does not submit the
-    /// entry again.
+    /// Proposes a command like [`Handle::propose`]. A submitted entry holds `permit` until it is
+    /// [returned](Self::return_permit), even if the caller drops the future. A dropped future does
+    /// not submit the entry again.
     ///
     /// # Errors
     ///
@@ -71,7 +75,7 @@ impl Handle {
         &self,
         payload: Bytes,
         deadline: Instant,
-        permit: Option<&Arc<OwnedSemaphorePermit>>,
+        permit: Option<&Arc<Permit>>,
     ) -> Result<Committed, ProposeError> {
         let mut leadership = self.leadership();
         loop {
@@ -86,8 +90,9 @@ impl Handle {
                 Some(permit) => {
                     let handle = self.clone();
                     uncancelled(async move {
-                        let _permit = permit;
-                        handle.propose_once(known, payload, deadline).await
+                        let result = handle.propose_once(known, payload, deadline).await;
+                        handle.return_permit(permit, &result);
+                        result
                     })
                     .await
                 }
@@ -99,6 +104,29 @@ impl Handle {
                 response => return response,
             }
         }
+    }
+
+    /// Drops the permit of a proposal that has ended with `result`. After an unknown outcome, the
+    /// entry may still wait in the log. A task then keeps the permit until this member has caught
+    /// up.
+    pub fn return_permit(&self, permit: Arc<Permit>, result: &Result<Committed, ProposeError>) {
+        if !result.as_ref().is_err_and(|error| error.may_be_applied()) {
+            return;
+        }
+        let handle = self.clone();
+        tokio::spawn(async move {
+            let _permit = permit;
+            let mut leadership = handle.leadership();
+            let deadline = || Instant::now() + CATCH_UP_TIMEOUT;
+            while let Err(error) = handle.read_index(deadline()).await {
+                if error == ReadIndexError::Stopped
+                    || wait_for_change(&mut leadership, deadline()).await
+                        == Err(ProposeError::Stopped)
+                {
+                    return;
+                }
+            }
+        });
     }
 
     /// Submits a proposal to the `known` leader in the first poll, and waits for the reply.

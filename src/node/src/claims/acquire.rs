@@ -18,7 +18,8 @@ use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claim_request::ClaimRequest;
 use crate::claims::waiters::{NotifyOn, TOO_MANY_CONTENDERS};
 use crate::claims::{next_change, rights_to};
-use crate::error::{Error, Unavailable};
+use crate::error::Error;
+use crate::handle::Handle;
 use crate::sub_handles::Locks;
 
 /// Options of a wait: its maximum time, and whether the claim stays in the queue after that.
@@ -146,23 +147,17 @@ impl Locks<'_> {
             token: Some(claim.token),
             extent,
         };
-        let leave = || {
-            Box::pin(async {
-                let (_, outcome) = self.handle.run(identity.clone(), give_up).await?;
-                if !matches!(outcome, GiveUpOutcome::Stays { .. }) {
-                    self.handle
-                        .forget_request(&identity, claim.revision)
-                        .await?;
-                }
-                Ok::<_, Error>(outcome)
-            })
+        let client = &identity;
+        let executed = claim.revision;
+        let leave = |job: Handle| async move {
+            let (_, outcome) = job.run(client.clone(), give_up).await?;
+            if !matches!(outcome, GiveUpOutcome::Stays { .. }) {
+                job.forget_request(client, executed).await?;
+            }
+            Ok(outcome)
         };
         // Many waits can have the same deadline.
-        let left = self
-            .handle
-            .give_up_with_permit(identity.tenant().to_owned(), claim.lease, leave)
-            .await;
-        match left.ok_or(Unavailable::TooManyRequests)?? {
+        match self.handle.give_up_as_job(client, leave).await? {
             // Granted at the last moment, or while this member was behind. Another request may have
             // returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {

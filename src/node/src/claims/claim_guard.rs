@@ -12,12 +12,9 @@ use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use recipes::sync::{ArriveOutcome, EnterOutcome};
 use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, TakeBack, contender_key};
-use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::handle::Handle;
-use crate::long_requests::{backoff_after, wait_for_flush};
-use crate::request_size::{LONG, size_of_end};
 use crate::sub_handles::Locks;
 
 /// Outcome of a command that may have made a claim, or a position at a barrier.
@@ -149,11 +146,9 @@ impl Drop for ClaimGuard {
         let (handle, identity, lease, give_up) = *made;
         tokio::spawn(async move {
             // If this fails too, the claim ends with its session.
-            let run = || Box::pin(handle.give_up_for(&identity, lease, give_up));
-            if let Some(Err(error)) = handle
-                .give_up_with_permit(identity.tenant().to_owned(), lease, run)
-                .await
-            {
+            let client = &identity;
+            let run = |job: Handle| async move { job.give_up_for(client, lease, give_up).await };
+            if let Err(error) = handle.give_up_as_job(client, run).await {
                 tracing::debug!(
                     %error,
                     "could not release the claim of a client that disconnected"
@@ -191,28 +186,16 @@ impl Handle {
             .map(drop)
     }
 
-    /// Runs `give_up` for the session with this lease, with a permit of `user`. `None`: too many
-    /// wait already. If a large session ends, it keeps the permit during a pause, as after the
-    /// expiry of a large lease.
-    pub(crate) async fn give_up_with_permit<F: Future>(
+    /// Runs `give_up` with a handle whose writes are a job of the tenant of `client`.
+    pub(crate) async fn give_up_as_job<T, F: Future<Output = Result<T, Error>>>(
         &self,
-        user: String,
-        lease: LeaseId,
-        give_up: impl FnOnce() -> F,
-    ) -> Option<F::Output> {
-        let reader = &self.context().reader;
-        let paced = |weight: i64| async move {
-            let begun = Instant::now();
-            let outcome = give_up().await;
-            if weight >= LONG && !reader.has_lease(lease) {
-                backoff_after(begun, wait_for_flush(reader.clone())).await;
-            }
-            outcome
-        };
+        client: &Identity,
+        give_up: impl FnOnce(Self) -> F,
+    ) -> Result<T, Error> {
         self.inner()
             .give_ups
-            .with_permit(user, || size_of_end(reader, lease), paced)
-            .await
+            .run(self.payer(client), |job| give_up(self.for_job(job)))
+            .await?
     }
 }
 
@@ -235,53 +218,5 @@ impl Locks<'_> {
             Ok((revision, outcome, guard))
         })
         .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::ready;
-
-    use futures::FutureExt;
-    use model::PutRequest;
-
-    use super::*;
-    use crate::testing;
-
-    #[tokio::test]
-    async fn only_the_end_of_a_large_session_is_followed_by_a_pause() {
-        let directory = tempfile::tempdir().unwrap();
-        let node = testing::start(directory.path().join("a")).await;
-        let handle = node.handle();
-        let root = Identity::default;
-        let lease = handle
-            .leases()
-            .grant(root(), LeaseId::NONE, 600)
-            .await
-            .unwrap()
-            .1;
-        for number in 0..LONG {
-            let put = PutRequest {
-                key: number.to_string().into(),
-                lease,
-                ..PutRequest::default()
-            };
-            handle.put(root(), put).await.unwrap();
-        }
-        assert!(
-            handle
-                .give_up_with_permit(String::new(), lease, || ready(()))
-                .now_or_never()
-                .is_some()
-        );
-        let (end, ended) = tokio::sync::oneshot::channel::<()>();
-        let mut ending = Box::pin(handle.give_up_with_permit(String::new(), lease, || ended));
-        assert!((&mut ending).now_or_never().is_none());
-        handle.leases().revoke(root(), lease).await.unwrap();
-        drop(end);
-        assert!((&mut ending).now_or_never().is_none(), "it pauses");
-        assert!(ending.await.is_some());
-        drop(handle);
-        node.stop().await.unwrap();
     }
 }

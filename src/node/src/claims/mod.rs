@@ -34,7 +34,8 @@ use crate::claims::claimable::Claimable;
 use crate::claims::local_contenders::FollowedClaim;
 use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 use crate::coordination::client_wait::wait_for_clients;
-use crate::error::{Error, Unavailable};
+use crate::error::Error;
+use crate::handle::Handle;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Locks;
 
@@ -43,7 +44,7 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::RequestTooLarge`]: too many keys or too much data; do not propose the command.
+    /// [`Error::LimitReached`]: too many keys or too much data; do not propose the command.
     /// [`Error::Fault`]: the store cannot be read; use another member.
     pub fn check_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
         self.check_wait_queues(identity, once(prefix))
@@ -56,7 +57,7 @@ impl Locks<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::RequestTooLarge`]: too many keys or too much data; do not propose the command.
+    /// [`Error::LimitReached`]: too many keys or too much data; do not propose the command.
     /// [`Error::Fault`]: the store cannot be read; use another member.
     pub fn check_wait_queues<'l>(
         self,
@@ -65,7 +66,6 @@ impl Locks<'_> {
     ) -> Result<(), Error> {
         let readable = prefixes.filter(|prefix| self.permit_wait_queue(identity, prefix).is_ok());
         contender_limit::check_wait_queues(&self.handle.context().reader, readable)
-            .map_err(Error::from)
     }
 
     /// Refuses a client that lacks the right to one of the keys of a claim.
@@ -265,14 +265,12 @@ impl Locks<'_> {
                 token: Some(token),
                 extent: GiveUpExtent::Whole,
             };
-            let run = || async {
-                member.give_up_for(&identity, lease, give_up).await?;
-                member.forget_request(&identity, executed).await
+            let client = &identity;
+            let run = |job: Handle| async move {
+                job.give_up_for(client, lease, give_up).await?;
+                job.forget_request(client, executed).await
             };
-            member
-                .give_up_with_permit(identity.tenant().to_owned(), lease, run)
-                .await
-                .unwrap_or(Err(Unavailable::TooManyRequests.into()))
+            member.give_up_as_job(client, run).await
         });
         if let Ok(Err(error)) = given_back.await {
             tracing::warn!(

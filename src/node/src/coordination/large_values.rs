@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::KeyValue;
 
-use crate::weak_map::WeakMap;
+use admission::WeakMap;
 
 /// Size in bytes from which a value is shared. A request counts with more than this in the memory
 /// of its user.

@@ -10,13 +10,14 @@ use bytes::Bytes;
 use model::{EventKind, Identity, KeyRange, KeyValue, Revision, Right, Rights};
 use recipes::sync::{Settle, Take, TakeOutcome, Verdict};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
-use watch::{ReaderId, WatchEvents, WatchMessage, WatchRequest};
+use tokio::time::Instant;
+use watch::{WatchEvents, WatchMessage, WatchRequest};
 
 use crate::coordination::client_wait::wait_for_clients;
 use crate::error::{Error, Unavailable};
-use crate::long_requests::wait_for_store;
+use crate::handle::Handle;
 use crate::sub_handles::Queues;
+use crate::writes::source::Payer;
 
 /// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the
 /// stream continues from history.
@@ -25,9 +26,6 @@ const QUEUED_MESSAGES: usize = 16;
 /// Maximum number of messages that clients send to a queue. Each full KiB of a message counts as
 /// another one.
 pub const MESSAGES_MAX: i64 = 100_000;
-
-/// Longest wait for the store between two commands that move dead letters.
-const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Queues<'_> {
     /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages.
@@ -86,19 +84,34 @@ impl Queues<'_> {
                 if let Some(seen) = seen {
                     self.something_to_take(&identity, &take, seen).await?;
                 }
-                Ok(self.handle.permit_of_woken(&identity).await)
+                Ok(self.handle_of_woken(&identity).await)
             };
-            let _woken =
+            let woken =
                 match wait_for_clients(deadline, permission.during(may_take, something)).await {
                     Ok(Ok(Ok(woken))) => woken,
                     Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
                     Ok(Ok(Err(error))) => return Err(error.into()),
                     Ok(Err(rejection)) => return Err(rejection.into()),
                 };
-            (revision, outcome) = self.take_now(permission.identity(), &take).await?;
+            (revision, outcome) = woken
+                .queues()
+                .take_now(permission.identity(), &take)
+                .await?;
             seen = Some(revision);
         }
         Ok((revision, outcome))
+    }
+
+    /// Waits for the earlier woken consumers of the same tenant, because one write can wake those
+    /// of thousands of queues. Returns the handle for the next take.
+    async fn handle_of_woken(self, identity: &Identity) -> Handle {
+        match self.handle.payer(identity) {
+            Payer::Trusted => self.handle.clone(),
+            payer => {
+                let job = self.handle.inner().woken_consumers.begin(payer).await;
+                self.handle.for_job(job)
+            }
+        }
     }
 
     /// Takes a message if one is available, even behind dead letters.
@@ -126,15 +139,7 @@ impl Queues<'_> {
                 }
             });
             match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
-                (_, TakeOutcome::Empty { try_again: true }) => {
-                    // Otherwise large dead letters fill the memtables, and all writes wait for the
-                    // disk.
-                    let _late = timeout(
-                        STORE_WAIT_MAX,
-                        wait_for_store(&self.handle.context().reader),
-                    )
-                    .await;
-                }
+                (_, TakeOutcome::Empty { try_again: true }) => {}
                 taken => return Ok(taken),
             }
         }
@@ -165,8 +170,7 @@ impl Queues<'_> {
         take: &Take,
         seen: Revision,
     ) -> Result<(), Unavailable> {
-        let stream = self.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(caller.tenant()));
+        let stream = self.handle.watch_for(caller, QUEUED_MESSAGES);
         for prefix in [&take.messages, &take.holds] {
             stream
                 .create(
@@ -204,6 +208,7 @@ mod tests {
 
     use super::*;
     use crate::testing;
+    use crate::writes::source::SMALL_JOBS_MAX;
 
     #[tokio::test]
     async fn a_consumer_that_hangs_up_costs_no_attempt() {
@@ -240,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_woken_consumer_waits_for_the_permit_of_its_user() {
+    async fn a_woken_consumer_waits_for_the_earlier_ones_of_its_tenant() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
         let handle = node.handle();
@@ -264,7 +269,8 @@ mod tests {
             consumer_attempts_max: None,
             session,
         };
-        let permit = handle.permit_of_woken(&eve).await;
+        let earlier = (0..SMALL_JOBS_MAX).map(|_| handle.queues().handle_of_woken(&eve));
+        let earlier = futures::future::join_all(earlier).await;
         let producer = async {
             while handle
                 .inner()
@@ -292,7 +298,7 @@ mod tests {
                 .range(&eve, RangeRequest::new(KeyRange::prefix(holds)))
                 .await
                 .unwrap();
-            drop(permit);
+            drop(earlier);
             deliveries.count
         };
         let (taken, deliveries) = tokio::join!(

@@ -10,32 +10,33 @@
 //! The clock of a single member, or those of a majority, can still be wrong for a while. So the
 //! leader corrects each next time of a schedule that was computed in the future.
 //!
-//! A new leader reads all timers, and then follows their changes. Namespaces are served round-robin
-//! with their due timers.
+//! A new leader reads all timers, and then follows their changes. Each due timer is a job that
+//! takes the write permits of its namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, block_in_place};
-use futures::StreamExt;
-use futures::stream;
+use consensus::{Leadership, block_in_place, output_of};
 use model::{
-    AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term, namespace_of,
+    AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Term,
+    namespace_of,
 };
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
 use recipes::sync::{Schedule, ScheduleTimer, Tick};
 use recipes::{Command, Outcome};
-use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::Semaphore;
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
 use crate::coordination::cron::{self, Cron};
-use crate::coordination::round_robin::RoundRobin;
 use crate::error::Error;
 use crate::inbox::{ApplyEvent, ApplyEventReceiver};
+use crate::writes::source::{Payer, Source};
 
 /// Maximum time until the next check of a time of day, because a wall clock can be set.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
@@ -50,15 +51,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// Maximum of that time, which doubles with each refusal. A forged record is refused for ever, and
 /// each attempt occupies all members.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
-
-/// Maximum number of proposals at a time.
-const PROPOSALS_MAX: usize = 100;
-
-/// Size in bytes of a schedule from which its run is long. Only other clients write such records.
-const LONG_SCHEDULE_BYTES: usize = 16 * 1024;
-
-/// Time after which the clock proposes no more long commands, and checks the other timers again.
-const LONG_ROUND: Duration = Duration::from_secs(1);
 
 /// Maximum number of due timers that are taken together. The clock follows changes in between.
 const DUE_MAX: usize = 500;
@@ -88,17 +80,26 @@ impl TimerClock {
         let mut known = Leadership::None;
         let mut timers = Timers::default();
         let mut is_complete = false;
+        let ends = Arc::new(TimerEnds {
+            context: self.context.clone(),
+            source: Source::default(),
+            searching: Semaphore::new(1),
+        });
+        let mut jobs = JoinSet::new();
+        let mut next_warning = Instant::now();
         loop {
             let leadership = *announced.borrow_and_update();
             if leadership != known {
                 (known, is_complete) = (leadership, false);
                 // Clients can set millions of timers.
-                block_in_place(|| timers = Timers::default());
+                block_in_place(|| (timers, jobs) = (Timers::default(), JoinSet::new()));
             }
             let wake = match leadership {
                 Leadership::Leader { term } => {
                     is_complete = is_complete || block_in_place(|| self.read_again(&mut timers));
-                    let next = self.end_due(term, &mut timers).await;
+                    let next = self.take_due(&mut timers, |due, now_ms| {
+                        jobs.spawn(Arc::clone(&ends).run(term, due, now_ms));
+                    });
                     if is_complete {
                         next
                     } else {
@@ -111,6 +112,12 @@ impl TimerClock {
                 biased;
                 changed = announced.changed() => if changed.is_err() { return } else { None },
                 event = self.apply_events.recv() => if event.is_none() { return } else { event },
+                Some(ended) = jobs.join_next() => {
+                    let (due, result) = output_of(ended).await;
+                    warn_of_failure(&result, &mut next_warning);
+                    timers.finish(&due, &result, Instant::now());
+                    None
+                }
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => None,
             };
             while let Some(update) = event {
@@ -126,47 +133,15 @@ impl TimerClock {
         }
     }
 
-    /// Proposes the end of waits that are over. Returns the time of the next check.
-    async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
+    /// Calls `start` with timers that are due, and the time of day. Returns the time of the next
+    /// check.
+    fn take_due(&self, timers: &mut Timers, mut start: impl FnMut(Due, u64)) -> Option<Instant> {
         let now = Instant::now();
         let Some(now_ms) = self.context.majority_clock_ms() else {
             return Some(now + RETRY_AFTER);
         };
-        let due = block_in_place(|| timers.take_due(now, now_ms));
-        // Before the first proposal: a stream of proposals does not yield as long as they fail at
-        // once.
-        let commands = map_yielding(due, |due| (due.timer_key(), self.command(due, now_ms))).await;
-        let (long, short): (Vec<_>, Vec<_>) = commands
-            .into_iter()
-            .partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
-        let end = |(key, ending): (Bytes, Result<EndCommand, Stuck>)| async move {
-            (key, self.end(term, ending).await)
-        };
-        let mut ended: Vec<_> = stream::iter(short)
-            .map(end)
-            .buffer_unordered(PROPOSALS_MAX)
-            .collect()
-            .await;
-        // Those that are not served are due again later.
-        ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
-        let mut failed = 0;
-        let mut last = None;
-        for (key, result) in ended {
-            match result {
-                Ok(()) => {}
-                Err(Stuck::Forever) => _ = timers.remove(&key),
-                Err(Stuck::Now(error)) => {
-                    timers.back_off(key, &error, Instant::now());
-                    (failed, last) = (failed + 1, Some(error));
-                }
-            }
-        }
-        if let Some(error) = last {
-            tracing::warn!(
-                timers = failed,
-                %error,
-                "rollouts and schedules that are due cannot continue, will try again"
-            );
+        for due in timers.take_due(now, now_ms) {
+            start(due, now_ms);
         }
         timers.next_check(now, now_ms)
     }
@@ -186,20 +161,46 @@ impl TimerClock {
         }
         read.is_ok()
     }
+}
 
-    fn command(&self, due: Due, now_ms: u64) -> Result<EndCommand, Stuck> {
-        match due {
-            Due::Rollout(end) => Ok(EndCommand {
-                command: Command::EndWait(end),
-                is_long: true,
-            }),
-            Due::Schedule { key, due_ms, .. } => self.tick(key, due_ms, now_ms),
-        }
+/// Logs a failed job, unless the last warning is recent.
+fn warn_of_failure(result: &Result<(), Stuck>, next_warning: &mut Instant) {
+    if let Err(Stuck::Now(error)) = result
+        && Instant::now() >= *next_warning
+    {
+        *next_warning = Instant::now() + RETRY_AFTER;
+        tracing::warn!(
+            %error,
+            "rollouts and schedules that are due cannot continue, will try again"
+        );
+    }
+}
+
+/// What the jobs of due timers share.
+struct TimerEnds {
+    context: Context,
+    source: Source,
+    /// The search for the next time of a schedule can take milliseconds. So one job searches at a
+    /// time, and other tasks run in between.
+    searching: Semaphore,
+}
+
+impl TimerEnds {
+    /// The job of a timer that was due at `now_ms`.
+    async fn run(self: Arc<Self>, term: Term, due: Due, now_ms: u64) -> (Due, Result<(), Stuck>) {
+        let result = self.end(term, &due, now_ms).await;
+        (due, result)
     }
 
-    async fn end(&self, term: Term, ending: Result<EndCommand, Stuck>) -> Result<(), Stuck> {
-        let command = model::Command::Recipe(ending?.command.encode());
-        let proposed = self.context.proposer.propose_as_leader(term, command).await;
+    async fn end(&self, term: Term, due: &Due, now_ms: u64) -> Result<(), Stuck> {
+        let payer = Payer::of_namespace(namespace(&due.timer_key()));
+        let job = self.source.begin(payer).await;
+        let Some(command) = self.command(due, now_ms).await? else {
+            return Ok(());
+        };
+        let writer = &self.context.writer;
+        // On the heap, so that waiting jobs stay small.
+        let proposed = Box::pin(writer.execute_as_leader(term, job, command, None)).await;
         if let (_, state::Outcome::Recipe(Outcome::Tick(tick))) = proposed.map_err(Stuck::Now)?
             && tick.has_skipped
         {
@@ -211,8 +212,24 @@ impl TimerClock {
         Ok(())
     }
 
+    /// Returns the command that ends a timer; `None` if the timer has changed while its job waited.
+    async fn command(&self, due: &Due, now_ms: u64) -> Result<Option<model::Command>, Stuck> {
+        let _searching = self.searching.acquire().await;
+        yield_now().await;
+        let timer = self.context.reader.get_at(&due.timer_key(), Revision::ZERO);
+        let timer = timer.map_err(|error| Stuck::Now(error.into()))?;
+        if !timer.is_some_and(|timer| due.is_of(&timer)) {
+            return Ok(None);
+        }
+        let command = match due {
+            Due::Rollout(end) => Command::EndWait(end.clone()),
+            Due::Schedule { key, due_ms, .. } => self.tick(key.clone(), *due_ms, now_ms)?,
+        };
+        Ok(Some(model::Command::Recipe(command.encode())))
+    }
+
     /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
-    fn tick(&self, key: Bytes, due_ms: u64, now_ms: u64) -> Result<EndCommand, Stuck> {
+    fn tick(&self, key: Bytes, due_ms: u64, now_ms: u64) -> Result<Command, Stuck> {
         if now_ms < due_ms {
             tracing::warn!(
                 ?key,
@@ -235,54 +252,14 @@ impl TimerClock {
             // Another client has deleted the schedule. The timer is deleted too.
             None => None,
         };
-        // The run takes the schedule from its lease. That can end the lease with all its keys.
-        let is_long = read
-            .kvs
-            .iter()
-            .any(|kv| kv.value.len() >= LONG_SCHEDULE_BYTES || kv.lease.is_some());
-        let command = Command::Tick(Tick {
+        Ok(Command::Tick(Tick {
             key,
             due_ms,
             now_ms,
             next_ms,
             value: cron::text_of(due_ms).into(),
-        });
-        Ok(EndCommand { command, is_long })
+        }))
     }
-}
-
-/// Runs proposals one after the other for a [`LONG_ROUND`], and drops the rest. Other writes get
-/// about half of the time.
-async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
-    let end = Instant::now() + LONG_ROUND;
-    let mut results = Vec::new();
-    for proposal in proposals {
-        let begun = Instant::now();
-        if begun >= end {
-            break;
-        }
-        results.push(proposal.await);
-        sleep(begun.elapsed().min(LONG_ROUND)).await;
-    }
-    results
-}
-
-/// Lets other tasks run after the work on each item. The search for the next time of a schedule can
-/// take milliseconds.
-async fn map_yielding<T, U>(items: Vec<T>, work: impl Fn(T) -> U) -> Vec<U> {
-    let mut results = Vec::with_capacity(items.len());
-    for item in items {
-        results.push(work(item));
-        yield_now().await;
-    }
-    results
-}
-
-/// The command that ends a timer.
-struct EndCommand {
-    command: Command,
-    /// Whether it can read or write much data. All writes wait meanwhile.
-    is_long: bool,
 }
 
 /// Reason why a due timer cannot end.
@@ -310,6 +287,10 @@ impl Due {
     fn timer_key(&self) -> Bytes {
         let (Self::Rollout(EndWait { set: owner, .. }) | Self::Schedule { key: owner, .. }) = self;
         [TIMERS, owner].concat().into()
+    }
+
+    fn is_of(&self, timer: &KeyValue) -> bool {
+        Self::of(timer).is_some_and(|(due, _)| due == *self)
     }
 
     /// Purpose and duration of a timer; `None` for a key that another client wrote there.
@@ -348,12 +329,14 @@ impl Due {
 }
 
 /// The time at which a timer ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     /// By the wall clock, in milliseconds since 1970.
     AtMs(u64),
     /// By the monotonic clock.
     At(Instant),
+    /// It is due, and has a job.
+    Running,
 }
 
 /// The timers that this leader knows. The caller passes the time.
@@ -365,8 +348,6 @@ struct Timers {
     by_instant: BTreeSet<(Instant, Bytes)>,
     /// The schedules in `by_wall_clock`, by the time at which they were computed.
     by_origin: BTreeSet<(u64, Bytes)>,
-    /// Due timers by namespace. They have left `by_wall_clock` and `by_instant`.
-    waiting: RoundRobin<(End, Bytes)>,
 }
 
 impl Timers {
@@ -383,9 +364,8 @@ impl Timers {
     fn replace(&mut self, timers: &[KeyValue], now: Instant) {
         let mut known = std::mem::take(self);
         for timer in timers {
-            let is_same = |due: &Due| Due::of(timer).is_some_and(|(now, _)| now == *due);
             match known.by_key.remove_entry(&timer.key) {
-                Some((key, (end, due, backoff))) if is_same(&due) => {
+                Some((key, (end, due, backoff))) if due.is_of(timer) => {
                     self.insert(key, end, due, backoff)
                 }
                 Some(_) | None => self.set(timer, now),
@@ -415,6 +395,7 @@ impl Timers {
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.insert((at_ms, key.clone())),
             End::At(at) => self.by_instant.insert((at, key.clone())),
+            End::Running => false,
         };
         if let (End::AtMs(_), Due::Schedule { since_ms, .. }) = (end, &due) {
             self.by_origin.insert((*since_ms, key.clone()));
@@ -427,60 +408,59 @@ impl Timers {
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.remove(&(at_ms, key.clone())),
             End::At(at) => self.by_instant.remove(&(at, key.clone())),
+            End::Running => false,
         };
         if let Due::Schedule { since_ms, .. } = &due {
             self.by_origin.remove(&(*since_ms, key.clone()));
         }
-        self.waiting.remove(namespace(key), &(end, key.clone()));
         Some((due, backoff))
     }
 
-    /// Doubles the time until the next attempt if the end of a timer was refused. A full store is
-    /// not the timer's fault.
-    fn back_off(&mut self, key: Bytes, error: &Error, now: Instant) {
-        let is_refused =
-            matches!(error, Error::Rejected(rejection) if *rejection != Rejection::NoSpace);
-        if is_refused && let Some((due, backoff)) = self.remove(&key) {
-            let backoff = (2 * backoff).min(RETRY_AFTER_MAX);
-            self.insert(key, End::At(now + backoff), due, backoff);
-        }
-    }
-
-    /// Makes the schedules due whose next times were computed by a clock that was ahead.
-    fn recall_from_future(&mut self, now: Instant, now_ms: u64) {
-        let future = (now_ms.saturating_add(SETBACK_MS_MAX), Bytes::new());
-        for (_, key) in self.by_origin.split_off(&future) {
-            if let Some((due, backoff)) = self.remove(&key) {
-                self.insert(key, End::At(now), due, backoff);
+    /// Records the result of a job. Without a change, its timer is due again after [`RETRY_AFTER`].
+    /// Each refusal doubles that time, but a full store is not the timer's fault.
+    fn finish(&mut self, due: &Due, result: &Result<(), Stuck>, now: Instant) {
+        let key = due.timer_key();
+        let backoff = match self.by_key.get(&key) {
+            Some((End::Running, running, backoff)) if running == due => *backoff,
+            Some(_) | None => return,
+        };
+        self.remove(&key);
+        let backoff = match result {
+            Err(Stuck::Forever) => return,
+            Err(Stuck::Now(Error::Rejected(Rejection::NoSpace))) => backoff,
+            Err(Stuck::Now(Error::Rejected(_) | Error::LimitReached(_))) => {
+                (2 * backoff).min(RETRY_AFTER_MAX)
             }
-        }
+            Ok(()) | Err(Stuck::Now(_)) => backoff,
+        };
+        self.insert(key, End::At(now + backoff), due.clone(), backoff);
     }
 
-    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their
-    /// namespaces are served round-robin. Without a change they are due again after
-    /// [`RETRY_AFTER`], or later if they were refused.
+    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock, until
+    /// [`Self::finish`]. A schedule is also due if a clock that was ahead has computed its time.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
-        self.recall_from_future(now, now_ms);
-        let by_wall_clock =
-            take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
-        let by_instant = take_until(&mut self.by_instant, now).map(|(at, key)| (End::At(at), key));
-        for (end, key) in by_wall_clock.chain(by_instant) {
-            self.waiting.insert(namespace(&key), (end, key.clone()));
-        }
-        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop())
-            .take(DUE_MAX)
-            .map(|(_, key)| key)
-            .collect();
-        let take = |key| {
+        let take = || {
+            let key = self.first_due(now, now_ms)?.clone();
             let (due, backoff) = self.remove(&key)?;
-            self.insert(key, End::At(now + backoff), due.clone(), backoff);
+            self.insert(key, End::Running, due.clone(), backoff);
             Some(due)
         };
-        keys.into_iter().filter_map(take).collect()
+        from_fn(take).take(DUE_MAX).collect()
+    }
+
+    fn first_due(&self, now: Instant, now_ms: u64) -> Option<&Bytes> {
+        let future_ms = now_ms.saturating_add(SETBACK_MS_MAX);
+        let from_future = self.by_origin.last().filter(|(at, _)| *at >= future_ms);
+        let by_wall_clock = self.by_wall_clock.first().filter(|(at, _)| *at <= now_ms);
+        if let Some((_, key)) = from_future.or(by_wall_clock) {
+            return Some(key);
+        }
+        let (at, key) = self.by_instant.first()?;
+        (*at <= now).then_some(key)
     }
 
     fn next_check(&self, now: Instant, now_ms: u64) -> Option<Instant> {
-        if !self.waiting.is_empty() {
+        if self.first_due(now, now_ms).is_some() {
             return Some(now);
         }
         let left =
@@ -494,17 +474,6 @@ impl Timers {
     }
 }
 
-/// Removes and returns the timers that end at `now` or before.
-fn take_until<T: Ord>(ends: &mut BTreeSet<(T, Bytes)>, now: T) -> impl Iterator<Item = (T, Bytes)> {
-    from_fn(move || {
-        if ends.first()?.0 <= now {
-            ends.pop_first()
-        } else {
-            None
-        }
-    })
-}
-
 /// The namespace in the key of a timer; empty if the key has none.
 fn namespace(key: &[u8]) -> &[u8] {
     key.strip_prefix(TIMERS)
@@ -515,11 +484,6 @@ fn namespace(key: &[u8]) -> &[u8] {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-    use std::pin::pin;
-
-    use model::Revision;
-
     use super::*;
 
     fn timer(set: &str, written: i64, value: &str) -> KeyValue {
@@ -534,14 +498,15 @@ mod tests {
 
     /// Returns the timers that are due, and the milliseconds until the next check.
     fn check(timers: &mut Timers, now: Instant, now_ms: u64) -> (Vec<String>, Option<u128>) {
-        let owners = timers
-            .take_due(now, now_ms)
-            .into_iter()
-            .map(|due| match due {
-                Due::Rollout(EndWait { set: owner, .. }) | Due::Schedule { key: owner, .. } => {
-                    String::from_utf8_lossy(&owner).into_owned()
-                }
-            });
+        let taken = timers.take_due(now, now_ms);
+        for due in &taken {
+            timers.finish(due, &Ok(()), now);
+        }
+        let owners = taken.into_iter().map(|due| match due {
+            Due::Rollout(EndWait { set: owner, .. }) | Due::Schedule { key: owner, .. } => {
+                String::from_utf8_lossy(&owner).into_owned()
+            }
+        });
         (
             owners.collect(),
             timers
@@ -621,8 +586,8 @@ mod tests {
         let mut now = Instant::now();
         let schedule = timer("/ns/schedules/e", 5, r#"{"until_ms":7,"queue":"q"}"#);
         let mut fail = |timers: &mut Timers, error: Error| {
-            let key = timers.take_due(now, 7)[0].timer_key();
-            timers.back_off(key, &error, now);
+            let due = timers.take_due(now, 7).remove(0);
+            timers.finish(&due, &Err(Stuck::Now(error)), now);
             let backoff = timers.next_check(now, 7).unwrap() - now;
             now += backoff;
             backoff.as_secs()
@@ -633,65 +598,33 @@ mod tests {
             3
         );
         assert_eq!(fail(&mut timers, Rejection::NoSpace.into()), 3);
-        let pauses = [(); 9].map(|()| fail(&mut timers, Rejection::RequestTooLarge.into()));
+        let pauses = [(); 9].map(|()| fail(&mut timers, admission::Limit::WriteWork.into()));
         assert_eq!(pauses, [6, 12, 24, 48, 96, 192, 384, 600, 600]);
         timers.set(&schedule, Instant::now());
         assert_eq!(
-            fail(&mut timers, Rejection::RequestTooLarge.into()),
+            fail(&mut timers, admission::Limit::WriteWork.into()),
             6,
             "it was set again"
         );
     }
 
-    #[tokio::test]
-    async fn other_tasks_run_between_two_timers() {
-        let done = Cell::new(0);
-        let mut work = pin!(map_yielding(vec![1, 2, 3], |number| done.set(number)));
-        for number in 1..=3 {
-            assert!(futures::poll!(&mut work).is_pending());
-            assert_eq!(done.get(), number);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn long_commands_have_pauses_between_them_and_a_limited_turn() {
-        let start = Instant::now();
-        let proposal = |_| async move {
-            let begun = start.elapsed().as_millis();
-            sleep(Duration::from_millis(200)).await;
-            begun
-        };
-        assert_eq!(
-            one_by_one((0..100).map(proposal).collect()).await,
-            [0, 400, 800]
-        );
-    }
-
     #[test]
-    fn namespaces_take_turns_with_all_their_due_timers() {
+    fn a_timer_has_one_job_whose_result_does_not_affect_its_successor() {
         let mut timers = Timers::default();
         let now = Instant::now();
-        let due_at = |name: &str, at_ms: u64| {
-            timer(name, 5, &format!(r#"{{"until_ms":{at_ms},"queue":"q"}}"#))
+        let due_at = |ms| {
+            timer(
+                "/a/schedules/s",
+                5,
+                &format!(r#"{{"until_ms":{ms},"queue":"q"}}"#),
+            )
         };
-        for number in 0..3 * DUE_MAX {
-            timers.set(&due_at(&format!("/a/schedules/{number:04}"), 7), now);
-        }
-        assert_eq!(timers.take_due(now, 7).len(), DUE_MAX);
-        timers.set(&due_at("/b/schedules/late", 9), now);
-        timers.set(&due_at("/b/schedules/soon", 8), now);
-        // It waits in the round-robin queue, and gets a later time.
-        timers.set(&due_at("/a/schedules/0500", 99), now);
-        let (taken, _) = check(&mut timers, now, 9);
-        assert_eq!(
-            taken[..4],
-            [
-                "/b/schedules/soon",
-                "/a/schedules/0501",
-                "/b/schedules/late",
-                "/a/schedules/0502"
-            ]
-        );
+        timers.set(&due_at(7), now);
+        let due = timers.take_due(now, 7).remove(0);
+        assert_eq!(timers.take_due(now + RETRY_AFTER_MAX, 8), []);
+        timers.set(&due_at(9), now);
+        timers.finish(&due, &Err(Stuck::Forever), now);
+        assert_eq!(timers.take_due(now, 9).len(), 1);
     }
 
     #[test]
@@ -714,7 +647,7 @@ mod tests {
         );
         assert_eq!(
             (timers.take_due(now, 7).len(), timers.next_check(now, 7)),
-            (2, Some(now + RETRY_AFTER))
+            (2, None)
         );
     }
 }

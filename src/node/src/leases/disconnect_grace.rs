@@ -11,6 +11,7 @@ use model::{Command, Identity, LeaseId, Rejection};
 use crate::error::Error;
 use crate::handle::Handle;
 use crate::sub_handles::{AccessControl, Sessions};
+use crate::writes::writer::EndingLease;
 
 /// Open stream of a session with a grace period. Dropping it counts the stream as closed.
 #[derive(Debug)]
@@ -84,11 +85,13 @@ impl Sessions<'_> {
         self,
         identity: &Identity,
         (lease, owner): (LeaseId, String),
+        ending: EndingLease,
         seconds: i64,
     ) -> Result<(), Error> {
         // This member may be behind. Meanwhile authentication may be on, the client may have lost
         // its rights, or the id may name another session.
         self.handle.confirm_reads().await?;
+        ending.check(&self.handle.context().reader)?;
         if self.handle.auth().is_enabled() {
             let leases = self.handle.leases();
             let check = || {
@@ -175,20 +178,19 @@ impl Drop for DisconnectGrace {
         let identity = self.identity.clone();
         let lease = self.lease;
         let seconds = self.seconds;
+        let ending = EndingLease::of(&handle.context().reader, lease);
         tokio::spawn(async move {
-            let end = || {
-                Box::pin(async {
-                    if handle.sessions().has_stream(&session).await {
-                        return Ok(());
-                    }
-                    handle.sessions().end_in(&identity, session, seconds).await
-                })
+            let client = &identity;
+            let end = |job: Handle| async move {
+                if job.sessions().has_stream(&session).await {
+                    return Ok(());
+                }
+                job.sessions()
+                    .end_in(client, session, ending, seconds)
+                    .await
             };
             // If this fails the session ends with its TTL.
-            if let Some(Err(error)) = handle
-                .give_up_with_permit(identity.tenant().to_owned(), lease, end)
-                .await
-            {
+            if let Err(error) = handle.give_up_as_job(client, end).await {
                 tracing::debug!(
                     %error,
                     lease = lease.get(),

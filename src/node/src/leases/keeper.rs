@@ -21,31 +21,34 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use consensus::{
-    KeepaliveResult, Leadership, LeaseLifetime, LeaseSource, NotLeading, send_to_shared,
+    KeepaliveResult, Leadership, LeaseLifetime, LeaseSource, NotLeading, output_of, send_to_shared,
 };
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, Identity, LeaseChange, LeaseId, LogIndex, Rejection, Term};
-use state::{DataSize, Reader};
+use state::Reader;
 use tokio::sync::{mpsc, oneshot, watch as latest};
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::inbox::{ApplyEvent, ApplyEventReceiver};
 use crate::leases::checkpoints::{Checkpoints, KeepAliveResponse};
-use crate::leases::revocations::Revocations;
 use crate::leases::table::{LeaseTable, Renewal};
-use crate::long_requests::wait_for_flush;
-use crate::request_size::{LONG, size_of_end};
 use crate::tasks::Tasks;
+use crate::writes::source::{Payer, Source};
+use crate::writes::writer::EndingLease;
 
 /// Maximum number of requests that wait for the keeper.
 const REQUESTS_MAX: usize = 4096;
 
 /// Time until a failed revocation is tried again (etcd's figure).
 const RETRY_AFTER: Duration = Duration::from_secs(3);
+
+/// Maximum number of expired leases whose jobs start together. The keeper responds to keepalives in
+/// between.
+const EXPIRED_AT_ONCE: usize = 128;
 
 enum Request {
     KeepAlive {
@@ -157,7 +160,9 @@ impl LeaseSource for KeeperHandle {
 /// The task.
 pub(crate) struct Keeper {
     table: LeaseTable,
-    revocations: Revocations,
+    /// One job for each expired lease.
+    revocations: JoinSet<(LeaseId, Result<(), Error>)>,
+    source: Arc<Source>,
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
     applied_index: LogIndex,
@@ -189,7 +194,8 @@ pub(crate) fn spawn(
     let (leading, is_leading) = latest::channel(None);
     let mut keeper = Keeper {
         table: LeaseTable::default(),
-        revocations: Revocations::new(),
+        revocations: JoinSet::new(),
+        source: Arc::default(),
         checkpoints: Checkpoints::default(),
         applied_index: LogIndex::default(),
         early_grants: BTreeSet::new(),
@@ -220,7 +226,6 @@ impl Keeper {
             let wake = [
                 self.table.next_deadline(),
                 self.checkpoints.next(&self.table),
-                self.revocations.pause_end(),
             ];
             let wake = wake.into_iter().flatten().min();
             tokio::select! {
@@ -233,7 +238,10 @@ impl Keeper {
                     Ok(()) => self.follow_leadership(),
                     Err(_) => return,
                 },
-                Some((id, result)) = self.revocations.ended() => self.revoked(id, result),
+                Some(ended) = self.revocations.join_next() => {
+                    let (id, result) = output_of(ended).await;
+                    self.revoked(id, result);
+                }
                 Some(request) = self.requests.recv() => self.respond(request),
                 proposed = self.checkpoints.proposed() => {
                     self.checkpoints.on_response(
@@ -271,7 +279,7 @@ impl Keeper {
                     self.table.checkpoint(id, remaining, Instant::now());
                     self.table.shorten(id, remaining, Instant::now());
                 }
-                LeaseChange::Revoked { id } => self.forget(id),
+                LeaseChange::Revoked { id } => _ = self.table.remove(id),
             }
         }
         self.applied_index = batch.applied.index;
@@ -289,18 +297,11 @@ impl Keeper {
                 .lease_granted_at(*id)
                 .is_some_and(|at| at > self.applied_index)
             {
-                self.forget(*id);
+                self.table.remove(*id);
             }
         }
-        for id in self.table.reconcile(&apply_events, Instant::now()) {
-            self.forget(id);
-        }
+        self.table.reconcile(&apply_events, Instant::now());
         self.applied_index = applied.unwrap_or_default().max(self.applied_index);
-    }
-
-    fn forget(&mut self, id: LeaseId) {
-        self.table.remove(id);
-        self.revocations.cancel(id);
     }
 
     fn follow_leadership(&mut self) {
@@ -330,7 +331,7 @@ impl Keeper {
         }
         self.table.demote(Instant::now());
         // Proposals under the old clocks do not apply to the new ones.
-        self.revocations = Revocations::new();
+        self.revocations = JoinSet::new();
         self.checkpoints.abandon();
         if term.is_some() {
             // These events are older than the change of leadership.
@@ -469,25 +470,21 @@ impl Keeper {
     }
 
     fn revoke_due(&mut self) {
-        if self.leading.borrow().is_none() {
+        let Some(term) = *self.leading.borrow() else {
             return;
-        }
-        self.table
-            .queue_due(Instant::now(), tenants(&self.context.reader));
-        self.revocations.resume(Instant::now());
-        while self.revocations.has_capacity() {
-            let Some(id) = self.table.next_expired() else {
+        };
+        for _ in 0..EXPIRED_AT_ONCE {
+            let Some(id) = self.table.take_due(Instant::now()) else {
                 return;
             };
-            self.revoke(id, size_of_end(&self.context.reader, id));
+            self.revoke(term, id);
         }
     }
 
-    /// Adds the revocation of an expired lease to the wait queue for its `weight`.
-    fn revoke(&mut self, id: LeaseId, weight: i64) {
-        let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else {
-            return;
-        };
+    /// Starts the job that ends an expired lease.
+    fn revoke(&mut self, term: Term, id: LeaseId) {
+        let reader = &self.context.reader;
+        let ending = EndingLease::of(reader, id);
         let owner = reader
             .lease(id)
             .map(|lease| lease.owner)
@@ -500,27 +497,18 @@ impl Keeper {
         {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
-        let proposer = Arc::clone(&self.context.proposer);
-        let wait_queue = Bytes::from(Identity::tenant_in(&owner).to_owned());
-        let expire = Command::LeaseExpire {
-            id,
-            stay: proposer.ids().lease(),
-            owner,
-        };
-        let revoke = async move {
-            proposer
-                .propose_in_term(term, expire, weight >= LONG)
-                .await
-                .map(drop)
-        };
-        if weight >= LONG {
-            self.revocations
-                .add_long(&wait_queue, id, revoke, wait_for_flush(reader.clone()));
-        } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
-            self.revocations.add_medium(&wait_queue, id, weight, revoke);
-        } else {
-            self.revocations.add_short(id, revoke);
-        }
+        let stay = self.context.proposer.ids().lease();
+        let writer = Arc::clone(&self.context.writer);
+        let source = Arc::clone(&self.source);
+        self.revocations.spawn(async move {
+            let job = source.begin(Payer::of_lease_owner(&owner)).await;
+            // The estimate of a large lease takes a millisecond. Keepalives pass between the jobs.
+            yield_now().await;
+            let expire = Command::LeaseExpire { id, stay, owner };
+            // On the heap, so that waiting jobs stay small.
+            let ended = Box::pin(writer.execute_as_leader(term, job, expire, Some(ending))).await;
+            (id, ended.map(drop))
+        });
     }
 
     fn revoked(&mut self, id: LeaseId, result: Result<(), Error>) {
@@ -532,15 +520,11 @@ impl Keeper {
                     .leases_expired
                     .fetch_add(1, Ordering::Relaxed),
             ),
-            Err(Error::Rejected(Rejection::NeedsTurn)) if self.table.is_ending(id) => {
-                self.revoke(id, LONG)
-            }
-            Err(Error::Rejected(Rejection::NeedsTurn)) => {}
             // The owner was deleted meanwhile, or a new lease has this id.
             Err(Error::Rejected(Rejection::LeaseNotFound)) if self.context.reader.has_lease(id) => {
                 self.table.retry_at(id, Instant::now() + RETRY_AFTER);
             }
-            Err(Error::Rejected(Rejection::LeaseNotFound)) => self.forget(id),
+            Err(Error::Rejected(Rejection::LeaseNotFound)) => _ = self.table.remove(id),
             Err(error) => {
                 tracing::warn!(
                     lease = id.get(),

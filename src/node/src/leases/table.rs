@@ -3,9 +3,6 @@
 //! Invariants: a lease is in `deadlines` if and only if its clock runs, which is while this member
 //! leads and no revocation is under way. A lease can live too long, but never too short.
 //!
-//! The tenants of expired leases are served round-robin, so the leases of one tenant do not delay
-//! the failover of another.
-//!
 //! Renewals are not in the log, so a new leader gives every lease its full life and a grace. That
 //! alone would make an abandoned lease immortal. So the leader notes the remaining life of such a
 //! lease in the log (a *checkpoint*). From the moment when a member has applied it, the lease ends
@@ -21,7 +18,6 @@ use consensus::LeaseLifetime;
 use model::LeaseId;
 use tokio::time::Instant;
 
-use crate::coordination::round_robin::RoundRobin;
 use crate::leases::checkpoint_pace::{CheckpointPace, again_after};
 
 /// Number of leases above which a leader spreads their ends when it starts their clocks, so that
@@ -30,10 +26,6 @@ const SPREAD_ABOVE: usize = 1000;
 
 /// Number of leases of one tenant that may end in each second after such a start (etcd's figure).
 const SPREAD_PER_SECOND: usize = 750;
-
-/// Maximum number of expired leases that one call queues. The keeper responds to keepalives in
-/// between.
-const QUEUED_AT_ONCE: usize = 128;
 
 /// Response to a keepalive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,9 +65,6 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     deadlines: BTreeSet<(Instant, LeaseId)>,
     checkpoint_times: BTreeSet<(Instant, LeaseId)>,
-    /// Expired leases that wait in the round-robin queue of tenants. Some may have been removed
-    /// since.
-    expired: RoundRobin<(Instant, LeaseId)>,
     pace: CheckpointPace,
     leading: bool,
 }
@@ -220,7 +209,6 @@ impl LeaseTable {
         self.leading = false;
         self.deadlines.clear();
         self.checkpoint_times.clear();
-        self.expired = RoundRobin::default();
         for lease in self.leases.values_mut() {
             let left = lease
                 .deadline
@@ -271,25 +259,6 @@ impl LeaseTable {
     /// End of the next lease.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
-    }
-
-    /// Queues some of the expired leases for [`Self::next_expired`].
-    pub(crate) fn queue_due(&mut self, now: Instant, tenant_of: impl Fn(LeaseId) -> String) {
-        for _ in 0..QUEUED_AT_ONCE {
-            let Some(id) = self.take_due(now) else { return };
-            self.expired.insert(tenant_of(id).as_bytes(), (now, id));
-        }
-    }
-
-    /// Takes a queued lease of the next tenant.
-    pub(crate) fn next_expired(&mut self) -> Option<LeaseId> {
-        loop {
-            let (_, id) = self.expired.pop()?;
-            // A client may have revoked the lease, and a new lease may have its id.
-            if self.is_ending(id) {
-                return Some(id);
-            }
-        }
     }
 
     /// Takes an expired lease. Its clock stops, so that it is taken only once.
@@ -368,11 +337,7 @@ impl LeaseTable {
 
     /// Makes the table equal to `apply_events` (id, TTL, checkpoint), after changes were missed.
     /// The time of a checkpoint's proposal is then unknown, so it counts from now.
-    pub(crate) fn reconcile(
-        &mut self,
-        apply_events: &[(LeaseId, i64, i64)],
-        now: Instant,
-    ) -> Vec<LeaseId> {
+    pub(crate) fn reconcile(&mut self, apply_events: &[(LeaseId, i64, i64)], now: Instant) {
         let alive: BTreeSet<LeaseId> = apply_events.iter().map(|(id, ..)| *id).collect();
         let gone: Vec<LeaseId> = self
             .leases
@@ -390,7 +355,6 @@ impl LeaseTable {
             }
             self.checkpoint(*id, *remaining, now);
         }
-        gone
     }
 
     fn start_full_lifetime(&mut self, id: LeaseId, now: Instant) {

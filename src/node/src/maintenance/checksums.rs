@@ -19,7 +19,7 @@ impl Maintenance<'_> {
         let begun = Instant::now();
         let hash = self
             .handle
-            .read_on_thread(&Identity::cluster(), move |reader| reader.hash_kv(revision))
+            .read_blocking(&Identity::cluster(), move |reader| reader.hash_kv(revision))
             .await?;
         self.handle
             .context()
@@ -40,7 +40,7 @@ impl Maintenance<'_> {
         let begun = Instant::now();
         let hash = self
             .handle
-            .read_on_thread(&Identity::cluster(), |reader| Ok(reader.hash()?))
+            .read_blocking(&Identity::cluster(), |reader| Ok(reader.hash()?))
             .await?;
         self.handle
             .context()

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
-use crate::request_size::GARBAGE_MAX;
 use crate::sub_handles::Maintenance;
+use crate::writes::backpressure::GARBAGE_MAX;
 
 /// Interval of the checks for garbage.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
     loop {
         tokio::select! {
             () = wanted.notified() => {}
-            () = context.proposer.merge_wanted.notified() => {
+            () = context.writer.merge_wanted.notified() => {
                 // A part of the garbage can still be in memory.
                 if context.consensus.flush().await.is_ok() {
                     remove_garbage(&context).await;

@@ -53,7 +53,7 @@ impl Namespaces<'_> {
             self.handle.revision()
         };
         self.handle
-            .read_on_thread(identity, move |reader| {
+            .read_blocking(identity, move |reader| {
                 names(reader, revision, &after, limit)
             })
             .await

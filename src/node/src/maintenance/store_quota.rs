@@ -94,11 +94,12 @@ impl Maintenance<'_> {
         }
         let alarm = no_space(self.handle.context().identity.member);
         if !is_raised(&self.alarms().unwrap_or_default(), alarm) {
-            let raised = Box::pin(self.handle.context().proposer.propose(
-                Identity::cluster(),
-                raise(alarm),
-                None,
-            ))
+            let raised = Box::pin(
+                self.handle
+                    .context()
+                    .proposer
+                    .propose(Identity::cluster(), raise(alarm)),
+            )
             .await;
             match raised {
                 Ok(_) => tracing::warn!(
@@ -247,7 +248,7 @@ impl QuotaWatch {
         if let Err(error) = self
             .context
             .proposer
-            .propose(Identity::cluster(), change, None)
+            .propose(Identity::cluster(), change)
             .await
         {
             tracing::warn!(

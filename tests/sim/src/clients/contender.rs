@@ -42,7 +42,12 @@ impl Resource {
     }
 
     /// Requests the resource from a member, and waits in the queue.
-    async fn claim(self, handle: Handle, session: SessionRequest) -> Result<ClaimOutcome, Error> {
+    async fn claim(
+        self,
+        handle: Handle,
+        identity: Identity,
+        session: SessionRequest,
+    ) -> Result<ClaimOutcome, Error> {
         let prefix = bytes(self.prefix());
         let wait = Duration::from_secs(3);
         let keep_position = false;
@@ -53,7 +58,7 @@ impl Resource {
                     keep_position,
                     ..ClaimRequest::mutex(prefix, session)
                 };
-                handle.locks().claim(Identity::default(), request).await
+                handle.locks().claim(identity, request).await
             }
             Self::Leadership => {
                 let value = Bytes::new();
@@ -71,10 +76,7 @@ impl Resource {
                     wait,
                     keep_position,
                 };
-                handle
-                    .elections()
-                    .campaign(Identity::default(), request)
-                    .await
+                handle.elections().campaign(identity, request).await
             }
         }
     }
@@ -112,7 +114,7 @@ async fn claim(client: &mut Client, resource: Resource) -> Option<(Claim, u64)> 
         }
     };
     let response = client.cluster.send_request(client.node, TIMEOUT, |handle| {
-        resource.claim(handle, session)
+        resource.claim(handle, client.identity(), session)
     });
     match response.await.ok()? {
         ClaimOutcome::Held { claim, .. } => Some((claim, called)),
@@ -136,13 +138,7 @@ async fn open(client: &Client) -> Option<LeaseId> {
         .send_request(client.node, TIMEOUT, |handle| async move {
             handle
                 .sessions()
-                .open(
-                    Identity::default(),
-                    None,
-                    TTL,
-                    bytes(SESSIONS),
-                    Bytes::new(),
-                )
+                .open(client.identity(), None, TTL, bytes(SESSIONS), Bytes::new())
                 .await
         });
     opened.await.ok().map(|session| session.lease)
@@ -160,7 +156,7 @@ async fn hang_up(client: &mut Client, resource: Resource, session: SessionReques
         client
             .cluster
             .send_request(client.node, timeout, |handle| {
-                resource.claim(handle, session)
+                resource.claim(handle, client.identity(), session)
             })
             .await,
     );
@@ -216,10 +212,11 @@ async fn hold(client: &mut Client, resource: Resource, (claim, called): (Claim, 
 
 /// Ends the session, and the claim with it.
 async fn end(client: &mut Client, lease: LeaseId) {
+    let identity = client.identity();
     let revoked = client
         .cluster
         .send_request(client.node, TIMEOUT, |handle| async move {
-            handle.leases().revoke(Identity::default(), lease).await
+            handle.leases().revoke(identity, lease).await
         });
     if revoked.await.is_err() {
         client.move_on();

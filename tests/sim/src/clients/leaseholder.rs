@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::{Identity, LeaseId, Rejection};
+use model::{LeaseId, Rejection};
 use testkit::checker::history::{LeaseCall, LeaseOutcome, LeaseRecord, Op, Outcome, Request};
 use tokio::time::Instant;
 
@@ -70,8 +70,21 @@ async fn write(client: &mut Client, id: i64) {
 }
 
 /// Sends a request about a lease, and records the outcome.
-async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseOutcome {
+async fn call(client: &Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseOutcome {
     let called = client.now();
+    let outcome = send(client, id, call, ttl).await;
+    client.recording.lease(LeaseRecord {
+        called,
+        returned: client.now(),
+        lease: id,
+        call,
+        outcome,
+    });
+    outcome
+}
+
+/// Sends a request about a lease.
+pub(super) async fn send(client: &Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseOutcome {
     let lease = LeaseId::new(id);
     let node = client.node;
     trace!(
@@ -84,17 +97,16 @@ async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseO
             match call {
                 LeaseCall::Grant => handle
                     .leases()
-                    .grant(Identity::default(), lease, ttl)
+                    .grant(client.identity(), lease, ttl)
                     .await
                     .map(|(.., ttl)| Some(ttl)),
                 LeaseCall::KeepAlive => {
                     handle
                         .leases()
-                        .keep_alive_for(&Identity::default(), lease)
+                        .keep_alive_for(&client.identity(), lease)
                         .await
                 }
-                LeaseCall::Revoke => match handle.leases().revoke(Identity::default(), lease).await
-                {
+                LeaseCall::Revoke => match handle.leases().revoke(client.identity(), lease).await {
                     Ok(_) | Err(node::Error::Rejected(Rejection::LeaseNotFound)) => Ok(None),
                     Err(error) => Err(error),
                 },
@@ -106,12 +118,5 @@ async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseO
         Err(NoResponse::Refused(_) | NoResponse::Unknown(_)) => LeaseOutcome::Unknown,
     };
     trace!(client.cluster.trace, "{node}>{} {outcome:?}", client.name);
-    client.recording.lease(LeaseRecord {
-        called,
-        returned: client.now(),
-        lease: id,
-        call,
-        outcome,
-    });
     outcome
 }

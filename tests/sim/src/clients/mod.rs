@@ -1,7 +1,9 @@
 //! Clients of the cluster. They send requests that the checker understands, and record the
 //! responses. If a member does not respond, they change to another one.
 
+mod administrator;
 mod contender;
+mod id_reuser;
 mod leaseholder;
 mod operator;
 mod requester;
@@ -9,6 +11,7 @@ mod watcher;
 
 use std::time::Duration;
 
+use model::Identity;
 use testkit::Rng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -63,6 +66,10 @@ impl Client {
             until,
             count: 0,
         }
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        self.cluster.tenants.client(&self.name)
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -121,6 +128,10 @@ pub(crate) fn spawn(
     }
     for nth in 0..client_counts.leaseholders {
         tasks.spawn(leaseholder::run(client("h", nth)));
+    }
+    tasks.spawn(id_reuser::run(client("i", 0)));
+    if cluster.tenants.has_authentication {
+        tasks.spawn(administrator::run(client("a", 0)));
     }
     let resource = Rng::for_part(seed, "prize").pick(&[Resource::Lock, Resource::Leadership]);
     for nth in 0..client_counts.contenders {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{Identity, Revision};
+use model::Revision;
 use testkit::checker::history::{Consistency, Done, Op, Outcome, Record, Request, Response, Test};
 
 use super::Client;
@@ -70,7 +70,7 @@ pub(crate) async fn send_request(
     trace!(cluster.trace, "{name}>{node} {request:?}");
     let transaction = convert::transaction(&request);
     let response = cluster.send_request(node, timeout, |handle| async move {
-        handle.txn(Identity::default(), transaction).await
+        handle.txn(cluster.tenants.client(name), transaction).await
     });
     let outcome = match response.await {
         Ok(response) => Outcome::Completed(convert::to_response(&request, &response)),
@@ -99,12 +99,13 @@ async fn compact(client: &mut Client) {
             client.cluster.trace,
             "{}>{} compact {revision}", client.name, client.node
         );
+        let root = client.cluster.tenants.root();
         let compacted = client
             .cluster
             .send_request(client.node, TIMEOUT, |handle| async move {
                 handle
                     .maintenance()
-                    .compact(Identity::default(), Revision::new(revision), false)
+                    .compact(root, Revision::new(revision), false)
                     .await
             });
         // Later requests are valid whether the compaction succeeded or not.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, Revision};
+use model::Revision;
 use node::{ClaimOutcome, ClaimRequest, SessionRequest};
 use tokio::time::sleep;
 
@@ -36,7 +36,7 @@ impl Tokens {
             };
             let claim = ClaimRequest::mutex(bytes("fenced/"), session);
             let response = cluster.send_request(node, TIMEOUT, |handle| async move {
-                let outcome = handle.locks().claim(Identity::default(), claim).await?;
+                let outcome = handle.locks().claim(cluster.tenants.root(), claim).await?;
                 let (ClaimOutcome::Held { claim, .. } | ClaimOutcome::Queued { claim }) = &outcome
                 else {
                     return Ok(None);
@@ -44,7 +44,7 @@ impl Tokens {
                 let is_held = matches!(outcome, ClaimOutcome::Held { .. });
                 handle
                     .leases()
-                    .revoke(Identity::default(), claim.lease)
+                    .revoke(cluster.tenants.root(), claim.lease)
                     .await?;
                 Ok(is_held.then_some(claim.token))
             });

@@ -47,7 +47,7 @@ impl LeaseKeys {
             serializable: true,
             ..RangeRequest::new(prefixed("lease/"))
         };
-        let Ok(response) = process.handle.range(&Identity::default(), all).await else {
+        let Ok(response) = process.handle.range(&Identity::cluster(), all).await else {
             return;
         };
         for kv in response

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use model::{Identity, LeaseId};
+use model::LeaseId;
 use testkit::Rng;
 use testkit::checker::history::{Op, Outcome, Request};
 use tokio::time::{Instant, sleep, timeout};
@@ -100,9 +100,11 @@ impl Check<'_> {
         let Self {
             cluster, leader, ..
         } = *self;
+        // With authentication, a stalled member cannot check the rights to a keepalive.
         let sessions = cluster
             .nodes()
             .into_iter()
+            .filter(|node| *node != leader || !cluster.tenants.has_authentication)
             .map(|node| self.keep_session(node));
         let stall = async {
             // The sessions begin first.
@@ -163,7 +165,7 @@ impl Check<'_> {
         let granted = cluster.send_request(node, ttl, |handle| async move {
             handle
                 .leases()
-                .grant(Identity::default(), LeaseId::new(0), TTL.into())
+                .grant(cluster.tenants.root(), LeaseId::new(0), TTL.into())
                 .await
         });
         let Ok((_, id, _)) = granted.await else {
@@ -176,7 +178,7 @@ impl Check<'_> {
             let renewed = cluster.send_request(node, ttl, |handle| async move {
                 handle
                     .leases()
-                    .keep_alive_for(&Identity::default(), id)
+                    .keep_alive_for(&cluster.tenants.root(), id)
                     .await
             });
             let renewed = renewed.await;

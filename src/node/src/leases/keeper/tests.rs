@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Grant, Identity, KeyValue, LeaseId, PutRequest, Right, RightSet};
-use testkit::Poller;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
@@ -69,7 +68,7 @@ async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
 }
 
 #[tokio::test]
-async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
+async fn a_claim_whose_wait_is_over_leaves_in_a_job_of_its_tenant() {
     let directory = tempfile::tempdir().unwrap();
     let node = testing::start(directory.path().join("a")).await;
     let handle = node.handle();
@@ -93,7 +92,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
         let handle = handle.clone();
         busy.spawn(async move {
             handle
-                .give_up_with_permit(String::new(), LeaseId::NONE, pending::<()>)
+                .give_up_as_job(&Identity::default(), |_| pending::<Result<(), _>>())
                 .await
         });
     }
@@ -121,7 +120,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
 }
 
 #[tokio::test]
-async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
+async fn the_session_of_a_closed_stream_ends_in_a_job_of_its_tenant() {
     let directory = tempfile::tempdir().unwrap();
     let node = testing::start(directory.path().join("a")).await;
     let handle = node.handle();
@@ -138,7 +137,7 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
         let handle = handle.clone();
         busy.spawn(async move {
             handle
-                .give_up_with_permit(String::new(), LeaseId::NONE, pending::<()>)
+                .give_up_as_job(&Identity::default(), |_| pending::<Result<(), _>>())
                 .await
         });
     }
@@ -214,66 +213,8 @@ async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
     node.stop().await.unwrap();
 }
 
-/// The estimate of these ends is short, so the state machine refuses their first proposals.
 #[tokio::test]
-async fn a_lease_whose_end_needs_a_turn_expires() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = testing::start(directory.path().join("a")).await;
-    let handle = node.handle();
-    let root = Identity::default;
-    let put = async |key: String, value: Vec<u8>, lease| {
-        let put = PutRequest {
-            key: key.into(),
-            value: value.into(),
-            lease,
-            ..PutRequest::default()
-        };
-        handle.put(root(), put).await.unwrap();
-    };
-    let claimant = async || {
-        let (_, lease, _) = handle
-            .leases()
-            .grant(root(), LeaseId::NONE, 3600)
-            .await
-            .unwrap();
-        let id = lease.get();
-        let record = r#"{"lock_delay":{"seconds":15,"locks":"/a/locks/"}}"#;
-        put(format!("/a/_sessions/{id:x}"), record.into(), lease).await;
-        put(format!("/a/locks/l/{id:x}"), Vec::new(), lease).await;
-        lease
-    };
-    for name in ["x", "y", "z"] {
-        put(
-            format!("/a/locks/l/{name}"),
-            vec![0; 1_000_000],
-            LeaseId::NONE,
-        )
-        .await;
-    }
-    let expire = model::Command::LeaseExpire {
-        id: claimant().await,
-        stay: handle.leases().new_id(),
-        owner: String::new(),
-    };
-    let before = handle.leases().applied();
-    handle.propose(Identity::cluster(), expire).await.unwrap();
-    assert!(
-        handle.leases().applied().get() >= before.get() + 2,
-        "two proposals"
-    );
-
-    let lease = claimant().await;
-    handle.leases().change_ttl(root(), lease, 1).await.unwrap();
-    let poller = Poller::start();
-    while handle.leases().exists(lease) {
-        poller.wait("the lease shall expire").await;
-    }
-    drop(handle);
-    node.stop().await.unwrap();
-}
-
-#[tokio::test]
-async fn the_leases_of_all_subjects_of_a_tenant_share_its_turns() {
+async fn the_leases_of_all_subjects_of_a_tenant_share_its_permits() {
     let directory = tempfile::tempdir().unwrap();
     let node = testing::start(directory.path().join("a")).await;
     let handle = node.handle();

@@ -337,33 +337,14 @@ fn the_leases_of_one_owner_do_not_prolong_those_of_another_after_an_election() {
 }
 
 #[test]
-fn owners_take_turns_with_their_expired_leases() {
+fn a_lease_whose_expiry_waits_stays_expired_after_a_lost_quorum() {
     let start = Instant::now();
     let mut table = leading(start);
-    for raw in 1..=1000 {
-        table.grant(id(raw), 2, start);
-    }
-    table.grant(id(-1), 3, start);
-    while table.next_deadline().is_some() {
-        table.queue_due(after(start, 3), owner_of);
-    }
-    let taken = [(); 3].map(|()| table.next_expired().unwrap());
-    assert_eq!(taken, [id(1), id(-1), id(2)]);
+    table.grant(id(1), 3, start);
+    assert_eq!(table.take_due(after(start, 3)), Some(id(1)));
     table.demote(after(start, 3));
-    assert_eq!(table.next_expired(), None);
     table.resume(after(start, 4), GRACE, owner_of);
-    assert_eq!(table.renew(id(-1), after(start, 4)), Renewal::EndCommand);
-}
-
-#[test]
-fn a_new_lease_with_the_id_of_a_queued_one_does_not_expire() {
-    let start = Instant::now();
-    let mut table = leading(start);
-    table.grant(id(1), 2, start);
-    table.queue_due(after(start, 2), owner_of);
-    table.remove(id(1));
-    table.grant(id(1), 2, after(start, 2));
-    assert_eq!(table.next_expired(), None);
+    assert_eq!(table.renew(id(1), after(start, 4)), Renewal::EndCommand);
 }
 
 #[test]
@@ -372,8 +353,8 @@ fn reconciling_follows_the_events() {
     let mut table = leading(start);
     table.grant(id(1), 10, start);
     table.grant(id(2), 10, start);
-    let gone = table.reconcile(&[(id(2), 10, 0), (id(3), 20, 0)], after(start, 5));
-    assert_eq!(gone, vec![id(1)]);
+    table.reconcile(&[(id(2), 10, 0), (id(3), 20, 0)], after(start, 5));
+    assert!(!table.contains(id(1)));
     assert_eq!(
         table.lifetime(id(2), after(start, 5)).unwrap().remaining,
         5,

@@ -48,7 +48,7 @@ impl<K: Ord, V> WeakMap<K, V> {
     }
 
     /// Removes a key. Its value stays valid for those who use it.
-    pub(crate) fn remove(&self, key: &K) {
+    pub fn remove(&self, key: &K) {
         self.0.lock().values.remove(key);
     }
 }

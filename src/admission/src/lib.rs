@@ -1,0 +1,16 @@
+//! Admission control: how the clients of a member share its time and its memory.
+//!
+//! Nothing here is replicated. The crate uses tokio's clock and ordered maps, so the simulation can
+//! run it.
+
+mod fair_limiter;
+mod limit;
+mod log_throttle;
+mod memory;
+mod weak_map;
+
+pub use fair_limiter::{FairLimiter, Permit, Share, Tenant};
+pub use limit::{Limit, LimitInfo};
+pub use log_throttle::LogThrottle;
+pub use memory::{FOLLOWED_BYTES_MAX, MemoryAccount, MemoryReservation, MemoryWaiter, Purpose};
+pub use weak_map::WeakMap;

@@ -1,0 +1,61 @@
+//! The fair limiters of a member, and their sizes.
+
+use admission::FairLimiter;
+
+/// Largest weight of a small write.
+pub(crate) const SMALL_WRITE_MAX: u32 = 5_000;
+
+/// Weight of the small writes that one tenant has in flight.
+const SMALL_WRITES_OF_TENANT: u32 = 100_000;
+
+/// The same for all tenants together.
+const SMALL_WRITES_OF_MEMBER: u32 = 400_000;
+
+/// The limiters of a member. One tenant holds at most half of each.
+#[derive(Clone, Debug)]
+pub struct Limiters {
+    /// Weighted by units of work. Small writes never wait behind large ones.
+    pub(crate) small_writes: FairLimiter,
+    pub(crate) large_writes: FairLimiter,
+    /// Threads for long reads.
+    pub scans: FairLimiter,
+    /// Threads that parse, render or compress large messages.
+    pub encoding: FairLimiter,
+}
+
+impl Limiters {
+    pub(crate) fn new(write_work_max: u32) -> Self {
+        let threads = u32::from(threads_of_limiter());
+        Self {
+            small_writes: FairLimiter::new(SMALL_WRITES_OF_TENANT, SMALL_WRITES_OF_MEMBER),
+            large_writes: FairLimiter::new(write_work_max, write_work_max.saturating_mul(2)),
+            scans: FairLimiter::new(threads / 2, threads),
+            encoding: FairLimiter::new(threads / 2, threads),
+        }
+    }
+
+    /// Number of threads that scans and encoding can occupy. Tokio's blocking pool must be larger.
+    #[must_use]
+    pub fn threads() -> usize {
+        2 * usize::from(threads_of_limiter())
+    }
+
+    /// The name of each limiter, with the number of jobs that had to wait for its permits.
+    #[must_use]
+    pub fn waits(&self) -> [(&'static str, u64); 4] {
+        [
+            ("small_writes", self.small_writes.waits()),
+            ("large_writes", self.large_writes.waits()),
+            ("scans", self.scans.waits()),
+            ("encoding", self.encoding.waits()),
+        ]
+    }
+}
+
+fn threads_of_limiter() -> u16 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    u16::try_from(cores).unwrap_or(u16::MAX).max(2)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,322 @@
+//! The estimate of a write, from the block counts of the store and the [prices](price) of the state
+//! machine. It gives the first budget. For trusted clients, it only chooses the limiter.
+
+use std::iter::Sum;
+use std::ops::Add;
+
+use admission::Limit;
+use model::{
+    Command, Compare, Identity, KeyRange, LeaseId, Op, Operand, PutRequest, RangeRequest, Revision,
+    Right, SortOrder, TxnRequest,
+};
+use state::{DataSize, Reader, price};
+
+use crate::error::Error;
+use crate::limiters::SMALL_WRITE_MAX;
+
+/// Units of each entry. With [`BYTES_PER_UNIT`], this keeps one tenant below the number and the
+/// size of the proposals that a leader admits.
+const ENTRY: u64 = 200;
+
+/// Bytes of an entry that add one unit.
+const BYTES_PER_UNIT: usize = 16;
+
+/// Units for the keys that a lease may get before its end is applied.
+const END_OF_LEASE: u64 = 1_000;
+
+/// Units for a recipe that reads ranges which it does not name, such as those of a configuration.
+const UNNAMED_RANGES: u64 = 2_000;
+
+/// Maximum data in the ranges of one write, and on one lease, in KiB. It also applies to trusted
+/// clients, because each member holds in memory what a write deletes.
+const KIB_MAX: i64 = 2 * 1024 * 1024;
+
+const SMALL_KEY: DataSize = DataSize { keys: 1, kib: 0 };
+
+/// The expected cost of a write, or of a part of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Estimate {
+    /// Priced work.
+    work: u64,
+    /// Size of its keys and values in the entry.
+    bytes: usize,
+    /// [Weight](DataSize::weight) of the garbage in its ranges and wait queues.
+    pub(super) garbage: u64,
+    /// Data that its ranges certainly have.
+    kib_in_ranges: i64,
+    /// Data on the largest lease to which it attaches a key.
+    pub(super) kib_on_lease: i64,
+}
+
+impl Estimate {
+    /// Estimates a command whose rights were checked. `recipe` is its decoded form, if it has one.
+    pub(super) fn of(
+        reader: &Reader,
+        identity: &Identity,
+        is_trusted: bool,
+        command: &Command,
+        recipe: Option<&recipes::Command>,
+    ) -> Self {
+        let estimator = Estimator {
+            reader,
+            identity,
+            is_trusted,
+        };
+        let of_recipe = recipe.map(|recipe| estimator.recipe(recipe));
+        estimator.command(command) + of_recipe.unwrap_or_default()
+    }
+
+    pub(super) fn units(&self) -> u32 {
+        let of_entry = ENTRY + (self.bytes / BYTES_PER_UNIT) as u64;
+        u32::try_from(self.work.saturating_add(of_entry)).unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn is_small(&self) -> bool {
+        self.units() <= SMALL_WRITE_MAX
+    }
+
+    /// Refuses a write that could exhaust the memory of all members.
+    pub(super) fn check_memory(&self) -> Result<(), Error> {
+        if self.kib_in_ranges > KIB_MAX {
+            return Err(Limit::WriteData.into());
+        }
+        if self.kib_on_lease > KIB_MAX {
+            return Err(Limit::WriteData.into());
+        }
+        Ok(())
+    }
+
+    fn of_work(work: u64) -> Self {
+        Self {
+            work,
+            ..Self::default()
+        }
+    }
+
+    fn of_bytes(bytes: usize) -> Self {
+        Self {
+            bytes,
+            ..Self::default()
+        }
+    }
+
+    /// The cost of two branches. Both are in the entry, and one runs.
+    fn or(self, other: Self) -> Self {
+        Self {
+            work: self.work.max(other.work),
+            garbage: self.garbage.max(other.garbage),
+            kib_in_ranges: self.kib_in_ranges.max(other.kib_in_ranges),
+            ..self + other
+        }
+    }
+}
+
+impl Add for Estimate {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            work: self.work.saturating_add(other.work),
+            bytes: self.bytes.saturating_add(other.bytes),
+            garbage: self.garbage.saturating_add(other.garbage),
+            kib_in_ranges: self.kib_in_ranges.saturating_add(other.kib_in_ranges),
+            kib_on_lease: self.kib_on_lease.max(other.kib_on_lease),
+        }
+    }
+}
+
+impl Sum for Estimate {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), Add::add)
+    }
+}
+
+struct Estimator<'a> {
+    reader: &'a Reader,
+    identity: &'a Identity,
+    /// Trusted writes need no budget. So they count neither wait queues nor garbage, nor the edges
+    /// of ranges.
+    is_trusted: bool,
+}
+
+impl Estimator<'_> {
+    fn command(&self, command: &Command) -> Estimate {
+        match command {
+            Command::Put(put) => self.put(put),
+            Command::Delete(delete) => self.delete(&delete.range),
+            Command::Txn(txn) => self.txn(txn),
+            Command::LeaseRevoke { id } => self.end_of_lease(*id),
+            Command::LeaseExpire { id, .. } => {
+                let mut delay = self.wait_queues(|| self.reader.wait_queues_of_expiry(*id));
+                delay.work = delay.work.min(price::LOCK_DELAY_WORK_MAX);
+                self.end_of_lease(*id) + delay
+            }
+            Command::Recipe(encoded) => Estimate::of_bytes(encoded.len()),
+            Command::Guarded { guards, command } => {
+                Estimate::of_bytes(guards.len())
+                    + self.wait_queues(|| recipes::guarded_ranges(guards))
+                    + self.command(command)
+            }
+            _ => Estimate::default(),
+        }
+    }
+
+    fn recipe(&self, recipe: &recipes::Command) -> Estimate {
+        let writes = recipe.draft_writes() as u64 * price::write(SMALL_KEY);
+        let unnamed = if recipe.may_take_long() {
+            UNNAMED_RANGES
+        } else {
+            price::OPEN
+        };
+        Estimate::of_work(writes + unnamed) + self.wait_queues(|| recipe.indexed_ranges())
+    }
+
+    fn txn(&self, txn: &TxnRequest) -> Estimate {
+        let operation = |op: &Op| match op {
+            Op::Range(range) => self.range(range),
+            Op::Put(put) => self.put(put),
+            Op::Delete(delete) => self.delete(&delete.range),
+            Op::Txn(txn) => self.txn(txn),
+        };
+        let branch = |ops: &[Op]| ops.iter().map(operation).sum::<Estimate>();
+        let compares = txn.compares.iter().map(|compare| self.compare(compare));
+        compares.sum::<Estimate>() + branch(&txn.success).or(branch(&txn.failure))
+    }
+
+    fn put(&self, put: &PutRequest) -> Estimate {
+        // The search for the lease reads the value on this thread. Other clients need no search,
+        // because the state machine has a lower bound for their leases.
+        let lease = if put.ignore_lease && self.is_trusted {
+            self.reader.lease_of(&put.key).unwrap_or(LeaseId::NONE)
+        } else {
+            put.lease
+        };
+        let mut estimate = Estimate::of_bytes(put.key.len() + put.value.len());
+        estimate.work = price::write(DataSize::of_put(&put.key, &put.value));
+        if lease.is_some() {
+            estimate.work += 2 * price::ATTACH;
+            estimate.kib_on_lease = self.reader.size_on_lease(lease).kib;
+        }
+        estimate
+    }
+
+    fn delete(&self, range: &KeyRange) -> Estimate {
+        let (certain, possible) = self.sizes(range);
+        // A range without a whole block counts as empty. If it has many keys, the retry costs
+        // little beside their puts.
+        let deleted = if certain.keys == 0 { certain } else { possible };
+        self.open(range, certain) + Estimate::of_work(price::write(deleted))
+    }
+
+    fn compare(&self, compare: &Compare) -> Estimate {
+        let bytes = match &compare.operand {
+            Operand::Value(value) => value.len(),
+            _ => 0,
+        };
+        let (certain, possible) = self.sizes(&compare.range);
+        self.open(&compare.range, certain)
+            + Estimate::of_work(price::read(possible))
+            + Estimate::of_bytes(bytes)
+    }
+
+    fn range(&self, request: &RangeRequest) -> Estimate {
+        let range = &request.range;
+        // The member reads past revisions after the commit.
+        if request.revision > Revision::ZERO {
+            return Estimate::of_bytes(bytes_of(range));
+        }
+        let (certain, possible) = self.sizes(range);
+        let is_sorted = request.order != SortOrder::None;
+        let limit = if request.count_only {
+            0
+        } else if request.limit > 0 && !is_sorted && !request.has_filters() {
+            request.limit
+        } else {
+            i64::MAX
+        };
+        let passes = if is_sorted { 2 } else { 1 };
+        let mut work = price::read(first_keys(possible, limit)).saturating_mul(passes);
+        if range.is_wide() && limit < possible.keys {
+            work = work.saturating_add(price::COUNT);
+        }
+        self.open(range, first_keys(certain, limit)) + Estimate::of_work(work)
+    }
+
+    fn end_of_lease(&self, id: LeaseId) -> Estimate {
+        let keys = price::end_of_lease(self.reader.size_on_lease(id));
+        Estimate::of_work(keys.saturating_add(END_OF_LEASE))
+    }
+
+    /// Skips the wait queues that the client may not read, as the state machine does.
+    fn wait_queues(&self, ranges: impl FnOnce() -> Vec<KeyRange>) -> Estimate {
+        if self.is_trusted {
+            return Estimate::default();
+        }
+        let auth = self.reader.auth();
+        let Ok(rights) = auth.present_rights(self.identity) else {
+            return Estimate::default();
+        };
+        let read = |range: &KeyRange| {
+            let work = price::read(self.size_with_margin(range));
+            self.open(range, DataSize::default()) + Estimate::of_work(work)
+        };
+        ranges()
+            .iter()
+            .filter(|range| rights.may(Right::Read, range).is_ok())
+            .map(read)
+            .sum()
+    }
+
+    /// The cost of a range, without the work for its keys. The write holds `data` of it in memory.
+    fn open(&self, range: &KeyRange, data: DataSize) -> Estimate {
+        let mut estimate = Estimate::of_bytes(bytes_of(range));
+        if range.is_wide() {
+            estimate.work = price::OPEN;
+            estimate.kib_in_ranges = data.kib;
+            if !self.is_trusted {
+                estimate.garbage = self.reader.garbage_within(range).unsigned_abs();
+            }
+        }
+        estimate
+    }
+
+    /// The data that a range certainly has, and the data that the budget shall cover.
+    fn sizes(&self, range: &KeyRange) -> (DataSize, DataSize) {
+        if !range.is_wide() {
+            return (SMALL_KEY, SMALL_KEY);
+        }
+        let certain = self.reader.size_within(range);
+        if self.is_trusted {
+            (certain, certain)
+        } else {
+            (certain, self.size_with_margin(range))
+        }
+    }
+
+    /// A quarter more than the range can have now, for the writes that are ahead in the log.
+    fn size_with_margin(&self, range: &KeyRange) -> DataSize {
+        let size = self.reader.size_around(range);
+        size + DataSize {
+            keys: size.keys / 4,
+            kib: size.kib / 4,
+        }
+    }
+}
+
+/// The part of `data` in its first `limit` keys, if all keys have the same size.
+fn first_keys(data: DataSize, limit: i64) -> DataSize {
+    if limit >= data.keys {
+        return data;
+    }
+    DataSize {
+        keys: limit,
+        kib: data.kib.saturating_mul(limit) / data.keys,
+    }
+}
+
+fn bytes_of(range: &KeyRange) -> usize {
+    match range {
+        KeyRange::Single(key) | KeyRange::From(key) => key.len(),
+        KeyRange::Span { start, end } => start.len() + end.len(),
+    }
+}

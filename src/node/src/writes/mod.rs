@@ -1,0 +1,89 @@
+//! The write path: authorise, estimate, admit, propose.
+//!
+//! The state machine applies one entry after the other, so all clients wait for each entry. An
+//! entry therefore carries a budget, and does no more work than that. The member holds permits of
+//! the tenant for the budget while the entry is in flight. A wrong estimate costs a retry, and
+//! never refuses a write.
+
+pub(crate) mod backpressure;
+mod budget;
+mod estimate;
+pub(crate) mod source;
+pub(crate) mod writer;
+
+use model::{Command, Identity, Revision};
+use state::Outcome;
+
+use crate::context::Context;
+use crate::error::Error;
+use crate::handle::Handle;
+use crate::writes::estimate::Estimate;
+use crate::writes::source::Payer;
+use crate::writes::writer::Write;
+
+impl Handle {
+    /// Executes a command for `identity`. If it is a recipe, `recipe` is its decoded form. Returns
+    /// the revision for the header of the response, and the outcome.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels a write that waits for permits. A proposed one may still commit.
+    pub(crate) async fn write(
+        &self,
+        identity: Identity,
+        command: Command,
+        recipe: Option<&recipes::Command>,
+    ) -> Result<(Revision, Outcome), Error> {
+        let Context {
+            reader,
+            proposer,
+            writer,
+            metrics,
+            ..
+        } = self.context();
+        metrics.traffic.count_write();
+        let command = self.with_guards(command);
+        let payer = match self.job() {
+            Some(job) => job.payer().clone(),
+            None => self.payer(&identity),
+        };
+        let is_trusted = payer == Payer::Trusted;
+
+        // Authorise first, so that no refusal or wait shows the size of forbidden data. The state
+        // machine checks the rights again.
+        if !is_trusted {
+            self.auth().permit_command(&identity, &command).await?;
+        }
+        self.maintenance().admit_space(&command).await?;
+
+        // Estimate.
+        let estimate = Estimate::of(reader, &identity, is_trusted, &command, recipe);
+        estimate.check_memory()?;
+
+        // Admit and propose.
+        if is_trusted && estimate.is_small() {
+            return proposer.propose(identity, command).await;
+        }
+        let write = Write {
+            identity,
+            command,
+            estimate,
+            payer,
+            job: self.job().cloned(),
+        };
+        // On the heap, so that the futures of trusted writes stay small.
+        Box::pin(writer.execute(write)).await
+    }
+
+    /// The tenant whose permits the writes of a client take.
+    pub(crate) fn payer(&self, client: &Identity) -> Payer {
+        if self.is_root(client) {
+            Payer::Trusted
+        } else {
+            Payer::of_lease_owner(&client.lease_owner())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Writes that the member starts by itself: expiries, timers, abandoned claims and woken consumers.
+//!
+//! One event can cause thousands of them. They take the write permits of their tenant, but each
+//! source submits only a few at a time. So they cannot starve the tenant's requests, and small ones
+//! pass large ones.
+
+use std::sync::Arc;
+
+use admission::Tenant;
+use model::Identity;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::keyed_semaphore::KeyedSemaphore;
+
+/// Default number of small jobs that a source submits for one tenant at a time (etcd's figure for
+/// expiries).
+pub(crate) const SMALL_JOBS_MAX: usize = 16;
+
+/// Weight of the large jobs that a source submits for one tenant at a time. A heavier job runs
+/// alone.
+const LARGE_WEIGHT_MAX: u32 = 100_000;
+
+/// The tenant whose permits a write takes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Payer {
+    /// Trusted clients, whose budgets have no limit.
+    Trusted,
+    Tenant(String),
+}
+
+impl Payer {
+    /// A lease stores only its owner. Requests use this name too, so that they share permits with
+    /// the expiries of their tenant.
+    pub(crate) fn of_lease_owner(owner: &str) -> Self {
+        Self::Tenant(Identity::tenant_in(owner).to_owned())
+    }
+
+    /// Timers have no owner, so each namespace counts as a tenant.
+    pub(crate) fn of_namespace(namespace: &[u8]) -> Self {
+        Self::Tenant(format!("/{}/", namespace.escape_ascii()))
+    }
+
+    pub(crate) fn tenant(&self) -> Tenant<'_> {
+        match self {
+            Self::Trusted => Tenant::Trusted,
+            Self::Tenant(name) => Tenant::Named(name),
+        }
+    }
+
+    /// Its key in a [`KeyedSemaphore`].
+    pub(crate) fn key(&self) -> &[u8] {
+        match self {
+            Self::Trusted => &[],
+            Self::Tenant(name) => name.as_bytes(),
+        }
+    }
+}
+
+/// One source of writes.
+#[derive(Debug)]
+pub(crate) struct Source {
+    small: KeyedSemaphore,
+    large: KeyedSemaphore,
+}
+
+impl Default for Source {
+    fn default() -> Self {
+        Self::new(SMALL_JOBS_MAX)
+    }
+}
+
+impl Source {
+    pub(crate) fn new(small_jobs_max: usize) -> Self {
+        Self {
+            small: KeyedSemaphore::new(small_jobs_max),
+            large: KeyedSemaphore::new(LARGE_WEIGHT_MAX as usize),
+        }
+    }
+
+    /// Waits until the source may submit another job for a tenant. Each job begins as a small one.
+    pub(crate) async fn begin(&self, payer: Payer) -> Arc<Job> {
+        let small = self.small.of(payer.key()).acquire_owned().await;
+        Arc::new(Job {
+            small: Mutex::new(Some(small.expect("the semaphore is never closed"))),
+            large: self.large.of(payer.key()),
+            payer,
+        })
+    }
+}
+
+/// A job of a source. Its writes wait for permits without a deadline, because no client would
+/// repeat them.
+#[derive(Debug)]
+pub(crate) struct Job {
+    payer: Payer,
+    small: Mutex<Option<OwnedSemaphorePermit>>,
+    large: Arc<Semaphore>,
+}
+
+impl Job {
+    pub(crate) const fn payer(&self) -> &Payer {
+        &self.payer
+    }
+
+    /// Leaves the small jobs, and waits for the earlier large ones.
+    pub(super) async fn become_large(&self, weight: u32) -> OwnedSemaphorePermit {
+        *self.small.lock() = None;
+        Arc::clone(&self.large)
+            .acquire_many_owned(weight.min(LARGE_WEIGHT_MAX))
+            .await
+            .expect("the semaphore is never closed")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn small_jobs_pass_large_ones_and_those_of_other_tenants() {
+        let source = Source::default();
+        let begin = |user| source.begin(Payer::of_lease_owner(user)).now_or_never();
+        let jobs: Vec<_> = std::iter::from_fn(|| begin("alice")).collect();
+        assert_eq!(jobs.len(), SMALL_JOBS_MAX);
+        assert!(begin("bob").is_some());
+        let _running = jobs[0].become_large(u32::MAX).now_or_never().unwrap();
+        assert!(jobs[1].become_large(1).now_or_never().is_none());
+        let passing: Vec<_> = std::iter::from_fn(|| begin("alice")).collect();
+        assert_eq!(passing.len(), 2);
+    }
+}

@@ -1,0 +1,138 @@
+//! Estimates, and requests that etcd accepts although they look expensive.
+
+use admission::Limit;
+use model::Command;
+
+use super::*;
+use crate::writes::estimate::Estimate;
+use crate::{ClaimRequest, SessionRequest};
+
+fn small_put() -> Op {
+    Op::Put(put("/eve/a", 0, LeaseId::NONE))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_overwrites_a_key_of_a_full_lease_but_adds_none() {
+    let member = Member::start().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    let puts = (0..5_000).map(|number| Op::Put(put(&format!("/eve/{number}"), 0, id)));
+    let filled = member.handle.txn(member.eve.clone(), txn(puts.collect()));
+    filled.await.unwrap();
+    let write = |key| member.handle.put(member.eve.clone(), put(key, 10, id));
+    write("/eve/0").await.unwrap();
+    write("/eve/new").await.unwrap_err();
+    assert_eq!(member.retries(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_untaken_branch_may_exceed_the_maximum() {
+    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    member.fill("/eve/", 11_000, 0, LeaseId::NONE).await;
+    let taken = txn(vec![small_put(), Op::Range(range("/eve/"))]);
+    let untaken = TxnRequest {
+        failure: taken.success.clone(),
+        ..txn(vec![small_put()])
+    };
+    let run = |txn| member.handle.txn(member.eve.clone(), txn);
+    assert!(run(untaken).await.unwrap().succeeded);
+    assert_eq!(run(taken).await.err(), Some(Limit::WriteWork.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_put_may_come_with_many_counts_of_empty_ranges() {
+    let member = Member::start().await;
+    member.fill("/eve/", 100, 0, LeaseId::NONE).await;
+    let count = RangeRequest {
+        count_only: true,
+        ..range("/eve/empty/")
+    };
+    let mut ops = vec![Op::Range(count); 70];
+    ops.push(small_put());
+    member
+        .handle
+        .txn(member.eve.clone(), txn(ops))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn root_reads_35_mib_twice_in_a_write() {
+    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    member.fill("/large/", 70, 512 * 1024, LeaseId::NONE).await;
+    let read = Op::Range(range("/large/"));
+    let twice = txn(vec![read.clone(), read.clone(), small_put()]);
+    member.handle.txn(member.root.clone(), twice).await.unwrap();
+
+    let mut ops = vec![read; 100];
+    ops.push(small_put());
+    let refusal = member.handle.txn(member.root.clone(), txn(ops)).await.err();
+    assert_eq!(refusal, Some(Limit::WriteData.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_setting_decides_how_many_keys_a_user_deletes() {
+    for (max, expected) in [(10_000, Err(Limit::WriteWork.into())), (13_000, Ok(3_000))] {
+        let member = Member::start_with(|config| config.write_work_max = max).await;
+        member.fill("/eve/", 3_000, 0, LeaseId::NONE).await;
+        let response = member
+            .handle
+            .delete(member.eve.clone(), delete("/eve/"))
+            .await;
+        assert_eq!(response.map(|response| response.deleted), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordinary_writes_are_small_and_need_one_attempt() {
+    let member = Member::start().await;
+    let _occupied = occupy(member.large());
+    member.fill("/eve/", 3_000, 100, LeaseId::NONE).await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    let kept_value = PutRequest {
+        ignore_value: true,
+        ..put("/eve/0", 0, id)
+    };
+    let mut ops = vec![Op::Delete(delete("/eve/empty/")); 4];
+    ops.push(small_put());
+    for command in [
+        Command::Put(kept_value),
+        Command::Txn(txn(ops)),
+        Command::LeaseRevoke { id },
+    ] {
+        member
+            .handle
+            .propose(member.eve.clone(), command)
+            .await
+            .unwrap();
+    }
+    assert_eq!(member.retries(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_estimate_counts_a_wait_queue_only_if_the_user_may_read_it() {
+    let member = Member::start().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    let claim = async |prefix: &'static str| {
+        member.fill(prefix, 6_000, 0, LeaseId::NONE).await;
+        let request = ClaimRequest::mutex(prefix.into(), SessionRequest::Existing(id));
+        member
+            .handle
+            .locks()
+            .claim(member.eve.clone(), request)
+            .await
+    };
+    claim("/eve/l/").await.unwrap();
+    assert_eq!(member.retries(), 0);
+    let _occupied = occupy(member.large());
+    let refusal = claim("/other/l/").await.err();
+    assert_eq!(refusal, Some(model::Rejection::PermissionDenied.into()));
+}
+
+#[test]
+fn a_lease_has_at_most_2_gib() {
+    let mut estimate = Estimate::default();
+    estimate.kib_on_lease = 2 << 20;
+    assert_eq!(estimate.check_memory(), Ok(()));
+    estimate.kib_on_lease += 1;
+    assert_eq!(estimate.check_memory(), Err(Limit::WriteData.into()));
+}

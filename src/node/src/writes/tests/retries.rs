@@ -1,0 +1,195 @@
+//! The rules for retries.
+
+use admission::Limit;
+use model::{AuthCommand, Command, PutResponse, Rejection, Term};
+use tokio::task::JoinHandle;
+
+use super::*;
+use crate::writes::source::{Payer, Source};
+use crate::{ClaimOutcome, ClaimRequest, Error, SessionRequest, Unavailable};
+
+type Retried = JoinHandle<Result<PutResponse, Error>>;
+
+/// Starts a put whose estimate misses the large value that it replaces. Returns when its third
+/// attempt waits for the returned permits.
+async fn waiting_retry(member: &Member) -> (Retried, Permit) {
+    member.fill("/eve/", 1, 1_000_000, LeaseId::NONE).await;
+    let occupied = occupy(member.large()).unwrap();
+    let handle = member.handle.clone();
+    let eve = member.eve.clone();
+    let write = tokio::spawn(async move { handle.put(eve, put("/eve/0", 0, LeaseId::NONE)).await });
+    until(|| member.large().waits() == 1).await;
+    assert_eq!(member.retries(), 2);
+    (write, occupied)
+}
+
+/// Grants a lease of eve with the id 7, whose end is a large write.
+async fn large_lease(member: &Member, ttl: i64) -> LeaseId {
+    let id = member.grant(LeaseId::new(7), ttl).await;
+    let puts = (0..500).map(|number| Op::Put(put(&format!("/eve/{number}"), 0, id)));
+    let written = member.handle.txn(member.eve.clone(), txn(puts.collect()));
+    written.await.unwrap();
+    id
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_holds_no_old_permits_and_happens_once_after_those_that_overtake_it() {
+    let member = Member::start().await;
+    let (write, occupied) = waiting_retry(&member).await;
+    assert!(occupy(member.small()).is_some());
+    let before = member.handle.revision();
+    let other = put("/eve/other", 0, LeaseId::NONE);
+    member.handle.put(member.eve.clone(), other).await.unwrap();
+    drop(occupied);
+    assert_eq!(write.await.unwrap().unwrap().revision, before.next().next());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unknown_outcome_is_not_retried_and_keeps_its_permits() {
+    let member = Member::start_with(|config| config.first_budget_max = 1).await;
+    let before = member.handle.status().applied;
+    member.disk_responds.send_replace(false);
+    let write = member
+        .handle
+        .put(member.eve.clone(), put("/eve/a", 0, LeaseId::NONE));
+    assert_eq!(write.await, Err(Unavailable::Timeout.into()));
+    assert!(occupy(member.small()).is_none());
+    member.disk_responds.send_replace(true);
+    until(|| member.handle.status().applied > before && occupy(member.small()).is_some()).await;
+    assert_eq!((member.retries(), member.count("/eve/")), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_attempts_share_one_deadline() {
+    let member = Member::start().await;
+    let timeout = member.handle.config().request_timeout();
+    let begun = Instant::now();
+    let small = occupy(member.small());
+    tokio::spawn(async move {
+        sleep(timeout / 2).await;
+        drop(small);
+    });
+    let (write, _occupied) = waiting_retry(&member).await;
+    assert_eq!(
+        write.await.unwrap(),
+        Err(Unavailable::TooManyRequests.into())
+    );
+    assert_eq!(begun.elapsed().as_secs(), timeout.as_secs());
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_attempt_checks_the_rights_again() {
+    let member = Member::start().await;
+    let (write, occupied) = waiting_retry(&member).await;
+    let revoke = AuthCommand::UserRevokeRole {
+        user: "eve".to_owned(),
+        role: "eve".to_owned(),
+    };
+    let changed = member.handle.auth().change(member.root.clone(), revoke);
+    changed.await.unwrap();
+    drop(occupied);
+    assert_eq!(
+        write.await.unwrap(),
+        Err(Rejection::PermissionDenied.into())
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_successful_attempt_opens_a_session_and_gets_a_token() {
+    let member = Member::start_with(|config| config.first_budget_max = 1).await;
+    let session = SessionRequest::New {
+        ttl: 60,
+        record_prefix: "/eve/_sessions/".into(),
+        record: "{}".into(),
+    };
+    let request = ClaimRequest::mutex("/eve/locks/l/".into(), session);
+    let before = member.handle.revision();
+    let outcome = member
+        .handle
+        .locks()
+        .claim(member.eve.clone(), request)
+        .await;
+    let Ok(ClaimOutcome::Held { claim, .. }) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert!(member.retries() >= 2);
+    assert_eq!(claim.token, before.next());
+    assert_eq!(member.handle.leases().list(), [claim.lease]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decision_of_the_leader_is_retried_only_in_its_term() {
+    let member = Member::start_with(|config| config.first_budget_max = 1).await;
+    let decide_in = async |term| {
+        let job = Source::default().begin(Payer::of_namespace(b"eve")).await;
+        let command = Command::Put(put("/eve/a", 0, LeaseId::NONE));
+        let writer = &member.handle.context().writer;
+        writer
+            .execute_as_leader(term, job, command, None)
+            .await
+            .map(drop)
+    };
+    let term = member.handle.status().term;
+    let earlier = Term::new(term.get() - 1);
+    assert_eq!(decide_in(earlier).await, Err(Unavailable::NoLeader.into()));
+    assert_eq!(member.count("/eve/"), 0);
+    assert_eq!(decide_in(term).await, Ok(()));
+    assert_eq!((member.retries(), member.count("/eve/")), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_retry_ends_no_new_lease_with_the_same_id() {
+    for has_stream in [false, true] {
+        let member = Member::start_with(|config| config.first_budget_max = 1).await;
+        let leases = member.handle.leases();
+        let id = large_lease(&member, if has_stream { 600 } else { 2 }).await;
+        let occupied = occupy(member.large()).unwrap();
+        if has_stream {
+            drop(
+                member
+                    .handle
+                    .sessions()
+                    .disconnect_grace(member.eve.clone(), id, 0),
+            );
+        }
+        until(|| member.large().waits() == 1).await;
+        leases.revoke(member.root.clone(), id).await.unwrap();
+        member.grant(id, 600).await;
+        drop(occupied);
+        until(|| occupy(member.large()).is_some()).await;
+        assert!(leases.exists(id));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_expiry_passes_a_large_one_which_has_no_deadline() {
+    let member = Member::start().await;
+    let leases = member.handle.leases();
+    let large = large_lease(&member, 2).await;
+    let small = member.grant(LeaseId::NONE, 10).await;
+    let occupied = occupy(member.large()).unwrap();
+    until(|| !leases.exists(small)).await;
+    assert!(leases.exists(large));
+    assert_eq!(member.large().waits(), 1);
+    drop(occupied);
+    until(|| !leases.exists(large)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_ends_above_the_maximum_with_all_large_permits_of_its_tenant() {
+    let member = Member::start_with(|config| config.write_work_max = 10_000).await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    member.fill("/eve/", 1_000, 0, id).await;
+    let deleted = member.handle.delete(member.eve.clone(), delete("/eve/"));
+    assert_eq!(deleted.await, Err(Limit::WriteWork.into()));
+    let one = member.large().share(Tenant::Named("eve")).try_acquire(1);
+    let (revoked, ()) = tokio::join!(
+        member.handle.leases().revoke(member.eve.clone(), id),
+        async {
+            until(|| member.large().waits() == 1).await;
+            drop(one);
+        }
+    );
+    revoked.unwrap();
+    assert_eq!(member.count("/eve/"), 0);
+}

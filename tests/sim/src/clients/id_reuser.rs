@@ -1,0 +1,50 @@
+//! A client that revokes its lease just when it expires, and grants a new one with the same id. A
+//! late attempt of the expiry must not end the new lease.
+
+use std::time::Duration;
+
+use testkit::checker::history::{LeaseCall, LeaseOutcome};
+use tokio::time::sleep;
+
+use super::Client;
+use super::leaseholder::send;
+use crate::trace::violation;
+
+/// TTL in seconds.
+const TTL: i64 = 2;
+
+pub(super) async fn run(mut client: Client) {
+    // A request with an unknown outcome can still arrive, so its id is not used again. Other
+    // clients have greater ids.
+    let mut id = 0;
+    while !client.is_done() {
+        id += 1;
+        reuse(&mut client, id).await;
+        client.move_on();
+        client.rest(50, 500).await;
+    }
+}
+
+/// Reuses an id until a request fails.
+async fn reuse(client: &mut Client, id: i64) {
+    while !client.is_done() {
+        let called = client.now();
+        let LeaseOutcome::Alive(lifetime) = send(client, id, LeaseCall::Grant, TTL).await else {
+            return;
+        };
+        client.rest(100, 300).await;
+        let renewed = send(client, id, LeaseCall::KeepAlive, TTL).await;
+        if renewed == LeaseOutcome::Gone && client.now() < called + lifetime {
+            violation!(
+                client.cluster.trace,
+                "reused id",
+                "the new lease {id:x} ended early"
+            );
+        }
+        sleep(Duration::from_secs(TTL.unsigned_abs()) - Duration::from_millis(10)).await;
+        client.rest(0, 20).await;
+        if send(client, id, LeaseCall::Revoke, TTL).await != LeaseOutcome::Gone {
+            return;
+        }
+    }
+}
