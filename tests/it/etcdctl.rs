@@ -502,6 +502,37 @@ fn queues_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> String) 
     );
 }
 
+/// A user cannot put the record of a session, so the program has to open it through the recipe.
+#[test]
+fn the_lock_of_a_user_shows_its_name() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &["--bcrypt-cost", "4"]);
+    let program = env!("CARGO_BIN_EXE_quorate");
+    let quorate = |line: &str| {
+        let words = line.split(' ').map(|word| word.replace("QUORATE", program));
+        let output = Command::new(program)
+            .args(words)
+            .env("QUORATE", &server.url)
+            .env("ETCDCTL_DIAL_TIMEOUT", "30s")
+            .env("ETCDCTL_COMMAND_TIMEOUT", "30s")
+            .output()
+            .expect("the binary runs");
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    quorate("user add root:secret");
+    quorate("user add ann:secret");
+    quorate("role add writer");
+    quorate("role grant-permission writer readwrite /default/ --prefix");
+    quorate("user grant-role ann writer");
+    quorate("auth enable");
+    let list = "QUORATE list locks --user=ann:secret";
+    let shown = quorate(&format!(
+        "lock --user=ann:secret --client=billing-7 nightly -- {list}"
+    ));
+    assert!(shown.contains("billing-7"), "{shown}");
+}
+
 #[tokio::test]
 async fn a_lock_of_the_command_line_is_that_of_rest() {
     let (_folder, data) = fresh();
