@@ -20,6 +20,7 @@ etcd3-python | etcd3_python.sh    | python3          | etcd3 (Python), its own t
 tooz         | tooz.sh            | python3          | tooz (Python) on etcd3gw, its own tests
 cluster      | !cluster.sh        | etcdctl          | etcdctl and a cluster, as in the README
 docs         | !docs.sh           | node ip etcd-3.5 | the commands of the README and the guides
+production   | !production.sh     | minio node go java | a secure cluster, from init to a restore
 schemathesis | @schemathesis.sh   | python3          | schemathesis over /openapi.json
 etcd-client  | etcd_client.sh     | etcdctl protoc   | etcd-client (Rust), its own tests
 etcd3gw      | etcd3gw.sh         | python3          | etcd3gw (Python), its own tests

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests TLS with etcdctl (Debian's, 3.4) and curl, and a member of the program at $1: with a
 # certificate, without one, and with one that is revoked while the member runs. OpenSSL creates the
-# certificates, as in docs/operations.md.
+# certificates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh

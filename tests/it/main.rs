@@ -1,12 +1,16 @@
 //! Tests with real processes and real clients. They start, kill, stop and restart the compiled
 //! program, and use it over the network.
 
+mod commands;
 mod prerequisites;
+mod s3;
 mod server;
 mod small_disk;
 mod stalled_disk;
 
+mod backups;
 mod cluster;
+mod command_line;
 mod diagnostics;
 mod differential;
 mod documents;
@@ -20,6 +24,7 @@ mod interrupts;
 mod kill;
 mod library;
 mod memory;
+mod migration;
 mod moving_in;
 mod restore;
 mod rust_sdk;

@@ -155,10 +155,11 @@ fn a_member_starts_if_every_variable_is_empty() {
     let help = String::from_utf8_lossy(&help);
     let words = help.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let variables: Vec<_> = words
-        .filter(|word| word.starts_with("ETCD_"))
+        .filter_map(|word| word.strip_prefix("QUORATE_"))
+        .flat_map(|name| [format!("QUORATE_{name}"), format!("ETCD_{name}")])
         .map(|name| (name, ""))
         .collect();
-    assert!(variables.len() >= 50, "{variables:?}");
+    assert!(variables.len() >= 100, "{variables:?}");
     let (_folder, data) = fresh();
     let mut member = command(&data, &[]);
     member.envs(variables);

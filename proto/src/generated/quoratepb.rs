@@ -864,6 +864,18 @@ pub struct ReportResponse {
     /// The work that makes no progress on this member, for operators. Absent: nothing is stalled.
     #[prost(string, optional, tag = "13")]
     pub stall: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time of the newest backup in the member's target, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "20")]
+    pub last_backup_ms: ::core::option::Option<u64>,
+    /// Why the member's last scheduled backup failed, for operators. Absent: it did not fail.
+    #[prost(string, optional, tag = "21")]
+    pub backup_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether other machines can connect to a client port without a certificate.
+    #[prost(bool, tag = "22")]
+    pub is_client_port_open: bool,
+    /// Whether a process on another machine can act as a member at the peer port.
+    #[prost(bool, tag = "23")]
+    pub is_peer_port_open: bool,
 }
 /// Revision of a member's store after a log entry. It must be equal on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -11,19 +11,26 @@ pub(crate) fn banner(urls: &[String], settings: &Settings) -> String {
         .replace("//0.0.0.0:", "//127.0.0.1:")
         .replace("//[::]:", "//[::1]:");
     let endpoints = urls.join(", ");
-    format!(
+    let addresses = format!(
         "\
 Quorate {version} serves {endpoints}
   data      {data}
   console   {base}/console
   API docs  {base}/docs
-
+",
+        version = env!("CARGO_PKG_VERSION"),
+        data = settings.node.data_dir.display(),
+    );
+    // The commands would need a CA and credentials.
+    if settings.client_tls.is_some() {
+        return addresses;
+    }
+    format!(
+        "{addresses}
 Try, from another terminal:
   etcdctl --endpoints {base} put greeting hello
   curl {base}/v1/locks/my-job/claims -H 'content-type: application/json' -d '{{\"ttl\":\"30s\"}}'
   curl -N '{base}/v1/watch?prefix=greeting'
-",
-        version = env!("CARGO_PKG_VERSION"),
-        data = settings.node.data_dir.display(),
+"
     )
 }

@@ -7,7 +7,11 @@ use std::sync::LazyLock;
 use clap::{Parser, Subcommand};
 
 use crate::config::ServerFlags;
-use crate::snapshot_command::{ImportTask, SnapshotTask};
+use crate::convert_command::{ExportTask, ImportTask};
+use crate::init::InitFlags;
+use crate::migrate_command::MigrateTask;
+use crate::restore_flags::MemberFlags;
+use crate::snapshot_command::SnapshotTask;
 
 /// The output of `--version`. Tools for etcd read the second line.
 static VERSIONS: LazyLock<String> = LazyLock::new(|| {
@@ -17,6 +21,9 @@ static VERSIONS: LazyLock<String> = LazyLock::new(|| {
         api::ETCD_VERSION
     )
 });
+
+const VARIABLES: &str = "A flag overrides its variable, and both override --config-file. The flags \
+    of etcd also read its ETCD_* variables.";
 
 /// Locks, elections, queues and configuration for services, over the etcd v3 API and plain HTTP.
 #[derive(Debug, Parser)]
@@ -30,14 +37,33 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
+    /// Returns the flags of the new member, if the command creates a data directory.
+    pub(crate) fn new_member(&mut self) -> Option<&mut MemberFlags> {
+        match self.task.as_mut()? {
+            Task::Snapshot {
+                task: SnapshotTask::Restore(flags),
+            }
+            | Task::Import {
+                task: ImportTask::EtcdSnapshot(flags),
+            } => Some(&mut flags.member),
+            Task::Migrate {
+                task: MigrateTask::FromEtcd(flags),
+            } => Some(&mut flags.member),
+            _ => None,
+        }
+    }
+
     /// Returns the flags of a member, if the arguments run one.
     pub(crate) fn server_flags(&self) -> Option<&ServerFlags> {
         match &self.task {
             Some(Task::Server(flags)) => Some(flags),
             Some(
-                Task::Wal { .. }
+                Task::Init(_)
+                | Task::Wal { .. }
                 | Task::Snapshot { .. }
                 | Task::Import { .. }
+                | Task::Export { .. }
+                | Task::Migrate { .. }
                 | Task::Recover { .. }
                 | Task::Completion { .. }
                 | Task::Man { .. },
@@ -51,7 +77,10 @@ impl Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     /// Runs a member, as the program also does without a command.
+    #[command(after_help = VARIABLES)]
     Server(Box<ServerFlags>),
+    /// Writes the settings, keys and certificates of a secure cluster.
+    Init(InitFlags),
     /// Reads a write-ahead log.
     Wal {
         #[command(subcommand)]
@@ -67,6 +96,18 @@ pub(crate) enum Task {
         #[command(subcommand)]
         task: ImportTask,
     },
+    /// Converts a backup into a snapshot for etcd.
+    Export {
+        #[command(subcommand)]
+        task: ExportTask,
+    },
+    /// Moves the data of a running etcd into a new cluster.
+    Migrate {
+        #[command(subcommand)]
+        task: MigrateTask,
+    },
+    /// Lets one member go on alone after the majority is lost.
+    ///
     /// Makes a new cluster of one member and its data at the member's next start, after the old
     /// cluster has lost its majority permanently. Like --force-new-cluster, for members that share
     /// their flags.

@@ -11,7 +11,7 @@ use clap::{ArgMatches, Command, FromArgMatches};
 use crate::command_line::Cli;
 use crate::config::ignored_flags;
 use crate::config::{self, Variables};
-use crate::invocation;
+use crate::{invocation, misspellings};
 
 /// Reads all sources. Returns the combined settings, and the warnings about them.
 ///
@@ -26,13 +26,25 @@ pub(crate) fn read(
     let mut sorted = ignored_flags::sort_arguments(arguments)?;
     let mut matches = parse(&sorted.arguments)?;
     let Some(command_line) = of_server(&matches) else {
-        return Ok((Cli::from_arg_matches(&matches)?, sorted.warnings));
+        let mut cli = Cli::from_arg_matches(&matches)?;
+        if let Some(member) = cli.new_member()
+            && let Some(file) = &member.config_file
+        {
+            let arguments = ["quorate".into(), "--config-file".into(), file.into()];
+            let (of_file, _warnings) = read(arguments, variables)?;
+            member.fill_from(of_file.server);
+        }
+        return Ok((cli, sorted.warnings));
     };
     let added = config::of_environment(variables, command_line);
     sorted.warnings.extend(ignored_flags::check_environment(
         variables,
         config::is_known_variable,
     )?);
+    let misspelt = variables
+        .keys()
+        .filter_map(|name| misspellings::warning(name));
+    sorted.warnings.extend(misspelt);
     if !added.is_empty() {
         sorted.arguments.extend(added);
         matches = parse(&sorted.arguments)?;
@@ -44,7 +56,11 @@ pub(crate) fn read(
     let (Some(file), Some(given)) = (file, of_server(&matches)) else {
         return Ok((cli, sorted.warnings));
     };
-    let (arguments, without_effect) = config::with_file(sorted.arguments, given, file)?;
+    // In etcd, relative paths start at the working directory.
+    let base = file
+        .parent()
+        .filter(|_| !invocation::is_etcd(sorted.arguments.first()));
+    let (arguments, without_effect) = config::with_file(sorted.arguments, given, file, base)?;
     let with_file =
         ignored_flags::sort_arguments(arguments).with_context(|| file.display().to_string())?;
     let command = invocation::command(with_file.arguments.first());
@@ -73,19 +89,16 @@ fn without_variables(command: Command) -> Command {
     let without = |command: Command| command.mut_args(|flag| flag.env(Resettable::<OsStr>::Reset));
     without(command)
         .mut_subcommand("server", without)
-        .mut_subcommand("snapshot", |tasks| {
-            tasks.mut_subcommand("restore", without_empty_variables)
-        })
-        .mut_subcommand("import", |tasks| {
-            tasks.mut_subcommand("etcd-snapshot", without_empty_variables)
-        })
+        .mut_subcommands(without_empty_variables)
 }
 
 fn without_empty_variables(command: Command) -> Command {
-    command.mut_args(|flag| match flag.get_env().and_then(std::env::var_os) {
-        Some(value) if value.is_empty() => flag.env(Resettable::<OsStr>::Reset),
-        Some(_) | None => flag,
-    })
+    command
+        .mut_args(|flag| match flag.get_env().and_then(std::env::var_os) {
+            Some(value) if value.is_empty() => flag.env(Resettable::<OsStr>::Reset),
+            Some(_) | None => flag,
+        })
+        .mut_subcommands(without_empty_variables)
 }
 
 /// Returns the flags of a member, if the arguments run one.

@@ -13,6 +13,7 @@ use clap::{Arg, Command, CommandFactory};
 use ctl::ETCDCTL;
 
 use crate::command_line::Cli;
+use crate::help;
 
 /// Output of `--version` after the word `etcd`, if the program is called `etcd`.
 static AS_ETCD: LazyLock<String> = LazyLock::new(|| {
@@ -24,7 +25,7 @@ static AS_ETCD: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Subcommands of `snapshot` that need no server.
-const OFFLINE: [&str; 2] = ["status", "restore"];
+const OFFLINE: [&str; 3] = ["status", "list", "restore"];
 
 /// Flag of `snapshot save` for the data of a stopped member. With it, the command needs no server.
 const DATA_DIR: &str = "--data-dir";
@@ -101,7 +102,7 @@ pub(crate) fn command(name: Option<&OsString>) -> Command {
         .find_subcommand("snapshot")
         .and_then(|snapshot| snapshot.find_subcommand("save"));
     let is_flag = |flag: &&Arg| {
-        !flag.is_positional() && !["help", "version"].contains(&flag.get_id().as_str())
+        !flag.is_positional() && !["help", "version", "overwrite"].contains(&flag.get_id().as_str())
     };
     let of_save: Vec<Arg> = save
         .into_iter()
@@ -114,11 +115,7 @@ pub(crate) fn command(name: Option<&OsString>) -> Command {
         .mut_subcommand("snapshot", |snapshot| {
             snapshot.mut_subcommand("save", |save| save.args(of_save))
         });
-    if name.is_some_and(|name| {
-        Path::new(name)
-            .file_stem()
-            .is_some_and(|name| name == "etcd")
-    }) {
+    if is_etcd(name) {
         // etcd never compacts without a flag, and its users may rely on the whole history.
         let all = all.mut_arg("auto_compaction_retention", |flag| flag.default_value("0"));
         // Other programs search for `etcd Version: ` in the first line.
@@ -127,7 +124,14 @@ pub(crate) fn command(name: Option<&OsString>) -> Command {
             .version(AS_ETCD.as_str())
             .long_version(AS_ETCD.as_str());
     }
-    all
+    let overview = help::overview(&all);
+    ctl::with_own_variables(all).override_help(overview)
+}
+
+/// Whether the program runs under the name of etcd.
+pub(crate) fn is_etcd(name: Option<&OsString>) -> bool {
+    name.and_then(|name| Path::new(name).file_stem())
+        .is_some_and(|name| name == "etcd")
 }
 
 /// Prints a script that completes all commands.

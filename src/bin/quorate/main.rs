@@ -5,11 +5,19 @@ mod banner;
 mod command_line;
 mod config;
 mod config_sources;
+mod convert_command;
+mod help;
+mod init;
+mod initial_root;
 mod invocation;
 mod log_queue;
+mod migrate_command;
+mod misspellings;
 mod process_setup;
+mod restore_flags;
 mod runtime;
 mod snapshot_command;
+mod snapshot_source;
 mod telemetry;
 
 use std::io::Write;
@@ -31,6 +39,9 @@ fn main() -> ExitCode {
         return exit_code;
     }
     if let Some(arguments) = invocation::client_arguments(std::env::args_os()) {
+        if arguments[0] != ctl::ETCDCTL {
+            misspellings::print_warnings();
+        }
         return ctl::main(arguments);
     }
     // This does not apply to clients: `lock` and `watch` run commands, which would inherit the
@@ -69,12 +80,18 @@ fn error_chain(error: &anyhow::Error) -> String {
 
 fn run(usual: Mode) -> Result<()> {
     let (cli, warnings) = parse()?;
+    if cli.server_flags().is_none() {
+        misspellings::print_warnings();
+    }
     match cli.task {
+        Some(Task::Init(flags)) => init::run(flags),
         Some(Task::Wal {
             task: WalTask::Dump { dir },
         }) => dump(&dir),
         Some(Task::Snapshot { task }) => snapshot_command::run(&task),
-        Some(Task::Import { task }) => snapshot_command::import(&task),
+        Some(Task::Import { task }) => convert_command::import(&task),
+        Some(Task::Export { task }) => convert_command::export(&task),
+        Some(Task::Migrate { task }) => migrate_command::run(&task),
         Some(Task::Recover { name, data_dir }) => {
             recover(&data_dir.unwrap_or_else(|| format!("{name}.quorate").into()))
         }

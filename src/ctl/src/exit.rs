@@ -27,6 +27,8 @@ pub(crate) struct Exit {
     pub(crate) text: Option<String>,
     /// Reason for a timeout. etcdctl's text for a timeout does not contain it.
     pub(crate) silence: Option<String>,
+    /// Whether the cause can be a connection that failed.
+    pub(crate) suspects_connection: bool,
     /// Whether the exit code is that of a user's program.
     is_passed_on: bool,
 }
@@ -121,6 +123,14 @@ impl Exit {
         Self::too_late("another client holds it; \"quorate list\" shows which")
     }
 
+    /// Marks that the cause can be a connection that failed.
+    pub(crate) fn suspecting_connection(self) -> Self {
+        Self {
+            suspects_connection: true,
+            ..self
+        }
+    }
+
     /// Sets this program's exit codes apart from those of a user's program.
     pub(crate) fn with_child_process(self) -> Self {
         let is_distinct = self.is_passed_on || matches!(self.code, TOO_LATE | BAD_ARGS);
@@ -172,10 +182,14 @@ impl From<Error> for Exit {
             Error::Status { .. } if text.starts_with("etcdserver: authentication failed") => {
                 Self::bad_connection(text)
             }
+            Error::Status {
+                limit: Some(limit), ..
+            } => Self::failed(format!("{text}\n{limit}")),
             Error::TimedOut { .. } => Self {
                 silence: Some(error.to_string()),
-                ..Self::failed(text)
+                ..Self::failed(text).suspecting_connection()
             },
+            Error::Interrupted(_) => Self::failed(text).suspecting_connection(),
             _ => Self::failed(text),
         }
     }
@@ -187,7 +201,7 @@ impl From<client::Error> for Exit {
             client::Error::Problem(problem) => Self::refused(problem),
             client::Error::LockHeld(_) => Self::held(),
             client::Error::LockLost(_) => Self::conflict(error.to_string()),
-            _ => Self::failed(error.to_string()),
+            _ => Self::failed(error.to_string()).suspecting_connection(),
         }
     }
 }
@@ -196,7 +210,7 @@ impl From<client::Error> for Exit {
 pub(crate) fn text_of(error: &Error) -> String {
     match error {
         Error::TimedOut { .. } => "context deadline exceeded".to_owned(),
-        Error::Status { code, message } if !message.starts_with("etcdserver: ") => {
+        Error::Status { code, message, .. } if !message.starts_with("etcdserver: ") => {
             format!("rpc error: code = {code:?} desc = {message}")
         }
         _ => error.to_string(),

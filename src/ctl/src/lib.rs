@@ -12,12 +12,15 @@ mod interrupts;
 mod namespace;
 mod number;
 mod shell_words;
+mod size;
+mod variables;
 
 mod child_process;
 mod connect;
 mod context;
 mod discovery;
 mod run;
+mod tls_advice;
 
 mod access;
 mod cluster;
@@ -25,11 +28,15 @@ mod keys;
 mod recipes;
 
 mod show;
+mod spinner;
 mod stdout;
 
 pub use flags::{ETCDCTL, command_at, commands};
 pub use run::{is_command, main};
 pub use show::table;
+pub use size::byte_size;
+pub use spinner::byte_counter;
+pub use variables::{own_variables, with_own_variables};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use clap::CommandFactory;
 use clap::error::ErrorKind;
 use etcd_client::Client;
 
-use crate::access::{auth, role, user};
+use crate::access::{auth, role, token, user};
 use crate::cluster::{check, endpoint, maintenance, member, snapshot, status};
 use crate::connect;
 use crate::context::Context;
@@ -21,6 +21,7 @@ use crate::keys::{get, lease, lock, mirror, put, txn, watch};
 use crate::recipes::{configuration, queue, resource, schedule, session};
 use crate::show::Printer;
 use crate::stdout::write;
+use crate::tls_advice;
 
 /// Version of etcdctl that this program imitates, and the version of its API.
 const VERSION: &str = "3.5.1";
@@ -146,18 +147,23 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
         let out = Printer::new(&global.write_out, global.hex)?;
         let config = connect::config(&global, &command)?;
         let client = Client::new(config.clone()).map_err(Exit::from)?;
-        dispatch(
+        let done = dispatch(
             Context {
                 client,
-                config,
+                config: config.clone(),
                 out,
                 namespace,
                 claim_flags,
+                is_etcdctl: name == ETCDCTL,
                 sdk: Default::default(),
             },
             command,
         )
-        .await
+        .await;
+        if done.as_ref().is_err_and(|exit| exit.suspects_connection) {
+            tls_advice::print(&config).await;
+        }
+        done
     });
     // etcdctl writes the reason to its log. This program has no log, so it prints the reason.
     if let Err(Exit {
@@ -187,9 +193,11 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Alarm(Alarm::List) => maintenance::alarms(context).await,
         Command::Alarm(Alarm::Disarm) => maintenance::disarm(context).await,
         Command::Defrag(flags) => maintenance::defrag(context, &flags).await,
-        Command::Snapshot(Snapshot::Save { file, consistency }) => {
-            snapshot::save(context, &file, consistency == "s").await
-        }
+        Command::Snapshot(Snapshot::Save {
+            file,
+            consistency,
+            overwrite,
+        }) => snapshot::save(context, &file, consistency == "s", overwrite).await,
         Command::MoveLeader(words) => maintenance::move_leader(context, &words).await,
         Command::Downgrade(task) => maintenance::downgrade(context, &task).await,
         Command::Auth(Auth::Enable) => auth::enable(context).await,
@@ -210,6 +218,7 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Recipe(Recipe::Config(task)) => configuration::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,
+        Command::Recipe(Recipe::Token(task)) => token::run(context, &task).await,
         Command::Recipe(Recipe::Session(task)) => session::run(context, &task).await,
         Command::Version | Command::Completion(_) => Ok(()),
     }

@@ -254,6 +254,8 @@ pub(crate) struct Reporter {
     pub(crate) metrics: Arc<Metrics>,
     /// A path on each disk that this member writes to.
     pub(crate) disks: Vec<PathBuf>,
+    pub(crate) is_client_port_open: bool,
+    pub(crate) is_peer_port_open: bool,
 }
 
 impl ReportSource for Reporter {
@@ -272,7 +274,10 @@ impl ReportSource for Reporter {
         let spaces = self.disks.iter().filter_map(|disk| disk::space(disk));
         let tightest =
             spaces.min_by_key(|space| u128::from(space.free) * 1_000_000 / u128::from(space.total));
+        let backups = self.metrics.backups();
         Report {
+            last_backup_ms: backups.newest_ms,
+            backup_error: backups.error,
             store_bytes: self.reader.size().total,
             disk: tightest.map(|space| DiskSpace {
                 free_bytes: space.free,
@@ -283,6 +288,8 @@ impl ReportSource for Reporter {
             } else {
                 Vec::new()
             },
+            is_client_port_open: self.is_client_port_open,
+            is_peer_port_open: self.is_peer_port_open,
             ..brief
         }
     }

@@ -139,6 +139,13 @@ pub(crate) struct MemberDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("a sync of the log has not returned for 3 s"))]
     stall: Option<String>,
+    /// Time of the newest verified backup in its target. Absent unless it makes backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_backup_at: Option<Timestamp>,
+    /// Why its last scheduled backup failed, for people. Absent if it did not fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("cannot create /backups: Permission denied"))]
+    backup_error: Option<String>,
     /// Number of committed log entries that it has not applied yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     behind: Option<u64>,
@@ -148,6 +155,12 @@ pub(crate) struct MemberDocument {
     /// Its disk; of several disks the one with the smallest free share.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk: Option<DiskDocument>,
+    /// Whether it serves other machines without authentication. Clients see this as a finding.
+    #[serde(skip)]
+    lacks_authentication: bool,
+    /// Whether other machines can act as its peers. Clients see this as a finding.
+    #[serde(skip)]
+    lacks_peer_security: bool,
 }
 
 /// Space on a disk.
@@ -291,6 +304,19 @@ pub(crate) async fn show(
             version: report.as_ref().map(|report| report.version.clone()),
             clock_offset_ms: report.as_ref().map(|report| report.clock_offset_ms),
             stall: report.as_ref().and_then(|report| report.stall.clone()),
+            last_backup_at: report
+                .as_ref()
+                .and_then(|report| Timestamp::of_ms(report.last_backup_ms?)),
+            backup_error: report
+                .as_ref()
+                .and_then(|report| report.backup_error.clone()),
+            lacks_authentication: !rest.handle.auth().is_enabled()
+                && report
+                    .as_ref()
+                    .is_some_and(|report| report.is_client_port_open),
+            lacks_peer_security: report
+                .as_ref()
+                .is_some_and(|report| report.is_peer_port_open),
             behind: report.as_ref().map(|_| behind),
             store_bytes: report.as_ref().map(|report| report.store_bytes),
             disk: report.and_then(|report| report.disk).map(disk),

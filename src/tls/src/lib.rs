@@ -23,19 +23,21 @@ mod expiry;
 mod handshake_warnings;
 mod server;
 
+mod ca;
 mod cluster_secret;
 mod self_signed;
 
 #[cfg(test)]
 mod tests;
 
+pub use ca::{Ca, PrivateKey};
 pub use certified_name::CertifiedName;
 pub use client::{Client, Connector, Trust};
 pub use cluster_secret::ClusterCertificate;
 pub use error::TlsError;
 pub use expiry::Expiry;
 pub use handshake_warnings::HandshakeWarnings;
-pub use policy::{Policy, Version};
+pub use policy::{Policy, Version, install_default_provider};
 pub use self_signed::{SelfSigned, self_signed};
 pub use server::{Acceptor, Callers, Server};
 pub use tokio_rustls::rustls::pki_types::ServerName;

@@ -20,7 +20,7 @@ use crate::error::unusable;
 const YEAR_DAYS: i64 = 365;
 
 /// Time between the start of the validity and now, because clocks differ.
-const LEEWAY: Duration = Duration::hours(1);
+pub(crate) const LEEWAY: Duration = Duration::hours(1);
 
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -29,6 +29,9 @@ FROM_ETCD = """member; command quorate --data-dir new --listen-client-urls http:
 etcd-3.5 --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
 until command curl -sf 127.0.0.3:2379/health && command curl -sf 127.0.0.2:2379/health; do kill -0 $! || break; sleep 0.05; done
 kill -0 $! || { cat old.log; false; }"""
+MIGRATION = f"""{FROM_ETCD}
+etcd=$!; stop_etcd_when_asked() {{ while read -r line; do echo "$line"; [[ $line != *"Stop every etcd"* ]] || kill $etcd; done; }}
+set -o pipefail; quorate init prod --member n1=10.0.0.1 && etcdctl --endpoints OLD:2379 snapshot save old.snap"""
 CERTIFICATES = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=n1 -addext subjectAltName=IP:127.0.0.1 \
 -keyout n1.key -out n1.pem && cp n1.pem ca.pem"""
 # Each member has its own machine on the page. Here they run in the background, and later commands wait for them.
@@ -36,6 +39,8 @@ PRODUCTION = """export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUOR
 member() { "$WORK/bin/quorate" "$@" >>member.log 2>&1 & }
 lose_all_disks() { kill -KILL $(jobs -p); wait; rm -r prod/n?/data; }"""
 WITH_ROOT = "echo secret >password; member --initial-root-password-file password --bcrypt-cost 4; export QUORATE_USER=root:secret"
+OPEN_PORTS = """member --name n1 --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://10.0.0.1:2380
+for port in client peer; do retry grep "every process that reaches the $port port" member.log; done"""
 OPERATIONS = {
     "Starting a cluster": (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
     "Growing": (CLUSTER, MEMBERS),
@@ -45,17 +50,18 @@ OPERATIONS = {
     "Moving the leader": (CLUSTER, MEMBERS),
     "A lost majority": (LOST_MAJORITY, MEMBERS),
     "When the data of a majority are lost": (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
-    "Backup and disaster recovery": ("member --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.1:2379", None),
-    "Moving in from etcd": (FROM_ETCD, None),
     "TLS between members": (CERTIFICATES, None),
 }
 SETTINGS = {
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
+    ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
     ("README.md", "A cluster"): ("true", None),
     ("docs/tokens.md", "Tokens for services"): (WITH_ROOT, None),
     ("docs/access.md", "Quotas of namespaces"): ("member", None),
     ("docs/locks.md", "Protect what the job writes"): ("member && curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}'", None),
-    ("docs/migration.md", "etcd"): (FROM_ETCD, None),
+    ("docs/backups.md", "Backups and restores"): ("member && quorate snapshot save backups/ && quorate init prod --member n1=10.0.0.1", None),
+    ("docs/migration.md", "With a short pause of writes"): (MIGRATION, None),
+    ("docs/migration.md", "While both run"): (FROM_ETCD, None),
     **{("docs/operations.md", section): setting for section, setting in OPERATIONS.items()},
 }
 
@@ -70,9 +76,13 @@ ALONE = "--name n1 --data-dir $(mktemp -d)"
 INSTEAD = {
     "n2=10.0.0.2": "n2=10.0.0.1:2381",
     "n3=10.0.0.3": "n3=10.0.0.1:2383",
+    "10.0.0.4:2379": "10.0.0.1:2385",
     "n4=10.0.0.4": "n4=10.0.0.1:2385",
     "quorate snapshot restore s3://my-bucket/prod": "lose_all_disks; quorate snapshot restore backups",
     "s3://my-bucket/prod": "backups",
+    "s3://bucket/prod": "backups",
+    "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml": "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml --yes |& stop_etcd_when_asked",
+    "/var/lib/etcd": "moved.etcd",
     "$EDITOR": "touch",
     "etcdctl user add root": "etcdctl user add root:PASSWORD",
     "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",

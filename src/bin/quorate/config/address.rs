@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use api::ServedApis;
 use node::unix_path;
+use tls::Callers;
 
 /// A URL of the form `http://HOST:PORT` or `https://HOST:PORT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +127,15 @@ impl Listen {
             is_tls: parsed.is_tls,
             apis,
         })
+    }
+
+    /// Whether other machines can reach the data through this socket without a certificate.
+    pub(crate) fn is_open(&self, tls: Option<&tls::Server>) -> bool {
+        let is_remote =
+            matches!(self.address, ListenAddress::Address(at) if !at.ip().is_loopback());
+        let needs_certificate =
+            self.is_tls && tls.is_some_and(|tls| tls.callers != Callers::Anyone);
+        is_remote && !needs_certificate && self.apis != ServedApis::Monitoring
     }
 
     /// Returns the URL of this socket after it was bound to `address`.

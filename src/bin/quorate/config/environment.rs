@@ -1,4 +1,4 @@
-//! Environment variables for flags: `ETCD_…` or `QUORATE_…` for each flag, and
+//! Environment variables for flags: `QUORATE_…` for each flag, `ETCD_…` for those of etcd, and
 //! `ETCD_EXPERIMENTAL_…` for the names that some flags had in etcd 3.5.
 
 use std::collections::BTreeMap;
@@ -36,8 +36,8 @@ pub(crate) fn variables(
     .collect()
 }
 
-/// Converts variables to flags, except flags that the command line has. If both names of a flag are
-/// set, the newer one counts.
+/// Converts variables to flags, except flags that the command line has. If several variables of a
+/// flag are set, the first of [`names`] counts.
 pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -> Vec<OsString> {
     let command = Cli::command();
     let is_given = |flag: &Arg| {
@@ -63,7 +63,7 @@ pub(crate) fn is_known_variable(variable: &str) -> bool {
         .any(|flag| names(flag).iter().any(|name| name == variable))
 }
 
-/// Returns the names of a flag's variables, the newest first.
+/// Returns the names of a flag's variables: Quorate's, then etcd's, the newest first.
 fn names(flag: &Arg) -> Vec<String> {
     let Some(current) = flag.get_env() else {
         return Vec::new();
@@ -71,7 +71,9 @@ fn names(flag: &Arg) -> Vec<String> {
     let former = flag.get_all_aliases().unwrap_or_default().into_iter();
     let former =
         former.map(|alias| format!("ETCD_{}", alias.to_ascii_uppercase().replace('-', "_")));
-    std::iter::once(current.to_string_lossy().into_owned())
+    ctl::own_variables(flag)
+        .into_iter()
+        .chain([current.to_string_lossy().into_owned()])
         .chain(former)
         .collect()
 }
@@ -117,6 +119,23 @@ mod tests {
                 && !is_known_variable("ETCD_NO_SUCH")
                 && !is_known_variable("PATH")
         );
+    }
+
+    #[test]
+    fn each_flag_has_a_quorate_variable_that_overrides_that_of_etcd() {
+        let command_line = Cli::command().get_matches_from(["quorate"]);
+        for flag in Cli::command().get_arguments() {
+            let flag = flag.get_long().unwrap();
+            let name = flag.to_ascii_uppercase().replace('-', "_");
+            let variables = Variables::from([
+                (format!("ETCD_{name}"), "7".to_owned()),
+                (format!("QUORATE_{name}"), "8".to_owned()),
+            ]);
+            assert_eq!(
+                of_environment(&variables, &command_line),
+                [format!("--{flag}=8").as_str()]
+            );
+        }
     }
 
     #[test]

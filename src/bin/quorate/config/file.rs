@@ -5,13 +5,14 @@
 //! override the file. A setting in the file gets a warning if it is overridden or unknown. etcd
 //! silently ignores unknown settings.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::path::Path;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory};
+use clap::{Arg, ArgMatches, CommandFactory};
 use serde_json::Value;
 
 use crate::command_line::Cli;
@@ -63,6 +64,7 @@ const DURATIONS: &[&str] = &[
 pub(crate) type WithoutEffect = Vec<String>;
 
 /// Adds the settings in the file at `path` to `arguments`. `matches` are the parsed `arguments`.
+/// Relative paths in the file start at `base`, or else at the working directory.
 ///
 /// # Errors
 ///
@@ -71,6 +73,7 @@ pub(crate) fn with_file(
     arguments: Vec<OsString>,
     matches: &ArgMatches,
     path: &Path,
+    base: Option<&Path>,
 ) -> Result<(Vec<OsString>, WithoutEffect)> {
     let text =
         std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -91,12 +94,33 @@ pub(crate) fn with_file(
         if given_elsewhere == Some(ValueSource::CommandLine) {
             warn(&name, "a flag or an environment variable overrides it");
         } else if flag.is_some() || ignored_flags::is_known(&name) {
-            arguments.push(format!("--{name}={value}").into());
+            let mut argument = OsString::from(format!("--{name}="));
+            argument.push(match flag.zip(base) {
+                Some((flag, base)) => resolve_paths(flag, &value, base),
+                None => value.into(),
+            });
+            arguments.push(argument);
         } else {
             warn(&name, "unknown setting");
         }
     }
     Ok((arguments, without_effect))
+}
+
+/// Makes the relative paths in the value of a flag start at `base`.
+fn resolve_paths(flag: &Arg, value: &str, base: &Path) -> OsString {
+    let is_path = flag.get_value_parser().type_id() == TypeId::of::<PathBuf>();
+    let is_stream = flag.get_id() == "audit_log" && value == "stderr";
+    if !is_path || is_stream {
+        return value.into();
+    }
+    let paths: Vec<_> = value
+        .split(|letter| Some(letter) == flag.get_value_delimiter())
+        .map(str::trim)
+        .filter(|path| !path.is_empty())
+        .map(|path| base.join(path).into_os_string())
+        .collect();
+    paths.join(OsStr::new(","))
 }
 
 /// Content of the settings file.
@@ -231,6 +255,20 @@ mod tests {
             settings("# nothing\n").expect("an empty file"),
             Settings::default()
         );
+    }
+
+    #[test]
+    fn only_relative_paths_are_resolved() {
+        let flags = Cli::command();
+        for (name, value, resolved) in [
+            ("data-dir", "a,b", "/etc/a,b"),
+            ("fencing-key-files", "a, /b,c,", "/etc/a,/b,/etc/c"),
+            ("audit-log", "stderr", "stderr"),
+            ("name", "a", "a"),
+        ] {
+            let flag = go_flags::find(&flags, name).unwrap();
+            assert_eq!(resolve_paths(flag, value, Path::new("/etc")), resolved);
+        }
     }
 
     #[test]

@@ -12,11 +12,13 @@ use crate::config::go_flags;
 /// Flags of the store's quota, and of the comparison of data between members.
 #[derive(Clone, Debug, Args)]
 pub(super) struct MaintenanceFlags {
-    /// Maximum size of live keys and values, in bytes; their old versions may take twice that. 0: 2
-    /// GiB, negative: unlimited
+    /// Maximum size of live keys and values, such as 8GiB; their old versions may take twice that.
+    /// 0: 2GiB, negative: unlimited
     #[arg(
         long,
         env = "ETCD_QUOTA_BACKEND_BYTES",
+        value_name = "SIZE",
+        value_parser = ctl::byte_size::<i64>,
         allow_negative_numbers = true,
         default_value_t = 0
     )]

@@ -922,3 +922,39 @@ fn zero_means_the_default_as_in_etcd() {
     assert_eq!(node.snapshot_count, 100_000);
     assert_eq!(node.slow_request_threshold.as_millis(), 300);
 }
+
+#[test]
+fn sizes_take_units() {
+    let node = settings(&["--quota-backend-bytes", "8GiB", "--max-request-bytes=2MB"])
+        .unwrap()
+        .node;
+    assert_eq!(node.maintenance.quota_bytes, Some(8 << 30));
+    assert_eq!(node.request_bytes_max, 2_000_000);
+}
+
+#[test]
+fn as_etcd_paths_in_a_file_start_at_the_working_directory() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "data-dir: data").unwrap();
+    let words = ["etcd".into(), "--config-file".into(), file.path().into()];
+    let (cli, _) = crate::config_sources::read(words, &Variables::new()).unwrap();
+    assert_eq!(cli.server.data_dir, Some("data".into()));
+}
+
+#[test]
+fn a_client_port_is_open_beyond_loopback_without_client_certificates() {
+    let tls = "--listen-client-urls=https://10.0.0.1:1 --cert-file=c --key-file=k";
+    let mtls = format!("{tls} --trusted-ca-file=ca");
+    let mixed = format!("{mtls} --listen-client-http-urls=http://10.0.0.1:2");
+    for (flags, is_open) in [
+        ("--listen-client-urls=http://[::1]:1,unix://socket", false),
+        ("--listen-metrics-urls=http://0.0.0.0:1", false),
+        ("--listen-client-urls=http://0.0.0.0:1", true),
+        (tls, true),
+        (&mtls, false),
+        (&mixed, true),
+    ] {
+        let settings = settings(&flags.split(' ').collect::<Vec<_>>()).unwrap();
+        assert_eq!(settings.node.is_client_port_open, is_open, "{flags}");
+    }
+}

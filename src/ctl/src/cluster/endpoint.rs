@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use etcd_client::http::{Request, Uri};
 use etcd_client::pb::alarm_request::AlarmAction;
 use etcd_client::pb::{AlarmRequest, AlarmType, MemberListRequest};
 use etcd_client::request::get;
@@ -11,6 +12,10 @@ use crate::context::Context;
 use crate::exit::{Exit, text_of};
 use crate::flags::{Endpoint, EndpointTask};
 use crate::show::{Format, Hashes, Health, Healths, Statuses};
+use crate::spinner;
+
+/// Error for a request without credentials, while authentication is on.
+const ANONYMOUS: &str = "etcdserver: user name is empty";
 
 pub(crate) async fn run(context: &Context, flags: &Endpoint) -> Result<(), Exit> {
     let endpoints = endpoints(context, flags.cluster).await?;
@@ -35,6 +40,7 @@ pub(crate) async fn endpoints(context: &Context, of_cluster: bool) -> Result<Vec
                 "failed to fetch endpoints from etcd cluster member list: {}",
                 text_of(&error)
             ))
+            .suspecting_connection()
         })?;
     Ok(members
         .members
@@ -75,7 +81,7 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
     }
     context.out.show(&healths)?;
     if healths.0.iter().any(|health| health.error.is_some()) {
-        Err(Exit::failed("unhealthy cluster"))
+        Err(Exit::failed("unhealthy cluster").suspecting_connection())
     } else {
         Ok(())
     }
@@ -85,6 +91,12 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
 async fn ill(client: &Client) -> Option<String> {
     let is_denied = |error: &Error| error.code() == Some(Code::PermissionDenied);
     match client.range(get("health")).await {
+        // Health checks of containers have no credentials. `/health` checks the same without them.
+        Err(Error::Status { message, .. }) if message == ANONYMOUS => {
+            let mut request = Request::default();
+            *request.uri_mut() = Uri::from_static("/health");
+            return client.rest(request).await.err().as_ref().map(text_of);
+        }
         Err(error) if !is_denied(&error) => return Some(text_of(&error)),
         Ok(_) | Err(_) => {}
     }
@@ -115,7 +127,7 @@ async fn status(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
     .await?;
     context.out.show(&Statuses(found))?;
     if failed.is_some() {
-        Err(Exit::already_reported())
+        Err(Exit::already_reported().suspecting_connection())
     } else {
         Ok(())
     }
@@ -123,7 +135,7 @@ async fn status(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
 
 async fn hashes(context: &Context, endpoints: &[String], revision: i64) -> Result<(), Exit> {
     let (found, failed) = query_each(context, endpoints, "hash", async |member| {
-        member.hash_kv(revision).await
+        spinner::during("Hashing the keys", member.hash_kv(revision)).await
     })
     .await?;
     context.out.show(&Hashes(found))?;

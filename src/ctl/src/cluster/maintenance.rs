@@ -10,6 +10,7 @@ use crate::exit::{Exit, text_of};
 use crate::flags::{Defrag, Downgrade, Positional};
 use crate::number::unsigned;
 use crate::show::Confirmation;
+use crate::spinner;
 use crate::stdout::write;
 
 const ALL: AlarmRequest = AlarmRequest {
@@ -46,7 +47,8 @@ pub(crate) async fn disarm(context: &Context) -> Result<(), Exit> {
 pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit> {
     let mut failed = false;
     for endpoint in endpoints(context, flags.cluster).await? {
-        match context.client.only(&endpoint)?.defragment().await {
+        let member = context.client.only(&endpoint)?;
+        match spinner::during(&format!("Defragmenting {endpoint}"), member.defragment()).await {
             Ok(_) => write(format!("Finished defragmenting etcd member[{endpoint}]\n").as_bytes())?,
             Err(error) => {
                 failed = true;
@@ -58,7 +60,7 @@ pub(crate) async fn defrag(context: &Context, flags: &Defrag) -> Result<(), Exit
         }
     }
     if failed {
-        Err(Exit::already_reported())
+        Err(Exit::already_reported().suspecting_connection())
     } else {
         Ok(())
     }

@@ -13,6 +13,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Par
 use model::go_duration;
 
 use crate::namespace::Namespace;
+use crate::size::byte_size;
+use crate::variables::{with_one_credential, with_own_variables};
 
 mod access;
 mod cluster;
@@ -20,7 +22,7 @@ mod keys;
 mod positional;
 mod recipes;
 
-pub(crate) use access::{Auth, Permission, Role, User, UserAdd, UserGet};
+pub(crate) use access::{Auth, Permission, Role, Token, TokenCreate, User, UserAdd, UserGet};
 pub(crate) use cluster::{
     Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
     MemberList, Snapshot, Workload,
@@ -81,7 +83,7 @@ pub(crate) struct ClaimFlags {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Members to connect to, as URLs or HOST:PORT (quorate: also from QUORATE)
+    /// Members to connect to, as URLs or HOST:PORT
     #[arg(
         long,
         global = true,
@@ -154,19 +156,23 @@ pub(crate) struct Global {
         value_parser = go_duration
     )]
     pub(crate) keepalive_timeout: Duration,
-    /// Maximum size of a request, in bytes. 0: 2 MiB
+    /// Maximum size of a request, such as 4MiB. 0: 2 MiB
     #[arg(
         long,
         global = true,
         env = "ETCDCTL_MAX_REQUEST_BYTES",
+        value_name = "SIZE",
+        value_parser = byte_size::<usize>,
         default_value_t = 0
     )]
     pub(crate) max_request_bytes: usize,
-    /// Maximum size of a response, in bytes. 0: unlimited
+    /// Maximum size of a response, such as 4MiB. 0: unlimited
     #[arg(
         long,
         global = true,
         env = "ETCDCTL_MAX_RECV_BYTES",
+        value_name = "SIZE",
+        value_parser = byte_size::<usize>,
         default_value_t = 0
     )]
     pub(crate) max_recv_bytes: usize,
@@ -202,13 +208,12 @@ pub(crate) struct Global {
     #[arg(long, global = true, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
     pub(crate) insecure_skip_tls_verify: bool,
     /// USER[:PASSWORD]; without a password, the program asks for it
-    #[arg(long, global = true, env = "ETCDCTL_USER")]
+    #[arg(long, global = true, env = "ETCDCTL_USER", hide_env_values = true)]
     pub(crate) user: Option<String>,
     /// Password of --user
     #[arg(long, global = true, env = "ETCDCTL_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
     /// JSON Web Token of the cluster, or access token of an external issuer, instead of --user
-    /// (quorate: also from QUORATE_TOKEN)
     #[arg(
         long,
         global = true,
@@ -223,12 +228,16 @@ pub(crate) struct Global {
 pub(crate) enum Command {
     /// Gets a key or a range of keys
     Get(Get),
-    /// Writes a key; without a value in the arguments, reads it from stdin
+    /// Writes a key
+    ///
+    /// Without a value in the arguments, reads it from stdin
     Put(Put),
     /// Deletes a key or a range of keys
     Del(Del),
-    /// Runs a transaction from stdin: comparisons, requests for the case that all are true,
-    /// requests for the other case; a blank line after each of the three
+    /// Runs a transaction from stdin
+    ///
+    /// The input has comparisons, requests for the case that all are true, and requests for the
+    /// other case, with a blank line after each of the three
     Txn(Txn),
     /// Removes the history before a revision
     #[command(alias = "compact")]
@@ -303,31 +312,15 @@ pub fn commands(name: &str) -> clap::Command {
         .mut_subcommand("lock", with_claim_flags)
         .mut_subcommand("elect", ClaimFlags::augment_args);
     let all = Recipe::augment_subcommands(all).mut_arg("write_out", own_format);
-    // The client packages read the last variable of each row. It counts here if none of etcdctl's
-    // variables in the row is set.
-    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let variables = [
-        ("endpoints", &["ETCDCTL_ENDPOINTS"][..], "QUORATE"),
-        (
-            "auth_jwt_token",
-            &["ETCDCTL_AUTH_JWT_TOKEN", "ETCDCTL_USER"],
-            "QUORATE_TOKEN",
-        ),
-    ];
-    let counts = variables
-        .into_iter()
-        .filter(|(_, etcdctl, own)| is_set(own) && !etcdctl.iter().any(is_set));
-    let all = counts.fold(all, |all, (flag, _, own)| {
-        all.mut_arg(flag, |flag| flag.env(own))
-    });
     let add_flag = |all: clap::Command, name: &str| {
         all.mut_subcommand(name, |command| command.arg(Namespace::flag()))
     };
-    [
+    let all = [
         "lock", "elect", "list", "unlock", "config", "queue", "schedule", "session",
     ]
     .into_iter()
-    .fold(all, add_flag)
+    .fold(all, add_flag);
+    with_own_variables(with_one_credential(all))
 }
 
 impl Ctl {
@@ -340,6 +333,9 @@ impl Ctl {
             (true, false) => global.auth_jwt_token = None,
             (false, true) => global.user = None,
             _ => {}
+        }
+        if is_flag("endpoints") && !is_flag("discovery_srv") {
+            global.discovery_srv.clear();
         }
         let namespace = Namespace::given(matches);
         let claim_flags = match matches.subcommand() {

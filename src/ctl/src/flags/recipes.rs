@@ -1,5 +1,5 @@
 //! Flags of the commands that etcdctl does not have: `status`, `list`, `unlock`, `config`, `queue`,
-//! `schedule` and `session`. They use the REST API.
+//! `schedule`, `session` and `token`. They use the REST API.
 
 use clap::{Args, Subcommand};
 use model::{GoDurationError, go_duration};
@@ -18,19 +18,19 @@ const CONFIG_SET: &str = "Application and environment, such as shop/prod";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Recipe {
-    /// Prints the health of the cluster, what needs attention, and the members
+    /// Prints the cluster's health, its problems and its members
     #[command(after_help = "Exit codes: 0 writes succeed; others: they fail, or no response.")]
     Status,
-    /// Lists what a namespace has: locks with their holders, elections with their leaders, queues,
-    /// sessions and all else
+    /// Lists the locks, elections, queues and all else in a namespace
     #[command(after_help = EXIT_CODES)]
     List {
         /// Kinds to list, such as: locks elections sessions [default: all]
         #[arg(value_name = "KIND")]
         kinds: Vec<String>,
     },
-    /// Breaks a lock that another client holds. The next client in the queue gets it at once, while
-    /// the holder still learns of it
+    /// Breaks a lock that another client holds
+    ///
+    /// The next client in the queue gets it at once, while the holder still learns of it
     #[command(after_help = EXIT_CODES)]
     Unlock {
         name: String,
@@ -50,6 +50,9 @@ pub(crate) enum Recipe {
     /// Lists and ends sessions
     #[command(subcommand, after_help = EXIT_CODES)]
     Session(Session),
+    /// Creates, lists and revokes the tokens of services
+    #[command(subcommand, after_help = EXIT_CODES)]
+    Token(super::Token),
 }
 
 #[derive(Debug, Subcommand)]

@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::MakeMirror;
 use crate::keys::get::prefix_range;
+use crate::spinner;
 use crate::stdout::write;
 
 /// Maximum number of keys in one read.
@@ -56,6 +57,7 @@ impl Mirror<'_> {
     async fn copy(&mut self) -> Result<i64, Exit> {
         let (mut key, range_end) = prefix_range(self.flags.prefix.clone().into());
         let mut revision = 0;
+        let progress = spinner::counter("keys copied");
         loop {
             let request = RangeRequest {
                 key,
@@ -76,6 +78,7 @@ impl Mirror<'_> {
                 .map(|kv| then_put(put(self.renamed(&kv.key), kv.value.clone())))
                 .collect();
             self.write(puts).await?;
+            progress.set_position(self.written);
             match page.kvs.last() {
                 // The first key after the last one.
                 Some(last) if page.more => key = [&last.key[..], b"\0"].concat().into(),

@@ -9,6 +9,7 @@ use crate::exit::Exit;
 use crate::flags::{Compaction, Del, Put};
 use crate::keys::get::range;
 use crate::number::signed;
+use crate::spinner;
 use crate::stdout::write;
 
 pub(crate) async fn put(context: &Context, flags: &Put) -> Result<(), Exit> {
@@ -72,12 +73,10 @@ pub(crate) async fn compaction(context: &Context, flags: &Compaction) -> Result<
         return Err(Exit::bad_args("compaction command needs 1 argument"));
     };
     let revision = signed(revision, 10).map_err(Exit::failed)?;
-    context
-        .client
-        .compact(CompactionRequest {
-            revision,
-            physical: flags.physical,
-        })
-        .await?;
+    let request = CompactionRequest {
+        revision,
+        physical: flags.physical,
+    };
+    spinner::during("Compacting", context.client.compact(request)).await?;
     write(format!("compacted revision {revision}\n").as_bytes())
 }

@@ -77,6 +77,7 @@ impl Observations<'_> {
             .collect();
         findings.extend(self.members.iter().flat_map(member_findings));
         findings.extend(store_findings(self.store));
+        findings.extend(self.security_findings());
         findings.sort_by_key(|finding| !finding.critical);
         let (status, headline, summary) = match (self.outage(), findings.first()) {
             (Some((headline, summary)), _) => (Status::Unavailable, headline, summary),
@@ -173,6 +174,27 @@ impl Observations<'_> {
         self.voters().count() / 2 + 1
     }
 
+    fn security_findings(&self) -> impl Iterator<Item = Finding> {
+        let finding = |is_open: fn(&MemberDocument) -> bool, summary: &str, advice: &str| {
+            let open = self.members.iter().filter(|member| is_open(member));
+            let mut names: Vec<_> = open.map(name_of).collect();
+            names.sort_unstable();
+            (!names.is_empty())
+                .then(|| Finding::warning(format!("{summary} {}", names.join(", ")), advice))
+        };
+        let clients = finding(
+            |member| member.lacks_authentication,
+            "Other machines need no authentication at",
+            "Add the user root and run \"quorate auth enable\", or listen only on loopback",
+        );
+        let peers = finding(
+            |member| member.lacks_peer_security,
+            "Other machines can act as a member at the peer port of",
+            "Give all members the same --cluster-secret-file, and TLS peer URLs",
+        );
+        clients.into_iter().chain(peers)
+    }
+
     fn alarm_finding(&self, alarm: Alarm) -> Finding {
         let id = format!("{:x}", alarm.member.get());
         let summary = match self.members.iter().find(|member| member.id == id) {
@@ -234,6 +256,12 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
         findings.push(Finding::warning(
             format!("The disk of {name} is almost full"),
             "Free space on it",
+        ));
+    }
+    if let Some(error) = &member.backup_error {
+        findings.push(Finding::warning(
+            format!("The last backup of {name} failed"),
+            &format!("Correct the cause, and the member retries: {error}"),
         ));
     }
     let offset_ms = member.clock_offset_ms.unwrap_or(0).unsigned_abs();
@@ -311,9 +339,13 @@ mod tests {
             version: None,
             clock_offset_ms: Some(3),
             stall: None,
+            last_backup_at: None,
+            backup_error: None,
             behind: Some(0),
             store_bytes: None,
             disk: None,
+            lacks_authentication: false,
+            lacks_peer_security: false,
         }
     }
 
@@ -395,6 +427,17 @@ mod tests {
         check("The clock of n1 is off by 5 s", |cluster| {
             cluster.members[0].clock_offset_ms = Some(-5000)
         });
+        check(
+            "Other machines need no authentication at n1, n3.",
+            |cluster| {
+                cluster.members[0].lacks_authentication = true;
+                cluster.members[2].lacks_authentication = true;
+            },
+        );
+        check(
+            "Other machines can act as a member at the peer port of n2.",
+            |cluster| cluster.members[1].lacks_peer_security = true,
+        );
         check("Old versions use 97 %", |cluster| {
             cluster.store.history_bytes = 194
         });

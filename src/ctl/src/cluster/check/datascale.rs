@@ -1,7 +1,6 @@
 //! Command `check datascale`: measures how much the memory of a member grows with many keys.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -13,6 +12,7 @@ use super::{clean, load_of_size, padded, refuse_used};
 use crate::context::Context;
 use crate::exit::{Exit, text_of};
 use crate::flags::Workload;
+use crate::spinner;
 use crate::stdout::write;
 
 /// Maximum number of results in the channel to the task that counts them.
@@ -94,19 +94,12 @@ async fn memory(member: &Client, when: &str) -> Result<f64, Exit> {
 async fn fill(client: &Client, prefix: &str, load: Load) -> BTreeMap<String, u32> {
     let mut results = start(client, prefix, load);
     let mut errors = BTreeMap::new();
-    let is_watched = std::io::stderr().is_terminal();
-    let step = (load.pairs / 100).max(1);
-    let mut done = 0;
+    let progress = spinner::counter(&format!("of {} keys written", load.pairs));
     while let Some(result) = results.recv().await {
         if let Err(error) = result {
             *errors.entry(text_of(&error)).or_default() += 1;
         }
-        done += 1;
-        if is_watched && (done % step == 0 || done == load.pairs) {
-            let end = if done == load.pairs { "\n" } else { "" };
-            // Progress is only for display, so errors are ignored.
-            let _ = write!(std::io::stderr(), "\r{done} / {}{end}", load.pairs);
-        }
+        progress.inc(1);
     }
     errors
 }

@@ -12,6 +12,7 @@ use etcd_client::{Client, Config};
 
 use crate::exit::Exit;
 use crate::flags::Workload;
+use crate::spinner;
 use crate::stdout::write;
 
 pub(crate) use datascale::datascale;
@@ -64,7 +65,8 @@ async fn clean(config: &Config, flags: &Workload) -> Result<(), Exit> {
         request_timeout: CLEANING_MAX,
         ..config.clone()
     })?;
-    let deleted = client.delete(delete_prefix(flags.prefix.clone())).await?;
+    let deletion = client.delete(delete_prefix(flags.prefix.clone()));
+    let deleted = spinner::during("Deleting the keys of the test", deletion).await?;
     if flags.auto_compact {
         let revision = deleted.header.map_or(0, |header| header.revision);
         write(format!("Compacting with revision {revision}\n").as_bytes())?;

@@ -12,6 +12,7 @@ use super::{clean, load_of_size, padded, refuse_used};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Workload;
+use crate::spinner;
 use crate::stdout::write;
 
 /// Duration of the load.
@@ -42,12 +43,15 @@ pub(crate) async fn perf(context: &Context, flags: &Workload) -> Result<(), Exit
     let mut results = start(client, rate, clients, &flags.prefix);
     let mut durations = Vec::new();
     let mut errors = Vec::new();
+    let progress = spinner::counter(&format!("writes in a test of {LASTS:?}"));
     while let Some(result) = results.recv().await {
+        progress.inc(1);
         match result {
             Ok(took) => durations.push(took.as_secs_f64()),
             Err(error) => errors.push(error),
         }
     }
+    drop(progress);
     clean(&context.config, flags).await?;
     verdict(rate, &durations, &errors)
 }

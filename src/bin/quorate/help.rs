@@ -1,0 +1,97 @@
+//! The text of `quorate --help`: the commands in groups, which clap cannot print itself.
+
+use clap::Command;
+use clap::builder::StyledStr;
+
+/// Headings with their commands.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Get started", &["server", "init", "status"]),
+    (
+        "Recipes",
+        &[
+            "list", "lock", "unlock", "elect", "queue", "schedule", "config", "session",
+        ],
+    ),
+    ("Keys", &["get", "put", "del", "txn", "watch", "lease"]),
+    ("Access", &["token", "user", "role", "auth"]),
+    (
+        "Backup and migration",
+        &["snapshot", "migrate", "import", "export", "make-mirror"],
+    ),
+    (
+        "Maintenance",
+        &[
+            "member",
+            "endpoint",
+            "move-leader",
+            "alarm",
+            "compaction",
+            "defrag",
+            "downgrade",
+            "check",
+            "recover",
+            "wal",
+        ],
+    ),
+    ("Other", &["version", "completion", "man"]),
+];
+
+const INTRODUCTION: &str = "\
+Locks, elections, queues and configuration, over HTTP and the etcd v3 API
+
+Usage: quorate COMMAND [FLAGS]
+       quorate [SERVER FLAGS]
+";
+
+const FOOTER: &str = "
+\"quorate COMMAND --help\" explains a command.
+\"quorate server --help\" lists the server flags.
+";
+
+/// Returns the help for the program with these commands.
+pub(crate) fn overview(program: &Command) -> StyledStr {
+    let header = program.get_styles().get_header();
+    let literal = program.get_styles().get_literal();
+    let mut text = INTRODUCTION.to_owned();
+    for (heading, names) in GROUPS {
+        text += &format!("\n{header}{heading}:{header:#}\n");
+        for name in *names {
+            let about = program.find_subcommand(name).and_then(Command::get_about);
+            let about = about.cloned().unwrap_or_default();
+            text += &format!("  {literal}{name:<12}{literal:#} {about}\n");
+        }
+    }
+    (text + FOOTER).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invocation::command;
+
+    #[test]
+    fn each_command_is_in_one_group() {
+        let program = command(None);
+        let mut commands: Vec<_> = program.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<_> = GROUPS.iter().flat_map(|group| group.1).copied().collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
+    }
+
+    #[test]
+    fn the_help_is_short_and_server_flags_have_their_own() {
+        let help = |arguments: &[&str]| {
+            let program = command(Some(&arguments[0].into()));
+            program
+                .try_get_matches_from(arguments)
+                .unwrap_err()
+                .to_string()
+        };
+        let short = help(&["quorate", "--help"]);
+        assert!(short.lines().count() <= 64, "{short}");
+        assert!(short.lines().all(|line| line.len() <= 80), "{short}");
+        assert!(help(&["quorate", "server", "--help"]).contains("QUORATE_DATA_DIR"));
+        assert!(help(&["etcd", "--help"]).contains("ETCD_DATA_DIR"));
+    }
+}

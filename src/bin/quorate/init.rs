@@ -1,0 +1,255 @@
+//! Command `init`: writes the settings, certificates and secrets of a secure cluster, offline.
+//!
+//! Each member gets a folder, and `admin` has what it takes to write more of them. A folder appears
+//! whole or not at all, and no command replaces a key or a member's settings. So each command can
+//! run again after an interruption.
+
+mod files;
+mod inventory;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, Subcommand};
+use tls::{Ca, PrivateKey};
+
+use inventory::{ADMIN, Inventory, Member, parse_san};
+
+const INVENTORY: &str = "cluster.yaml";
+const ENV: &str = "env";
+const CA_CERT: &str = "ca.pem";
+const CA_KEY: &str = "ca-key.pem";
+const SETTINGS: &str = "quorate.yaml";
+const CERT: &str = "cert.pem";
+const KEY: &str = "key.pem";
+
+/// Secrets that all members share.
+const SECRETS: [&str; 3] = ["cluster-secret", "config-secret-key", "root-password"];
+
+const EXAMPLE: &str = "Example:
+  quorate init prod --member n1=10.0.0.1 --member n2=10.0.0.2 --member n3=10.0.0.3";
+
+/// Arguments of `init`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(arg_required_else_help = true, after_help = EXAMPLE)]
+pub(crate) struct InitFlags {
+    #[command(subcommand)]
+    task: Option<InitTask>,
+    /// Folder for the files, created if it is missing
+    #[arg(required = true)]
+    dir: Option<PathBuf>,
+    /// A member; one flag for each. Clients use PORT, by default 2379, and peers the next one
+    #[arg(long = "member", value_name = "NAME=HOST[:PORT]", required = true)]
+    members: Vec<Member>,
+    /// One more DNS name or IP address for all certificates, such as that of a load balancer
+    #[arg(long = "san", value_name = "HOST", value_parser = parse_san)]
+    sans: Vec<String>,
+}
+
+#[derive(Debug, Subcommand)]
+enum InitTask {
+    /// Writes the folder of one more member
+    AddMember {
+        /// Folder that "quorate init" has written
+        dir: PathBuf,
+        /// The new member
+        #[arg(value_name = "NAME=HOST[:PORT]")]
+        member: Member,
+    },
+    /// Replaces the certificate of each member, and keeps the CA and all keys
+    Renew {
+        /// Folder that "quorate init" has written
+        dir: PathBuf,
+    },
+}
+
+/// Runs the command, and prints the next steps.
+pub(crate) fn run(flags: InitFlags) -> Result<()> {
+    let next_steps = match flags.task {
+        Some(InitTask::AddMember { dir, member }) => add_member(&dir, &member)?,
+        Some(InitTask::Renew { dir }) => renew(&dir)?,
+        None => {
+            let inventory = Inventory {
+                members: flags.members,
+                sans: flags.sans,
+            };
+            create(&flags.dir.context("DIR is missing")?, &inventory)?
+        }
+    };
+    Ok(writeln!(std::io::stdout(), "{next_steps}")?)
+}
+
+fn create(dir: &Path, inventory: &Inventory) -> Result<String> {
+    inventory.check()?;
+    check_folders(dir, inventory)?;
+    let admin = dir.join(ADMIN);
+    if !admin.exists() {
+        create_admin(&admin, inventory)?;
+    }
+    let cluster = Cluster::open(dir)?;
+    ensure!(
+        cluster.inventory == *inventory,
+        "{} describes another cluster: choose another folder, or run \"quorate init add-member\"",
+        admin.join(INVENTORY).display()
+    );
+    let mut starts = String::new();
+    for member in &inventory.members {
+        cluster.create_member(member)?;
+        starts += &cluster.start_command(member)?;
+    }
+    Ok(format!(
+        "Copy each member's folder to its machine, and start the member there:\n{starts}\n\
+         Then create a token for a service:\n  \
+         . {} && quorate token create NAME --namespace NAMESPACE\n\n\
+         Keep {} secret, and back it up: it has the CA's key and the root password.",
+        shell_word(&admin.join(ENV))?,
+        admin.display()
+    ))
+}
+
+fn add_member(dir: &Path, member: &Member) -> Result<String> {
+    let mut cluster = Cluster::open(dir)?;
+    if !cluster.inventory.members.contains(member) {
+        cluster.inventory.members.push(member.clone());
+    }
+    cluster.inventory.check()?;
+    check_folders(dir, &cluster.inventory)?;
+    let admin = dir.join(ADMIN);
+    files::replace(&admin, INVENTORY, &cluster.inventory.to_yaml()?)?;
+    cluster.create_member(member)?;
+    Ok(format!(
+        "Copy the new folder to its machine, and start the member there:\n{}\n\
+         Set this in the {SETTINGS} of the other members. They need no restart:\n  \
+         initial-cluster: \"{}\"\n\n\
+         Set this for the clients, and in {}:\n  QUORATE='{}'",
+        cluster.start_command(member)?,
+        cluster.inventory.initial_cluster(),
+        admin.join(ENV).display(),
+        cluster.inventory.endpoints()
+    ))
+}
+
+fn renew(dir: &Path) -> Result<String> {
+    let cluster = Cluster::open(dir)?;
+    check_folders(dir, &cluster.inventory)?;
+    for member in &cluster.inventory.members {
+        // The operator may have moved the folder to its machine.
+        cluster.create_member(member)?;
+        let folder = dir.join(&member.name);
+        let key = PrivateKey::read(&folder.join(KEY))?;
+        files::replace(&folder, CERT, &cluster.certificate(member, &key)?)?;
+    }
+    Ok(format!(
+        "The new certificates are valid for {} days.\n\
+         Copy {CERT} and {KEY} from each member's folder to its machine. No restart is needed.",
+        Ca::SERVER_DAYS
+    ))
+}
+
+/// Refuses to go on if the folder of a member exists, but does not belong to this cluster.
+fn check_folders(dir: &Path, inventory: &Inventory) -> Result<()> {
+    let ca = fs::read(dir.join(ADMIN).join(CA_CERT)).ok();
+    for member in &inventory.members {
+        let folder = dir.join(&member.name);
+        let is_ours = ca.is_some() && fs::read(folder.join(CA_CERT)).ok() == ca;
+        ensure!(
+            is_ours || !folder.exists(),
+            "{} exists, and does not have this cluster's {CA_CERT}: move it away",
+            folder.display()
+        );
+    }
+    Ok(())
+}
+
+fn create_admin(admin: &Path, inventory: &Inventory) -> Result<()> {
+    let key = PrivateKey::generate()?;
+    let env = format!(
+        include_str!("init/env.template"),
+        admin = shell_word(&std::path::absolute(admin)?)?,
+        endpoints = inventory.endpoints(),
+    );
+    let public = [
+        (INVENTORY, inventory.to_yaml()?),
+        (ENV, env),
+        (CA_CERT, Ca::new_certificate(&key)?),
+    ];
+    let mut secret = vec![(CA_KEY, key.pem())];
+    secret.extend(SECRETS.map(|name| (name, random_secret())));
+    files::create_folder(admin, &public, &secret)
+}
+
+/// Returns a line with 256 random bits in hexadecimal.
+fn random_secret() -> String {
+    let [high, low]: [u128; 2] = rand::random();
+    format!("{high:032x}{low:032x}\n")
+}
+
+fn shell_word(path: &Path) -> Result<String> {
+    Ok(shlex::try_quote(&path.to_string_lossy())?.into_owned())
+}
+
+/// A cluster whose folder `admin` exists.
+struct Cluster<'a> {
+    dir: &'a Path,
+    inventory: Inventory,
+    ca: Ca,
+}
+
+impl<'a> Cluster<'a> {
+    fn open(dir: &'a Path) -> Result<Self> {
+        let admin = dir.join(ADMIN);
+        let path = admin.join(INVENTORY);
+        let inventory = Inventory::from_yaml(&files::read(&path)?)
+            .with_context(|| path.display().to_string())?;
+        let ca = Ca::read(&admin.join(CA_CERT), &admin.join(CA_KEY))?;
+        Ok(Self { dir, inventory, ca })
+    }
+
+    /// Writes the folder of a member, unless it exists.
+    fn create_member(&self, member: &Member) -> Result<()> {
+        let folder = self.dir.join(&member.name);
+        if folder.exists() {
+            return Ok(());
+        }
+        let admin = self.dir.join(ADMIN);
+        let key = PrivateKey::generate()?;
+        let listener = member.listener();
+        let settings = format!(
+            include_str!("init/quorate.yaml.template"),
+            name = member.name,
+            listen_client_url = listener.client_url(),
+            client_url = member.client_url(),
+            listen_peer_url = listener.peer_url(),
+            peer_url = member.peer_url(),
+            initial_cluster = self.inventory.initial_cluster(),
+        );
+        let public = [
+            (SETTINGS, settings),
+            (CA_CERT, files::read(&admin.join(CA_CERT))?),
+            (CERT, self.certificate(member, &key)?),
+        ];
+        let mut secret = vec![(KEY, key.pem())];
+        for name in SECRETS {
+            secret.push((name, files::read(&admin.join(name))?));
+        }
+        files::create_folder(&folder, &public, &secret)
+    }
+
+    fn certificate(&self, member: &Member, key: &PrivateKey) -> Result<String> {
+        let hosts = self.inventory.certified_hosts(member);
+        Ok(self.ca.issue(&member.name, &hosts, key)?)
+    }
+
+    fn start_command(&self, member: &Member) -> Result<String> {
+        let settings = self.dir.join(&member.name).join(SETTINGS);
+        Ok(format!(
+            "  quorate --config-file {}\n",
+            shell_word(&settings)?
+        ))
+    }
+}

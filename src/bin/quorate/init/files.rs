@@ -1,0 +1,57 @@
+//! Writes folders and files atomically and durably. Each error names its path.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use tempfile::NamedTempFile;
+
+const FOLDER_MODE: u32 = 0o700;
+const PUBLIC_MODE: u32 = 0o644;
+const SECRET_MODE: u32 = 0o600;
+
+/// Names of files with their contents.
+type Files<'a> = &'a [(&'a str, String)];
+
+pub(super) fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Creates a folder with all its files. Fails if `path` already has files.
+pub(super) fn create_folder(path: &Path, public: Files<'_>, secret: Files<'_>) -> Result<()> {
+    let create = || {
+        let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+        fs::create_dir_all(parent)?;
+        let mut staged = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(FOLDER_MODE))
+            .tempdir_in(parent)?;
+        for (files, mode) in [(public, PUBLIC_MODE), (secret, SECRET_MODE)] {
+            for (name, content) in files {
+                write(staged.path(), name, content, mode)?;
+            }
+        }
+        fs::rename(staged.path(), path)?;
+        staged.disable_cleanup(true);
+        File::open(parent)?.sync_all()
+    };
+    create().with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Replaces a file that is not secret.
+pub(super) fn replace(folder: &Path, name: &str, content: &str) -> Result<()> {
+    write(folder, name, content, PUBLIC_MODE)
+        .with_context(|| format!("cannot write {}", folder.join(name).display()))
+}
+
+fn write(folder: &Path, name: &str, content: &str, mode: u32) -> io::Result<()> {
+    let mut staged = NamedTempFile::new_in(folder)?;
+    staged.write_all(content.as_bytes())?;
+    staged
+        .as_file()
+        .set_permissions(Permissions::from_mode(mode))?;
+    staged.as_file().sync_all()?;
+    staged.persist(folder.join(name))?;
+    File::open(folder)?.sync_all()
+}

@@ -1,0 +1,158 @@
+//! Tests of the files that `init` writes. The suite `production` in `tests/clients` runs a cluster
+//! with them.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+
+use tempfile::{TempDir, tempdir};
+
+use super::*;
+use crate::config::Variables;
+
+const MEMBERS: [&str; 2] = ["n1=10.0.0.1", "007=[fd00::7]:4000"];
+
+fn inventory(members: &[&str]) -> Inventory {
+    Inventory {
+        members: members.iter().map(|text| text.parse().unwrap()).collect(),
+        sans: vec!["*.example.com".to_owned()],
+    }
+}
+
+fn created() -> TempDir {
+    let dir = tempdir().unwrap();
+    create(dir.path(), &inventory(&MEMBERS)).unwrap();
+    dir
+}
+
+/// Returns all files by `FOLDER/NAME`.
+fn contents(dir: &Path) -> BTreeMap<String, String> {
+    let entries = |folder: PathBuf| {
+        fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let named = |path: PathBuf| {
+        let name = path.strip_prefix(dir).unwrap().display().to_string();
+        (name, files::read(&path).unwrap())
+    };
+    entries(dir.to_owned())
+        .flat_map(entries)
+        .map(named)
+        .collect()
+}
+
+/// Returns the files that `action` has changed or deleted.
+fn changed_by<T>(dir: &Path, action: impl FnOnce() -> T) -> Vec<String> {
+    let mut before = contents(dir);
+    action();
+    let after = contents(dir);
+    before.retain(|name, content| after.get(name) != Some(&*content));
+    before.into_keys().collect()
+}
+
+#[test]
+fn a_moved_folder_has_complete_settings() {
+    let machine = tempdir().unwrap();
+    let folder = machine.path().join("moved");
+    fs::rename(created().path().join("007"), &folder).unwrap();
+    let arguments = [
+        "quorate".into(),
+        "--config-file".into(),
+        folder.join(SETTINGS).into(),
+    ];
+    let (cli, warnings) = crate::config_sources::read(arguments, &Variables::new()).unwrap();
+    let settings = cli.server.settings().unwrap();
+    assert_eq!([warnings, settings.warnings].concat(), [""; 0]);
+    assert_eq!(settings.node.name, "007");
+    assert_eq!(settings.node.data_dir, folder.join("data"));
+    assert_eq!(settings.node.peer_urls, ["https://[fd00::7]:4001"]);
+    assert_eq!(settings.listen[0].address.to_string(), "[::]:4000");
+    tls::Acceptor::new(settings.client_tls.unwrap()).unwrap();
+    settings.cluster_certificate.unwrap().issue().unwrap();
+}
+
+#[test]
+fn secrets_are_private_and_only_admin_has_the_key_of_the_ca() {
+    let dir = created();
+    let all = contents(dir.path());
+    let secrets = SECRETS.map(|name| all[&format!("admin/{name}")].trim());
+    for (name, content) in &all {
+        let mode = fs::metadata(dir.path().join(name))
+            .unwrap()
+            .permissions()
+            .mode();
+        let is_secret = content.contains("PRIVATE KEY")
+            || secrets.iter().any(|secret| content.contains(secret));
+        assert_eq!(mode & 0o777 == 0o600, is_secret, "{name}");
+        assert_eq!(
+            *content == all["admin/ca-key.pem"],
+            name == "admin/ca-key.pem"
+        );
+    }
+}
+
+#[test]
+fn a_second_run_writes_only_missing_folders() {
+    let dir = created();
+    let dir = dir.path();
+    fs::remove_dir_all(dir.join("007")).unwrap();
+    fs::write(dir.join("n1").join(SETTINGS), "edited").unwrap();
+    assert!(changed_by(dir, || create(dir, &inventory(&MEMBERS)).unwrap()).is_empty());
+    let all = contents(dir);
+    assert_eq!(all["007/cluster-secret"], all["n1/cluster-secret"]);
+}
+
+#[test]
+fn additions_and_renewals_keep_keys_and_settings() {
+    let dir = created();
+    let dir = dir.path();
+    let add = || add_member(dir, &"n3=db.example.com".parse().unwrap()).unwrap();
+    assert_eq!(changed_by(dir, add), ["admin/cluster.yaml"]);
+    assert!(changed_by(dir, add).is_empty());
+    fs::remove_dir_all(dir.join("007")).unwrap();
+    assert_eq!(
+        changed_by(dir, || renew(dir).unwrap()),
+        ["n1/cert.pem", "n3/cert.pem"]
+    );
+    assert!(dir.join("007").join(CERT).exists());
+}
+
+#[test]
+fn a_refused_command_writes_nothing() {
+    let dir = created();
+    let dir = dir.path();
+    let refused = |reason: &str, command: &dyn Fn() -> Result<String>| {
+        let before = contents(dir);
+        let error = command().unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+        assert_eq!(contents(dir), before);
+    };
+    refused("another cluster", &|| create(dir, &inventory(&["n9=a"])));
+    refused("have the name", &|| add_member(dir, &"n1=a".parse()?));
+    refused("share a port", &|| {
+        add_member(dir, &"n2=10.0.0.1:2380".parse()?)
+    });
+    fs::copy(dir.join("n1").join(KEY), dir.join(ADMIN).join(CA_KEY)).unwrap();
+    refused("not the key of", &|| renew(dir));
+    fs::remove_dir_all(dir.join(ADMIN)).unwrap();
+    refused("move it away", &|| create(dir, &inventory(&MEMBERS)));
+}
+
+#[test]
+fn an_invalid_member_is_explained() {
+    for (text, reason) in [
+        ("10.0.0.1", "expected NAME=HOST"),
+        ("n1=https://a:2379", "expected NAME=HOST"),
+        ("../n1=a", "a name has"),
+        ("admin=a", "reserved"),
+        ("n1=", "not a DNS name"),
+        ("n1=a'b", "not a DNS name"),
+        ("n1=0.0.0.0", "not a DNS name"),
+        ("n1=fd00::1", "brackets"),
+        ("n1=a:0", "the port"),
+        ("n1=a:65535", "the port"),
+    ] {
+        let error = text.parse::<Member>().unwrap_err().to_string();
+        assert!(error.contains(reason), "{text}: {error}");
+    }
+}

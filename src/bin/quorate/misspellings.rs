@@ -1,0 +1,103 @@
+//! Warnings about misspelt `QUORATE_*` variables.
+//!
+//! Applications and scripts have variables with this prefix too. So an unknown variable gets a
+//! warning only if it resembles one that a member or a client reads.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use clap::{Command, CommandFactory};
+use strsim::normalized_damerau_levenshtein;
+
+use crate::command_line::Cli;
+
+const PREFIX: &str = "QUORATE_";
+
+/// Share of a name after the prefix that must match a known one.
+const SIMILARITY_MIN: f64 = 0.55;
+
+/// The variables of all commands.
+static KNOWN: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    let programs = [
+        Cli::command(),
+        ctl::commands("quorate"),
+        ctl::commands(ctl::ETCDCTL),
+    ];
+    programs.iter().flat_map(variables_of).collect()
+});
+
+/// Prints the warnings for the environment of this process. A member logs them instead.
+pub(crate) fn print_warnings() {
+    for text in std::env::vars_os().filter_map(|(name, _)| warning(name.to_str()?)) {
+        eprintln!("Warning: {text}");
+    }
+}
+
+/// Returns the warning for a variable, if it is misspelt.
+pub(crate) fn warning(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix(PREFIX)?.to_ascii_uppercase();
+    if is_of_kubernetes(variable) || KNOWN.contains(variable) {
+        return None;
+    }
+    let (similarity, nearest) = KNOWN
+        .iter()
+        .filter_map(|known| known.strip_prefix(PREFIX))
+        .map(|known| (normalized_damerau_levenshtein(&name, known), known))
+        .max_by(|one, other| one.0.total_cmp(&other.0))?;
+    (similarity >= SIMILARITY_MIN)
+        .then(|| format!("{variable} has no effect: did you mean {PREFIX}{nearest}?"))
+}
+
+/// Whether Kubernetes sets this variable in pods, for a service such as `quorate-client`.
+fn is_of_kubernetes(variable: &str) -> bool {
+    variable.ends_with("_SERVICE_HOST") || variable.split('_').any(|word| word == "PORT")
+}
+
+fn variables_of(command: &Command) -> Vec<String> {
+    let own = command.get_arguments().flat_map(ctl::own_variables);
+    own.chain(command.get_subcommands().flat_map(variables_of))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_variable_gets_the_right_name() {
+        for (wrong, right) in [
+            ("QUORATE_DATADIR", "QUORATE_DATA_DIR"),
+            ("QUORATE_DATA_DIRECTORY", "QUORATE_DATA_DIR"),
+            ("QUORATE_data_dir", "QUORATE_DATA_DIR"),
+            ("QUORATE_NMAE", "QUORATE_NAME"),
+            ("QUORATE_QUOTA_BYTES", "QUORATE_QUOTA_BACKEND_BYTES"),
+            ("QUORATE_CAFILE", "QUORATE_CA_FILE"),
+        ] {
+            let expected = format!("{wrong} has no effect: did you mean {right}?");
+            assert_eq!(warning(wrong), Some(expected));
+        }
+    }
+
+    #[test]
+    fn known_variables_and_those_of_others_get_no_warning() {
+        for variable in [
+            "QUORATE",
+            "QUORATE_DATA_DIR",
+            "QUORATE_NAMESPACE",
+            "QUORATE_TOKEN",
+            "QUORATE_CA_FILE",
+            "QUORATE_USER",
+            "QUORATE_SERVICE_HOST",
+            "QUORATE_SERVICE_PORT_CLIENT",
+            "QUORATE_PORT_2379_TCP_ADDR",
+            "QUORATE_CLIENT_PORT",
+            "QUORATE_PROGRAM",
+            "QUORATE_TOOLS",
+            "QUORATE_CLUSTER_OF",
+            "QUORATE_CLIENTS_OF",
+            "QUORATE_SDK_WORK",
+        ] {
+            assert_eq!(warning(variable), None);
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Finds out whether TLS is the reason why a command got no response.
+//!
+//! A TLS port explains itself only over HTTP/1. If it spoke plain HTTP/2, gRPC clients would take
+//! it for a healthy endpoint. So the command line asks again after a failure.
+
+use std::io::ErrorKind;
+
+use etcd_client::{Config, Dial};
+use futures::future::join_all;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+const REQUEST: &[u8] = b"GET /version HTTP/1.0\r\n\r\n";
+
+/// Part of the response of a TLS port to plain HTTP.
+const REFUSAL: &str = "HTTP request to an HTTPS server";
+
+const RESPONSE_BYTES_MAX: u64 = 1024;
+
+/// Prints advice for each endpoint whose TLS does not fit the settings of the client.
+pub(crate) async fn print(config: &Config) {
+    let probes = config.endpoints.iter().map(async |endpoint| {
+        if let Ok(Some(advice)) = timeout(config.connect_timeout, probe(endpoint, config)).await {
+            eprintln!("{endpoint} {advice}");
+        }
+    });
+    join_all(probes).await;
+}
+
+async fn probe(endpoint: &str, config: &Config) -> Option<String> {
+    let dial = Dial::to(endpoint, config, &["http/1.1"]).ok()?;
+    let mut stream = match dial.connect().await {
+        Ok(stream) => stream,
+        Err(error) => {
+            return (error.kind() == ErrorKind::InvalidData).then(|| {
+                format!("failed the TLS handshake ({error}): check the URL and --cacert")
+            });
+        }
+    };
+    stream.write_all(REQUEST).await.ok()?;
+    stream.flush().await.ok()?;
+    let mut response = String::new();
+    let mut limited = stream.take(RESPONSE_BYTES_MAX);
+    limited.read_to_string(&mut response).await.ok()?;
+    response
+        .contains(REFUSAL)
+        .then(|| "requires TLS: use https://, and name its CA with --cacert".to_owned())
+}

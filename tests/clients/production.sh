@@ -1,0 +1,160 @@
+#!/usr/bin/env bash
+# Follows docs/production.md with the program at $1: init, start, a token, a lock through the Python
+# SDK over TLS, a backup to S3, the loss of all disks, and a restore. The same token must then take
+# the lock with a higher fencing token. At the end, strict clients verify a renewed certificate.
+set -euo pipefail
+. "$(dirname "$0")/tools.sh"
+. "$here/s3.sh"
+quorate=$1
+python=$tools/python-sdk/bin/python3
+export PYTHONPATH=$here/../../sdk/python/src
+# A busy machine can stall for seconds.
+export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000
+backups=s3://backups/prod
+work=$(mktemp -d)
+members=()
+s3_pid=
+
+kill_members() {
+    [ "${#members[@]}" != 0 ] || return 0
+    kill -KILL "${members[@]}" || true
+    wait "${members[@]}" || true
+    members=()
+} 2>/dev/null
+
+finish() {
+    local status=$?
+    kill_members
+    if [ -n "$s3_pid" ]; then
+        kill "$s3_pid" || true
+        wait "$s3_pid" || true
+    fi
+    [ "$status" = 0 ] || tail -n 30 "$work"/n?.log || true
+    rm -rf "$work"
+}
+trap finish EXIT
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+# Repeats a command until it succeeds.
+eventually() { # COMMAND...
+    local deadline=$((SECONDS + 120))
+    until "$@" >"$work/output" 2>&1; do
+        [ "$SECONDS" -lt "$deadline" ] || fail "$*: $(cat "$work/output")"
+        sleep 0.3
+    done
+}
+
+start_members() {
+    local name
+    for name in n1 n2 n3; do
+        "$quorate" --config-file "prod/$name/quorate.yaml" >>"$name.log" 2>&1 &
+        members+=($!)
+    done
+    eventually has_three_voters
+}
+
+has_three_voters() {
+    [[ $("$quorate" status | tee /dev/stderr) == *'can lose one member'* ]]
+}
+
+# Takes and releases the lock as the service does. Prints the fencing token.
+lock() {
+    QUORATE_TOKEN=$token "$python" - <<'PYTHON'
+from quorate_client import Quorate
+
+with Quorate() as q, q.lock("invoices", wait=120) as held:
+    print(held.token)
+PYTHON
+}
+
+# Checks that n1 serves the certificate in its folder, with the default flags of Python 3.13.
+verify_in_python() {
+    "$python" - "$port" <<'PYTHON'
+import os, pathlib, socket, ssl, sys
+
+context = ssl.create_default_context(cafile=os.environ["QUORATE_CA_FILE"])
+context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
+connection = socket.create_connection(("127.0.0.1", sys.argv[1]))
+served = context.wrap_socket(connection, server_hostname="lb.example.com").getpeercert(True)
+assert served == ssl.PEM_cert_to_DER_cert(pathlib.Path("prod/n1/cert.pem").read_text())
+PYTHON
+}
+
+verify_in_node() {
+    NODE_EXTRA_CA_CERTS=$QUORATE_CA_FILE node -e 'https.get(process.argv[1], r => r.resume())' "$url/version"
+}
+
+verify_in_go() {
+    cat >verify.go <<'GO'
+package main
+
+import (
+	"crypto/tls"
+	"os"
+)
+
+func main() {
+	if _, err := tls.Dial("tcp", os.Args[1], nil); err != nil {
+		panic(err)
+	}
+}
+GO
+    SSL_CERT_FILE=$QUORATE_CA_FILE go run verify.go "127.0.0.1:$port"
+}
+
+verify_in_java() {
+    cat >Verify.java <<'JAVA'
+class Verify {
+  public static void main(String[] arguments) throws Exception {
+    java.net.URI.create(arguments[0]).toURL().openStream().close();
+  }
+}
+JAVA
+    [ -e trusted ] || keytool -importcert -noprompt -file "$QUORATE_CA_FILE" -keystore trusted -storepass public
+    java -Djavax.net.ssl.trustStore=trusted -Djavax.net.ssl.trustStorePassword=public Verify.java "$url/version"
+}
+
+cd "$work"
+start_s3 "$work/s3"
+port=$(free_ports 6)
+url=https://127.0.0.1:$port
+
+"$quorate" init written --san lb.example.com \
+    --member "n1=127.0.0.1:$port" --member "n2=127.0.0.1:$((port + 2))" --member "n3=localhost:$((port + 4))"
+# All folders must work after a move.
+mv written prod
+echo "backup-to: $backups" | tee -a prod/n?/quorate.yaml
+# shellcheck disable=SC1091 # init has written it.
+. prod/admin/env
+start_members
+
+status=$(curl -s -o /dev/null -w '%{http_code}' --cacert "$QUORATE_CA_FILE" "$url/v1/locks")
+[ "$status" = 401 ] || fail "a client without credentials got status $status"
+eventually env -u QUORATE_USER "$quorate" endpoint health
+# The cluster makes its first backup by itself.
+eventually "$quorate" snapshot status "$backups"
+
+token=$("$quorate" token create billing --namespace payments)
+users=$(QUORATE_TOKEN=$token "$quorate" user list 2>&1) || true
+[[ $users == *'permission denied'* ]] || fail "the token did not replace the root password: $users"
+first=$(lock)
+"$quorate" snapshot save "$backups/"
+# The backup does not have this fencing token.
+lost=$(lock)
+
+kill_members
+rm -r prod/n?/data
+"$quorate" snapshot restore "$backups" --config-file prod/n1/quorate.yaml
+start_members
+restored=$(lock)
+echo "fencing tokens: $first, $lost, $restored"
+((first < lost && lost < restored)) || fail "the fencing tokens do not rise"
+
+"$quorate" init renew prod
+for language in python node go java; do
+    eventually "verify_in_$language"
+done
