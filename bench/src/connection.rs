@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
+};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
@@ -164,6 +166,7 @@ impl Connections {
 pub(crate) struct Rest {
     sender: http1::SendRequest<Full<Bytes>>,
     host: String,
+    headers: HeaderMap,
 }
 
 impl Rest {
@@ -177,7 +180,19 @@ impl Rest {
         Ok(Self {
             sender,
             host: address.to_string(),
+            headers: HeaderMap::new(),
         })
+    }
+
+    /// Sets a header of all later requests.
+    ///
+    /// # Errors
+    /// `value` has characters that a header cannot contain.
+    pub(crate) fn set_header(&mut self, name: HeaderName, value: &str) -> Result<(), Failure> {
+        let value =
+            HeaderValue::from_str(value).map_err(|error| Failure::broken(error.to_string()))?;
+        self.headers.insert(name, value);
+        Ok(())
     }
 
     /// Sends a request with a JSON body (empty: none), and reads the whole response.
@@ -197,6 +212,9 @@ impl Rest {
             .header(header::HOST, &self.host);
         if !body.is_empty() {
             request = request.header(header::CONTENT_TYPE, "application/json");
+        }
+        for (name, value) in &self.headers {
+            request = request.header(name, value);
         }
         if let Some(tag) = if_match {
             request = request.header(header::IF_MATCH, tag);

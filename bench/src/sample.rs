@@ -51,11 +51,25 @@ pub(crate) enum Metric {
     /// Throughput with the additional load or function of the scenario, in % of that without it in
     /// the same trial.
     Kept,
+    /// 99th percentile of latency, divided by that without the scenario's additional work.
+    P99OfUsual,
+    /// Peak memory of a member during a backup, beyond that of an empty idle one, KiB.
+    BackupMemory,
+    /// The same of an export, KiB.
+    ExportMemory,
+    /// The same of an import, KiB.
+    ImportMemory,
+    /// Time in which a migration keeps etcd from writing, s.
+    MigrationPause,
+    /// Throughput of a user, divided by that of root in the same trial.
+    ThroughputOfRoot,
+    /// CPU time for an operation of a user, divided by that without authentication.
+    CpuOfNoAuth,
 }
 
 impl Metric {
     /// All figures, in the order of the report.
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 25] = [
         Self::Throughput,
         Self::P50,
         Self::P99,
@@ -74,6 +88,13 @@ impl Metric {
         Self::WriteGap,
         Self::JoinTime,
         Self::Kept,
+        Self::P99OfUsual,
+        Self::BackupMemory,
+        Self::ExportMemory,
+        Self::ImportMemory,
+        Self::MigrationPause,
+        Self::ThroughputOfRoot,
+        Self::CpuOfNoAuth,
     ];
 
     /// Returns the heading of the figure in a table, with the unit that [`Metric::show`] uses.
@@ -97,6 +118,13 @@ impl Metric {
             Self::WriteGap => "longest write gap, ms",
             Self::JoinTime => "join, s",
             Self::Kept => "throughput kept, %",
+            Self::P99OfUsual => "p99 ÷ usual",
+            Self::BackupMemory => "backup, MiB",
+            Self::ExportMemory => "export, MiB",
+            Self::ImportMemory => "import, MiB",
+            Self::MigrationPause => "pause, s",
+            Self::ThroughputOfRoot => "throughput ÷ root",
+            Self::CpuOfNoAuth => "CPU ÷ no authentication",
         }
     }
 
@@ -110,12 +138,21 @@ impl Metric {
             Self::P50 | Self::P99 | Self::CycleP50 | Self::WriteGap => {
                 format!("{:.3}", value / 1_000.0)
             }
-            Self::Rss | Self::PeakRss | Self::RestartedRss => format!("{:.0}", value / 1_024.0),
+            Self::Rss
+            | Self::PeakRss
+            | Self::RestartedRss
+            | Self::BackupMemory
+            | Self::ExportMemory
+            | Self::ImportMemory => format!("{:.0}", value / 1_024.0),
             Self::LoadTime
             | Self::RestartAfterKill
             | Self::RestartAfterStop
             | Self::StopTime
-            | Self::JoinTime => {
+            | Self::JoinTime
+            | Self::P99OfUsual
+            | Self::MigrationPause
+            | Self::ThroughputOfRoot
+            | Self::CpuOfNoAuth => {
                 format!("{value:.2}")
             }
         }

@@ -90,10 +90,11 @@ const CLUSTER: [Target; 13] = {
 };
 
 /// Targets of a single member.
-const ALONE: [Target; 29] = {
+const ALONE: [Target; 39] = {
     use Bound::{AtLeast, AtMost};
     use Metric::{
-        BytesEach, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu, Throughput,
+        BytesEach, CpuOfNoAuth, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu,
+        Throughput, ThroughputOfRoot,
     };
     use Reference::{Baseline, Etcd, Itself};
     [
@@ -118,6 +119,16 @@ const ALONE: [Target; 29] = {
         target("watch-fan-out", Throughput, Etcd, AtLeast(2.0)),
         target("watchers-10k", BytesEach, Itself, AtMost(1_536.0)),
         target("auth", Kept, Itself, AtLeast(95.0)),
+        target("backup-1m", Metric::P99OfUsual, Itself, AtMost(2.0)),
+        target("backup-1m", Metric::BackupMemory, Itself, AtMost(250_000.0)),
+        target("backup-1m", Metric::ExportMemory, Itself, AtMost(250_000.0)),
+        target("backup-1m", Metric::ImportMemory, Itself, AtMost(250_000.0)),
+        target("user-ignore-value", ThroughputOfRoot, Itself, AtLeast(0.8)),
+        target("user-deletes", ThroughputOfRoot, Itself, AtLeast(0.8)),
+        target("user-post", ThroughputOfRoot, Itself, AtLeast(0.8)),
+        target("user-get", CpuOfNoAuth, Itself, AtMost(1.25)),
+        target("user-watch", CpuOfNoAuth, Itself, AtMost(1.25)),
+        target("user-lock-get", CpuOfNoAuth, Itself, AtMost(1.25)),
         target("overload", Kept, Itself, AtLeast(80.0)),
         target("waiters-100k", BytesEach, Itself, AtMost(2_048.0)),
         target("sessions-50k", BytesEach, Itself, AtMost(10_240.0)),

@@ -14,14 +14,13 @@ use proto::etcdserverpb::{
 use super::kv::{Shape, run_over};
 use super::{Plan, preload};
 use crate::connection::Connections;
-use crate::keys::KeySpace;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
 
 /// Concurrent clients.
 const CLIENTS: usize = 64;
 /// Names of the administrator and of the measured user.
-const USERS: [&str; 2] = ["root", "bench"];
+pub(super) const USERS: [&str; 2] = ["root", "bench"];
 /// Password of both users.
 const PASSWORD: &str = "bench";
 /// Whether authentication is on, for each part of the trial.
@@ -31,7 +30,7 @@ const ITERATIONS: [bool; 4] = [false, true, true, false];
 pub(super) async fn cost(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     preload::load(server, plan, &plan.keys).await?;
     let connections = plan.connect(server, CLIENTS).await?;
-    add_users(&connections, &plan.keys).await?;
+    add_users(&connections).await?;
     let mut with = Vec::new();
     let mut without = Vec::new();
     for has_users in ITERATIONS {
@@ -62,9 +61,9 @@ pub(super) async fn cost(server: &Server, plan: &Plan) -> Result<Sample, Failure
     Ok(sample)
 }
 
-/// Adds the administrator, and a user who may read and write `keys` and all later keys. No other
+/// Adds the administrator, and a user who may read and write all keys from `/` on. No other
 /// client sends requests meanwhile.
-async fn add_users(connections: &Connections, keys: &KeySpace) -> Result<(), Failure> {
+pub(super) async fn add_users(connections: &Connections) -> Result<(), Failure> {
     let mut auth = connections.auth(0);
     for name in USERS.map(str::to_owned) {
         auth.role_add(AuthRoleAddRequest { name: name.clone() })
@@ -83,7 +82,7 @@ async fn add_users(connections: &Connections, keys: &KeySpace) -> Result<(), Fai
     }
     let perm = Permission {
         perm_type: permission::Type::Readwrite.into(),
-        key: keys.key(0),
+        key: Bytes::from_static(b"/"),
         range_end: Bytes::from_static(&[0]),
     };
     auth.role_grant_permission(AuthRoleGrantPermissionRequest {
@@ -95,17 +94,16 @@ async fn add_users(connections: &Connections, keys: &KeySpace) -> Result<(), Fai
 }
 
 /// Logs a user in, and returns connections with its token.
-async fn log_in(connections: &Connections, name: &str) -> Result<Connections, Failure> {
+pub(super) async fn log_in(connections: &Connections, name: &str) -> Result<Connections, Failure> {
+    connections.with_token(&token_of(connections, name).await?)
+}
+
+/// Logs a user in, and returns its token.
+pub(super) async fn token_of(connections: &Connections, name: &str) -> Result<String, Failure> {
     let request = AuthenticateRequest {
         name: name.to_owned(),
         password: PASSWORD.to_owned(),
     };
-    connections.with_token(
-        &connections
-            .auth(0)
-            .authenticate(request)
-            .await?
-            .into_inner()
-            .token,
-    )
+    let response = connections.auth(0).authenticate(request).await?;
+    Ok(response.into_inner().token)
 }

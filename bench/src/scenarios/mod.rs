@@ -2,6 +2,7 @@
 //! Related scenarios are in one module.
 
 mod auth;
+mod backup;
 mod bulk;
 mod config;
 mod hash;
@@ -15,12 +16,14 @@ mod outage;
 mod overload;
 mod preload;
 mod txn;
+mod users;
 mod watch;
 
 use std::fmt;
 
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
+use users::UserLoad;
 
 use crate::connection::Connections;
 use crate::keys::KeySpace;
@@ -110,6 +113,8 @@ pub(crate) enum Scenario {
     WatcherMemory,
     /// Gets and puts by a user, compared to the same load without users.
     Auth,
+    /// One load without authentication, as root and as a user.
+    User(UserLoad),
     /// Ten times more clients than needed to saturate the server.
     Overload,
     /// Many sessions that wait for one lock.
@@ -122,6 +127,10 @@ pub(crate) enum Scenario {
     Bulk,
     /// Puts during a hash of many keys.
     PutDuringHash,
+    /// Backup, export and import of many keys.
+    Backup,
+    /// Migration of many keys from etcd.
+    Migration,
     /// Kill of a process that holds a lock.
     HolderKilled,
     /// Kill or stop of the leader.
@@ -132,7 +141,7 @@ pub(crate) enum Scenario {
 
 impl Scenario {
     /// All scenarios, in the order in which they run.
-    pub(crate) const ALL: [Self; 32] = [
+    pub(crate) const ALL: [Self; 40] = [
         Self::Idle,
         Self::Put { clients: 1 },
         Self::Put { clients: 64 },
@@ -165,12 +174,20 @@ impl Scenario {
         Self::WatchFanOut,
         Self::WatcherMemory,
         Self::Auth,
+        Self::User(UserLoad::IgnoreValue),
+        Self::User(UserLoad::Deletes),
+        Self::User(UserLoad::Post),
+        Self::User(UserLoad::Get),
+        Self::User(UserLoad::Watch),
+        Self::User(UserLoad::LockGet),
         Self::Overload,
         Self::Waiters,
         Self::Sessions,
         Self::ConfigFanOut,
         Self::Bulk,
         Self::PutDuringHash,
+        Self::Backup,
+        Self::Migration,
         Self::HolderKilled,
         Self::LeaderEnds(Outage::Killed, RequestKind::Put),
         Self::LeaderEnds(Outage::Killed, RequestKind::Lock),
@@ -214,6 +231,7 @@ impl Scenario {
                 "80 % gets, 20 % puts, 64 clients, by a user with a role, against the same without \
                  users"
             }
+            Self::User(load) => load.about(),
             Self::Overload => {
                 "puts of 2,560 clients against those of 256, while leases are kept alive"
             }
@@ -226,6 +244,8 @@ impl Scenario {
             Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
             Self::Bulk => "many keys of 256 B: load, memory, restart",
             Self::PutDuringHash => "puts of 64 clients while all members hash many keys",
+            Self::Backup => "puts during backups of many keys; memory of backup, export and import",
+            Self::Migration => "migration of many keys from etcd to Quorate: the pause of writes",
             Self::HolderKilled => {
                 "kill -9 of a process that holds a lock until the next client holds it"
             }
@@ -248,10 +268,11 @@ impl Scenario {
     }
 
     /// Whether the scenario can run with a server. The baseline only has puts and ranges, and Redis
-    /// only takes part with its locks.
+    /// only takes part with its locks. The loads of users compare Quorate with itself.
     pub(crate) fn suits(self, server: ServerKind) -> bool {
         match server {
-            ServerKind::Etcd | ServerKind::Quorate => true,
+            ServerKind::Quorate => self != Self::Migration,
+            ServerKind::Etcd => !matches!(self, Self::User(_) | Self::Backup),
             ServerKind::Redis => self == Self::HolderKilled,
             ServerKind::Baseline(..) => matches!(
                 self,
@@ -287,12 +308,15 @@ impl Scenario {
             Self::WatchFanOut => watch::fan_out(server, plan).await,
             Self::WatcherMemory => watch::memory(server, plan).await,
             Self::Auth => auth::cost(server, plan).await,
+            Self::User(load) => users::compare(server, plan, load).await,
             Self::Overload => overload::run(server, plan).await,
             Self::Waiters => many_sessions::waiters(server, plan).await,
             Self::Sessions => many_sessions::sessions(server, plan).await,
             Self::ConfigFanOut => config::fan_out(server, plan).await,
             Self::Bulk => bulk::run(server, plan).await,
             Self::PutDuringHash => hash::run(server, plan).await,
+            Self::Backup => backup::run(server, plan).await,
+            Self::Migration => backup::migrate(server, plan).await,
             Self::HolderKilled => lock_holder::killed(server, plan).await,
             Self::LeaderEnds(outage, kind) => outage::leader(server, plan, (outage, kind)).await,
             Self::MemberJoins => outage::join(server, plan).await,
@@ -327,12 +351,15 @@ impl fmt::Display for Scenario {
             Self::WatchFanOut => formatter.write_str("watch-fan-out"),
             Self::WatcherMemory => formatter.write_str("watchers-10k"),
             Self::Auth => formatter.write_str("auth"),
+            Self::User(load) => formatter.write_str(load.name()),
             Self::Overload => formatter.write_str("overload"),
             Self::Waiters => formatter.write_str("waiters-100k"),
             Self::Sessions => formatter.write_str("sessions-50k"),
             Self::ConfigFanOut => formatter.write_str("config-fan-out"),
             Self::Bulk => formatter.write_str("keys-1m"),
             Self::PutDuringHash => formatter.write_str("hash-1m"),
+            Self::Backup => formatter.write_str("backup-1m"),
+            Self::Migration => formatter.write_str("migrate-1m"),
             Self::HolderKilled => formatter.write_str("holder-killed"),
             Self::LeaderEnds(outage, kind) => {
                 let ended = if *outage == Outage::Killed {

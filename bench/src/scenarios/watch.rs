@@ -40,10 +40,18 @@ const STAMP_BYTES: usize = 8;
 
 /// Measures events per second to the watchers of one key.
 pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    fan_out_over(&plan.connect(server, STREAMS).await?, server, plan).await
+}
+
+/// As [`fan_out`], over existing connections.
+pub(super) async fn fan_out_over(
+    connections: &Connections,
+    server: &Server,
+    plan: &Plan,
+) -> Result<Sample, Failure> {
     let keys = KeySpace::new(1, plan.seed);
-    let connections = plan.connect(server, STREAMS).await?;
-    let watchers = Watchers::create(&connections, vec![keys.key(0); FAN_OUT]).await?;
-    let writer = Writer::new(&connections, keys, &watchers, FAN_OUT);
+    let watchers = Watchers::create(connections, vec![keys.key(0); FAN_OUT]).await?;
+    let writer = Writer::new(connections, keys, &watchers, FAN_OUT);
     let load = drive(vec![writer], || server.usage(), plan.window).await?;
     Ok(load.sample(FAN_OUT as f64, &watchers.deliveries.latencies))
 }

@@ -21,13 +21,12 @@ pub mod audit;
 mod auth;
 mod frame;
 mod large_messages;
+mod refusals;
 mod request_router;
 mod traces;
 mod traffic;
-mod user_pace;
 mod user_rates;
 mod wake_queue;
-mod wake_scheduler;
 
 mod calls;
 mod grpc;
@@ -35,8 +34,8 @@ pub mod methods;
 
 mod gateway;
 
-mod conversions;
 mod convert;
+mod encoding_limiter;
 mod error;
 mod version;
 
@@ -48,18 +47,23 @@ pub use access::{Names, RefusedPage, authority};
 pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
     AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant,
+    allows_everything, service_scopes,
 };
+pub use connection::account::report_refusal;
 pub use connection::admission::Allowance;
+pub use connection::purpose::is_never_refused;
 pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
-pub use conversions::convert;
+pub use connection::response_memory::{ResponsePermit, range_bytes, read_with_memory};
 pub use draining::{Draining, end_of};
+pub use encoding_limiter::INLINE_BYTES_MAX;
 pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests};
 pub use options::{Options, SecretKey};
 pub use prometheus_client::metrics::counter::Counter;
+pub use refusals::Refusal;
 pub use served_apis::ServedApis;
 pub use server::{Port, RestRoutes, Server};
 pub use signing_keys::{ALGORITHM as FENCING_ALGORITHM, FencingKeyError, FencingKeys, PublicKey};
 pub use traces::{TraceOptions, Traces};
-pub use user_pace::{Pace, Paces};
 pub use user_rates::UserRates;
 pub use version::SERVER as ETCD_VERSION;
+pub use wake_queue::WakeQueues;

@@ -3,6 +3,7 @@
 //! gRPC bypasses the HTTP router, because each layer measurably slows down a put or a get.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,13 +11,14 @@ use std::task::{Context, Poll, ready};
 use axum::response::IntoResponse;
 use bytes::{Buf, Bytes};
 use futures::future::{self, BoxFuture};
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{Method, Request, Response, StatusCode, Uri, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::service::Service;
-use node::Handle;
+use model::Identity;
+use node::{Handle, Limit};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
@@ -24,18 +26,20 @@ use tower::Service as _;
 
 use crate::auth::caller::Caller;
 use crate::auth::{AccessTokens, Credentials};
-use crate::connection::account::{Account, Charge};
+use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::exceeds_call_limit;
+use crate::connection::purpose::purpose_of;
 use crate::connection::read_ahead::{ReadAhead, RequestBody};
-use crate::connection::request_memory::{MemoryShare, RequestMemory};
-use crate::connection::response_memory::{LIMIT_REACHED, Sending};
+use crate::connection::response_memory::Sending;
 use crate::connection::unread_body;
-use crate::error::too_many_requests;
+use crate::encoding_limiter::share_of;
+use crate::error::status;
 use crate::frame::{Inbound, Outbound, STREAMS};
-use crate::grpc::{Inflater, Services, settle_encoding, with_reason};
+use crate::grpc::{Inflater, Services, compress, settle_encoding, with_reason};
 use crate::ops;
 use crate::options::Options;
+use crate::refusals::Refusal;
 use crate::served_apis::ServedApis;
 use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
@@ -54,6 +58,7 @@ pub(crate) struct RequestRouter {
 }
 
 struct Routes {
+    accounts: Arc<Accounts>,
     handle: Handle,
     grpc: Arc<Services>,
     http: axum::Router,
@@ -61,7 +66,7 @@ struct Routes {
     monitoring: axum::Router,
     traffic: Traffic,
     traces: Option<Traces>,
-    access_tokens: Option<AccessTokens>,
+    access_tokens: AccessTokens,
     message_bytes_max: usize,
 }
 
@@ -73,12 +78,14 @@ impl RequestRouter {
         http: axum::Router,
         monitoring: axum::Router,
         traffic: Traffic,
+        accounts: Arc<Accounts>,
         options: &Options,
     ) -> Self {
         let traces = options.traces.clone();
         let message_bytes_max = options.message_bytes_max;
         let access_tokens = options.access_tokens.clone();
         let routes = Arc::new(Routes {
+            accounts,
             handle,
             grpc,
             http,
@@ -115,56 +122,38 @@ impl RequestRouter {
         Self { caller, ..self }
     }
 
-    /// The account of a request with these headers, while authentication is on.
-    fn account(&self, headers: &HeaderMap) -> Account {
-        let Caller {
-            certificate,
-            memory,
-            activity,
-            ..
-        } = &self.caller;
-        let Routes {
-            handle,
-            access_tokens,
-            ..
-        } = &*self.routes;
-        match Credentials::cached_user(
-            headers,
-            certificate.as_ref(),
-            handle,
-            access_tokens.as_ref(),
-        ) {
-            Some(user) => memory.of_user(&user),
-            None => memory.anonymous(activity),
-        }
+    /// The accounts for a new connection.
+    pub(crate) fn accounts_of(
+        &self,
+        address: IpAddr,
+        activity: &Activity,
+    ) -> Arc<ConnectionAccounts> {
+        Arc::new(ConnectionAccounts::new(
+            Arc::clone(&self.routes.accounts),
+            address,
+            activity.clone(),
+        ))
     }
 
     /// Checks the unknown JSON Web Token of a request, and then responds to the request. So the
-    /// request of a user does not depend on the anonymous pools, which other clients can fill. The
-    /// request counts in no pool meanwhile, so it needs the `permit` of its connection.
+    /// request of a user does not depend on the anonymous account, which other clients can fill.
+    /// The request counts in no account meanwhile, so it needs the `permit` of its connection.
     async fn respond_after_check(
         self,
         request: Request<Incoming>,
         credentials: Credentials,
         permit: OwnedSemaphorePermit,
     ) -> <ResponseFuture as Future>::Output {
-        let Caller {
-            memory, activity, ..
-        } = &self.caller;
-        let checking = (permit, activity.begin());
-        let account = match credentials
-            .checked_user(&self.routes.handle, self.routes.access_tokens.as_ref())
-            .await
-        {
-            Some(user) => memory.of_user(&user),
-            None => {
-                // A forged signature costs up to milliseconds, so other tasks run before the next
-                // check.
-                tokio::task::yield_now().await;
-                memory.anonymous(activity)
-            }
-        };
-        let response = self.respond(request, true, &account);
+        let checking = (permit, self.caller.activity.begin());
+        let identity = credentials
+            .checked_user(&self.routes.handle, &self.routes.access_tokens)
+            .await;
+        if identity.is_none() {
+            // A forged signature costs up to milliseconds, so other tasks run before the next
+            // check.
+            tokio::task::yield_now().await;
+        }
+        let response = self.respond(request, true, identity.as_ref());
         drop(checking);
         response.await
     }
@@ -173,14 +162,12 @@ impl RequestRouter {
         &self,
         mut request: Request<Incoming>,
         needs_authentication: bool,
-        account: &Account,
+        identity: Option<&Identity>,
     ) -> ResponseFuture {
         let routes = &*self.routes;
-        self.caller
-            .mark(&mut request, needs_authentication, account);
+        self.caller.mark(&mut request, needs_authentication);
         let active_request = Some(self.caller.activity.begin());
-        let charge = account.charge(needs_authentication);
-        let request_memory = account.requests();
+        let account = self.caller.accounts.open(identity, purpose_of(&request));
         let speaks_grpc =
             matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
         let protocol = if speaks_grpc {
@@ -192,30 +179,22 @@ impl RequestRouter {
             .traces
             .as_ref()
             .and_then(|traces| traces.begin(&request, protocol));
-        let response = if charge.is_none() && !ops::is_probe(request.uri().path()) {
-            routes.refuse(request.uri().path(), speaks_grpc)
+        let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
+            account.scope(|| routes.refuse(request.uri().path(), speaks_grpc))
         } else if request.headers().len() > HEADERS_MAX {
             Pending::Http(Box::pin(std::future::ready(Ok(
                 StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
             ))))
         } else if speaks_grpc {
-            routes.call_grpc(
-                with_body(request, &request_memory),
-                request_memory.of_call(),
-                &request_memory,
-            )
+            routes.call_grpc(with_body(request, &account), &account)
         } else {
-            routes.call_http(
-                with_body(request, &request_memory),
-                self.apis,
-                &request_memory,
-            )
+            routes.call_http(with_body(request, &account), self.apis, &account)
         };
         ResponseFuture {
             response,
             span,
             active_request,
-            charge,
+            account,
         }
     }
 }
@@ -234,12 +213,17 @@ impl Service<Request<Incoming>> for RequestRouter {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let needs_authentication = self.needs_authentication();
-        let account = if needs_authentication {
-            self.account(request.headers())
+        let identity = if needs_authentication {
+            Credentials::cached_user(
+                request.headers(),
+                self.caller.certificate.as_ref(),
+                &self.routes.handle,
+                &self.routes.access_tokens,
+            )
         } else {
-            self.caller.memory.without_authentication()
+            Some(Identity::default())
         };
-        if account.began_anonymous()
+        if identity.is_none()
             && let Some(credentials) = Credentials::of_signed_token(request.headers())
             && let Some(permit) = self.caller.activity.early_check()
         {
@@ -249,47 +233,43 @@ impl Service<Request<Incoming>> for RequestRouter {
                 permit,
             )));
         }
-        future::Either::Left(self.respond(request, needs_authentication, &account))
+        future::Either::Left(self.respond(request, needs_authentication, identity.as_ref()))
     }
 }
 
 impl Routes {
-    /// Responds to a gRPC call. `share` is the memory for its incomplete messages; `None` if its
-    /// pool has too many requests.
-    fn call_grpc(
-        &self,
-        mut request: Request<RequestBody>,
-        share: Option<MemoryShare>,
-        memory: &RequestMemory,
-    ) -> Pending {
+    /// Responds to a gRPC call.
+    fn call_grpc(&self, mut request: Request<RequestBody>, account: &Account) -> Pending {
         let Traffic { received, sent } = &self.traffic;
         let path = request.uri().path().to_owned();
         let admitted = if exceeds_call_limit(&path, request.extensions_mut()) {
-            Err(too_many_requests())
+            Err(account.refuse(Limit::AddressRate))
         } else {
             settle_encoding(request.headers_mut())
-                .and_then(|is_gzip| Ok((share.ok_or_else(too_many_requests)?, is_gzip)))
         };
-        let inbound = |body, share| {
+        let inbound = |body| {
             Inbound::new(
                 Either::Left(body),
                 &path,
                 self.message_bytes_max,
                 received.clone(),
-                Some(share),
+                Some(account.share()),
             )
+            .limited_by(share_of(&self.handle, account))
         };
         let response = match admitted {
-            Ok((share, false)) => self.grpc.call(request.map(|body| inbound(body, share))),
-            Ok((share, true)) => {
-                let inflater = Inflater::new(memory.share());
+            Ok(false) => self.grpc.call(request.map(inbound)),
+            Ok(true) => {
+                let encoding = share_of(&self.handle, account);
+                let inflater = Inflater::new(account.share(), encoding.clone());
                 let response = self
                     .grpc
-                    .call(request.map(|body| inbound(body, share).inflating(inflater.clone())));
+                    .call(request.map(|body| inbound(body).inflating(inflater.clone())));
                 Box::pin(async move {
                     // The inflated request counts until the service has responded.
                     let _counted = inflater;
-                    response.await
+                    let Ok(response) = response.await;
+                    Ok(compress(response, &encoding).await)
                 })
             }
             Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
@@ -301,15 +281,14 @@ impl Routes {
         }
     }
 
-    /// Refuses a request, because its pool has reached the memory limit.
+    /// Refuses a request, because its account is full.
     fn refuse(&self, path: &str, speaks_grpc: bool) -> Pending {
         if !speaks_grpc {
-            return Pending::Http(Box::pin(std::future::ready(Ok(too_much(LIMIT_REACHED)))));
+            return Pending::Http(Box::pin(std::future::ready(Ok(no_memory()))));
         }
-        let response = Box::pin(std::future::ready(Ok(Status::resource_exhausted(
-            LIMIT_REACHED,
-        )
-        .into_http())));
+        let response = Box::pin(std::future::ready(Ok(
+            status(Limit::ClientMemory).into_http()
+        )));
         Pending::Grpc {
             path: path.to_owned(),
             response,
@@ -321,22 +300,19 @@ impl Routes {
         &self,
         mut request: Request<RequestBody>,
         apis: ServedApis,
-        request_memory: &RequestMemory,
+        account: &Account,
     ) -> Pending {
         if let Some(uri) = with_one_slash(request.uri()) {
             *request.uri_mut() = uri;
-        }
-        if request.uri().path().starts_with("/v3") {
-            request.extensions_mut().insert(request_memory.clone());
         }
         Pending::Http(match apis {
             ServedApis::Everything | ServedApis::Http => {
                 let mut http = self.http.clone();
                 if http_body::Body::is_end_stream(request.body()) {
-                    Box::pin(http.call(request.map(|body| request_memory.counted(body))))
+                    Box::pin(http.call(request.map(|body| account.counted(body))))
                 } else {
                     let (request, rest) = unread_body::watched(request);
-                    let request = request.map(|body| request_memory.counted(body));
+                    let request = request.map(|body| account.counted(body));
                     Box::pin(async move {
                         let mut response = http.call(request).await?;
                         rest.read(response.headers_mut()).await;
@@ -352,7 +328,7 @@ impl Routes {
 
 /// Begins to [read ahead](ReadAhead) the body of a request, if it is a stream of requests over
 /// HTTP/2.
-fn with_body(request: Request<Incoming>, memory: &RequestMemory) -> Request<RequestBody> {
+fn with_body(request: Request<Incoming>, account: &Account) -> Request<RequestBody> {
     let path = request.uri().path();
     let of_gateway = || {
         !path.starts_with("/v1/")
@@ -362,7 +338,7 @@ fn with_body(request: Request<Incoming>, memory: &RequestMemory) -> Request<Requ
         request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
     request.map(|body| {
         if is_stream {
-            Either::Right(ReadAhead::new(body, memory.share()))
+            Either::Right(ReadAhead::new(body, account.share()))
         } else {
             Either::Left(body)
         }
@@ -386,9 +362,17 @@ fn only_grpc() -> Response<axum::body::Body> {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-/// Refuses an HTTP request, because its pool has reached the memory limit.
-fn too_much(reason: &str) -> Response<axum::body::Body> {
-    (StatusCode::TOO_MANY_REQUESTS, format!("{reason}\n")).into_response()
+/// Refuses an HTTP request, because its account is full.
+fn no_memory() -> Response<axum::body::Body> {
+    let refusal = report_refusal(Limit::ClientMemory);
+    let text = format!("{}\n", refusal.detail);
+    (
+        StatusCode::TOO_MANY_REQUESTS,
+        refusal.headers(),
+        [(RETRY_AFTER, "1")],
+        text,
+    )
+        .into_response()
 }
 
 /// Whether a request is gRPC: HTTP/2, a POST, and Protocol Buffers.
@@ -414,9 +398,7 @@ pub(crate) struct ResponseFuture {
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
-    /// The memory of the request. `None`: the request is refused, because its pool has reached the
-    /// limit.
-    charge: Option<Charge>,
+    account: Account,
 }
 
 enum Pending {
@@ -432,7 +414,10 @@ impl Future for ResponseFuture {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let response = match &mut self.response {
+        let Self {
+            response, account, ..
+        } = &mut *self;
+        let response = account.scope(|| match response {
             Pending::Grpc {
                 path,
                 response,
@@ -444,8 +429,7 @@ impl Future for ResponseFuture {
                 .as_mut()
                 .poll(cx)
                 .map_ok(|response| response.map(Content::Right)),
-        };
-        self.charge.iter_mut().for_each(Charge::settle);
+        });
         let response = ready!(response)?;
         let mut span = self.span.take();
         let active_request = self.active_request.take();
@@ -455,14 +439,14 @@ impl Future for ResponseFuture {
                 Content::Right(_) => span.record_status(response.status()),
             }
         }
-        let charge = self.charge.take();
+        let account = self.account.clone();
         let response = response.map(|content| ResponseBody {
             content,
             next: None,
             is_over: false,
             span,
             _active_request: active_request,
-            charge,
+            account,
         });
         Poll::Ready(Ok(begun(response, cx)))
     }
@@ -478,13 +462,17 @@ fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response
     let Poll::Ready(next) = body.poll_content(cx) else {
         return response;
     };
-    let is_refused = body.is_over && matches!(body.content, Content::Right(_));
+    let refusal = match &next {
+        Some(Err(error)) => error.downcast_ref::<Refusal>().cloned(),
+        _ => None,
+    };
     body.is_over |= next.is_none();
     body.next = next;
-    if is_refused {
-        body.next = Some(Ok(Frame::data(Sending::free(LIMIT_REACHED.into()))));
+    if let Some(refusal) = refusal {
+        let text = Sending::new(&body.account, refusal.to_string().into(), None);
+        body.next = Some(Ok(Frame::data(text)));
         *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
-        response.headers_mut().clear();
+        *response.headers_mut() = refusal.headers();
     }
     response
 }
@@ -501,8 +489,7 @@ pub(crate) struct ResponseBody {
     span: Option<RequestSpan>,
     /// The request is in progress until the response ends.
     _active_request: Option<ActiveRequest>,
-    /// The memory of the request, which counts until the response ends.
-    charge: Option<Charge>,
+    account: Account,
 }
 
 /// The content of a gRPC or HTTP response.
@@ -513,24 +500,22 @@ impl ResponseBody {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
-        let frame = Pin::new(&mut self.content).poll_frame(cx);
-        self.charge.iter_mut().for_each(Charge::settle);
+        let frame = self
+            .account
+            .scope(|| Pin::new(&mut self.content).poll_frame(cx));
         let Some(frame) = ready!(frame) else {
             return Poll::Ready(None);
         };
         let counted = frame.map(|frame| {
             frame.map_data(|bytes| {
-                let Some(charge) = &mut self.charge else {
-                    return Sending::free(bytes);
-                };
-                charge.sending(bytes).unwrap_or_else(|| {
+                self.account.sending(bytes).unwrap_or_else(|| {
                     self.is_over = true;
-                    Sending::free(Bytes::new())
+                    Sending::new(&self.account, Bytes::new(), None)
                 })
             })
         });
         Poll::Ready(Some(if self.is_over {
-            refusal(&self.content)
+            self.account.scope(|| refusal(&self.content))
         } else {
             counted
         }))
@@ -544,15 +529,17 @@ impl Drop for ResponseBody {
     }
 }
 
-/// Ends a response whose address has reached the memory limit.
+/// Ends a response whose account is full. A write has happened by now, and a watch can resume. So
+/// the code is `Unavailable`.
 fn refusal(content: &Content) -> Result<Frame<Sending>, Error> {
+    let refusal = report_refusal(Limit::ClientMemory);
     match content {
         Content::Left(_) => {
-            let mut trailers = HeaderMap::new();
-            Status::resource_exhausted(LIMIT_REACHED).add_header(&mut trailers)?;
+            let mut trailers = refusal.headers();
+            Status::unavailable(refusal.detail).add_header(&mut trailers)?;
             Ok(Frame::trailers(trailers))
         }
-        Content::Right(_) => Err(LIMIT_REACHED.into()),
+        Content::Right(_) => Err(refusal.into()),
     }
 }
 
@@ -609,6 +596,7 @@ mod tests {
     use hyper_util::rt::{TokioExecutor, TokioIo};
 
     use super::*;
+    use crate::connection::account::tests as accounts;
 
     fn request(version: Version, method: Method, content_type: &'static str) -> Request<()> {
         let request = Request::builder()
@@ -620,18 +608,17 @@ mod tests {
 
     #[tokio::test]
     async fn responses_that_nobody_reads_are_bounded() {
-        // Two requests count as 8 KiB each, so 10 bytes are left for their responses.
-        let account = Account::with_limit(16 * 1024 + 10);
-        let response = |text: &'static str| {
-            let content = Content::Right(text.into());
-            let charge = account.charge(false);
+        let server = accounts::server();
+        let response = |bytes: usize| {
+            let content = Content::Right(vec![7; bytes].into());
+            let account = accounts::request(&server, admission::Purpose::Requests);
             let body = ResponseBody {
                 content,
                 next: None,
                 is_over: false,
                 span: None,
                 _active_request: None,
-                charge,
+                account,
             };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
         };
@@ -645,22 +632,14 @@ mod tests {
                 .expect("a body")
                 .to_bytes();
             assert_eq!(length, Some(body.len() as u64));
-            (status, body)
+            status
         };
-        let unread = response("one response of any length");
-        assert_eq!(
-            read(response("another")).await,
-            (StatusCode::TOO_MANY_REQUESTS, LIMIT_REACHED.into())
-        );
-        assert_eq!(
-            read(unread).await,
-            (StatusCode::OK, "one response of any length".into())
-        );
-        assert_eq!(
-            read(response("another")).await,
-            (StatusCode::OK, "another".into())
-        );
-        assert!(response("").body().is_end_stream());
+        let [first, _second] = [2 << 20; 2].map(response);
+        assert_eq!(read(response(20_000)).await, StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(read(response(10_000)).await, StatusCode::OK);
+        assert_eq!(read(first).await, StatusCode::OK);
+        assert_eq!(read(response(20_000)).await, StatusCode::OK);
+        assert!(response(0).body().is_end_stream());
     }
 
     /// Event streams rely on this when they wait for permits that other clients need.

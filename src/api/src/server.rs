@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, watch as latest};
 
 use crate::access::{self, Access};
 use crate::connection::Connections;
+use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
 use crate::connection::listener;
 use crate::draining::Draining;
@@ -22,10 +23,11 @@ use crate::metrics::{Metrics, Requests};
 use crate::ops;
 use crate::options::Options;
 use crate::process;
+use crate::refusals::Refusals;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
-use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
+use crate::wake_queue::WakeQueues;
 
 /// Open files that the store (256), the peer port (1,024), the log and their maintenance need
 /// beside the connections of clients. With a low limit of open files, they get half of it.
@@ -42,9 +44,9 @@ pub struct Port {
     pub apis: ServedApis,
 }
 
-/// Builds the routes of the REST API. They share the rate limits and paces of users, and the
+/// Builds the routes of the REST API. They share the rate limits and wake queues, and the
 /// metrics with gRPC.
-pub type RestRoutes = fn(Handle, Draining, UserRates, Paces, Requests, &Options) -> Router;
+pub type RestRoutes = fn(Handle, Draining, UserRates, WakeQueues, Requests, &Options) -> Router;
 
 /// Serves the clients of one member. Cheap to clone; all clones share the limits.
 #[derive(Clone, Debug)]
@@ -61,10 +63,23 @@ impl Server {
     pub fn new(handle: Handle, options: Options, rest: RestRoutes) -> Self {
         let (drain, draining) = latest::channel(false);
         let draining = Draining::new(draining);
-        let metrics = Arc::new(Metrics::new(handle.clone(), &options));
+        let accounts = Arc::new(Accounts {
+            member: handle.memory().clone(),
+            refusals: Refusals::new(
+                handle.config(),
+                options.requests_per_second,
+                options.requests_per_second_per_user,
+            ),
+            stalled_readers: Arc::default(),
+        });
+        let metrics = Arc::new(Metrics::new(
+            handle.clone(),
+            Arc::clone(&accounts),
+            &options,
+        ));
         let user_rates = UserRates::new(options.requests_per_second_per_user);
         let rates = user_rates.clone();
-        let paces = Paces::default();
+        let wake_queues = WakeQueues::default();
         let calls = metrics.calls.clone();
         let versions = metrics.client_versions.clone();
         let context = ServiceContext::new(
@@ -73,7 +88,7 @@ impl Server {
             versions,
             draining.clone(),
             rates,
-            paces.clone(),
+            wake_queues.clone(),
             &options,
         );
         let services = Arc::new(Services::new(context.clone()));
@@ -84,7 +99,7 @@ impl Server {
             handle.clone(),
             draining.clone(),
             user_rates,
-            paces,
+            wake_queues,
             requests,
             &options,
         );
@@ -98,7 +113,9 @@ impl Server {
             ));
         }
         let http = guarded(http, &handle, &options);
-        let router = RequestRouter::new(handle, services, http, monitoring, traffic, &options);
+        let router = RequestRouter::new(
+            handle, services, http, monitoring, traffic, accounts, &options,
+        );
         Self {
             connections: Connections::new(router, &options, draining),
             admission: Admission::new(

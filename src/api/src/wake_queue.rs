@@ -1,42 +1,36 @@
-//! A queue for the woken tasks of one user.
+//! A queue for the woken tasks of one tenant.
 //!
 //! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in
-//! order, so the tasks of other users would wait behind all of them. Instead, the runtime gets a
-//! few tasks of each user at a time, and the others wait in the queue of their user.
-//!
-//! A task that is older than [`SCHEDULED_AGE`] also waits for the [scheduler](WakeScheduler), which
-//! all users share.
+//! order, so the tasks of other tenants would wait behind all of them. Instead, the runtime gets a
+//! few tasks of each tenant at a time, and the others wait in the queue of their tenant.
+//! Without authentication, all clients are one tenant.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker, ready};
-use std::time::Duration;
+use std::task::{Context, Poll, Wake, Waker};
 
+use admission::WeakMap;
+use model::Identity;
 use parking_lot::Mutex;
 use pin_project_lite::pin_project;
-use tokio::time::Instant;
 
-use crate::wake_scheduler::{NextRound, Rank, WakeScheduler};
-
-/// Maximum number of woken tasks of one user that the runtime has at a time.
+/// Maximum number of woken tasks of one tenant that the runtime has at a time.
 const PERMITS_MAX: usize = 16;
-
-/// Age from which a request needs the scheduler. Younger requests are few, so one write cannot wake
-/// many of them.
-const SCHEDULED_AGE: Duration = Duration::from_millis(250);
 
 tokio::task_local! {
     /// The task that runs.
     static CURRENT: Arc<Task>;
 }
 
-/// The woken tasks of one user.
+/// The queue of each tenant, over all APIs. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct WakeQueues(Arc<WeakMap<String, WakeQueue>>);
+
+/// The woken tasks of one tenant.
 #[derive(Debug, Default)]
 pub(crate) struct WakeQueue {
     wait_queue: Mutex<WaitQueue>,
-    scheduler: Arc<WakeScheduler>,
-    next_round: NextRound,
 }
 
 #[derive(Debug, Default)]
@@ -58,8 +52,6 @@ struct Task {
 #[derive(Debug, Default)]
 struct QueuePosition {
     queue: Option<Arc<WakeQueue>>,
-    /// The time from which the task needs the scheduler of its queue.
-    scheduled_from: Option<Instant>,
     /// Whether the task waits in a queue, or has a permit.
     is_queued: bool,
     permit: Option<Permit>,
@@ -80,46 +72,26 @@ pin_project! {
         #[pin]
         future: F,
         membership: Option<Membership>,
-        rank: Option<Rank>,
+    }
+}
+
+impl WakeQueues {
+    /// Sends the later wakes of the running request through the queue of the caller's tenant.
+    /// Keepalives and releases do not join, so they pass the tenant's woken streams.
+    pub fn join(&self, caller: &Identity) {
+        self.0.get_or_create(caller.tenant(), Arc::default).join();
     }
 }
 
 impl WakeQueue {
-    pub(crate) fn new(scheduler: Arc<WakeScheduler>) -> Self {
-        Self {
-            wait_queue: Mutex::default(),
-            scheduler,
-            next_round: NextRound::default(),
-        }
-    }
-
     /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
-    pub(crate) fn join(self: &Arc<Self>) {
-        self.join_for(SCHEDULED_AGE);
-    }
-
-    /// As [`Self::join`], for a task that a woken stream has started. It needs the scheduler at
-    /// once.
-    pub(crate) fn join_for_stream(self: &Arc<Self>) {
-        self.join_for(Duration::ZERO);
-    }
-
-    fn join_for(self: &Arc<Self>, unscheduled: Duration) {
-        _ = CURRENT.try_with(|task| {
-            let mut position = task.position.lock();
-            position.queue = Some(Arc::clone(self));
-            position
-                .scheduled_from
-                .get_or_insert_with(|| Instant::now() + unscheduled);
-        });
+    fn join(self: Arc<Self>) {
+        _ = CURRENT.try_with(|task| task.position.lock().queue = Some(self));
     }
 
     /// Lets the running task leave its queue.
     pub(crate) fn leave() {
-        _ = CURRENT.try_with(|task| {
-            let mut position = task.position.lock();
-            (position.queue, position.scheduled_from) = (None, None);
-        });
+        _ = CURRENT.try_with(|task| task.position.lock().queue = None);
     }
 
     /// Gives a free permit to the first task that has not ended.
@@ -185,7 +157,6 @@ impl<F> Queueable<F> {
         Self {
             future,
             membership: None,
-            rank: None,
         }
     }
 }
@@ -205,25 +176,11 @@ impl<F: Future> Future for Queueable<F> {
         let mut position = task.position.lock();
         let permit = position.permit.take();
         position.is_queued &= permit.is_none();
-        let is_scheduled = position
-            .scheduled_from
-            .is_some_and(|from| from <= Instant::now());
-        let scheduled = position.queue.as_ref().filter(|_| is_scheduled).cloned();
         drop(position);
         let waker = Waker::from(Arc::clone(task));
-        let poll = || {
-            CURRENT.sync_scope(Arc::clone(task), || {
-                this.future.poll(&mut Context::from_waker(&waker))
-            })
-        };
-        let Some(queue) = scheduled else {
-            return poll();
-        };
-        ready!(
-            queue
-                .scheduler
-                .poll(&queue.next_round, this.rank, &task.waker, poll)
-        )
+        CURRENT.sync_scope(Arc::clone(task), || {
+            this.future.poll(&mut Context::from_waker(&waker))
+        })
     }
 }
 
@@ -235,7 +192,6 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
-    use crate::wake_scheduler::SLICE;
 
     const TASKS: usize = 1000;
 
@@ -266,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_task_does_not_wait_for_all_woken_tasks_of_a_user() {
+    async fn another_task_does_not_wait_for_all_woken_tasks_of_a_tenant() {
         let queue = Arc::default();
         let change = watch::Sender::new(());
         let ran = Arc::default();
@@ -281,29 +237,6 @@ mod tests {
         assert!(other.await.unwrap() <= PERMITS_MAX);
         futures::future::try_join_all(tasks).await.unwrap();
         assert_eq!(ran.load(Ordering::Relaxed), TASKS);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_old_tasks_wait_for_the_work_of_other_users() {
-        for (age, has_run) in [(Duration::ZERO, true), (SCHEDULED_AGE, false)] {
-            let scheduler = Arc::new(WakeScheduler::default());
-            let change = watch::Sender::new(());
-            let queue = Arc::new(WakeQueue::new(Arc::clone(&scheduler)));
-            let ran = Arc::default();
-            let tasks = waiting(&queue, &change, &ran).await;
-            tokio::time::advance(age).await;
-            scheduler.count(&NextRound::default(), Instant::now(), SLICE);
-            change.send_replace(());
-            let before = Arc::clone(&ran);
-            assert_eq!(
-                tokio::spawn(async move { before.load(Ordering::Relaxed) > 0 })
-                    .await
-                    .unwrap(),
-                has_run
-            );
-            futures::future::try_join_all(tasks).await.unwrap();
-            assert_eq!(ran.load(Ordering::Relaxed), TASKS);
-        }
     }
 
     #[tokio::test]

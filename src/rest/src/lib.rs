@@ -11,12 +11,12 @@
 //! `api` owns the connections.
 
 mod cluster;
-mod job_pool;
 mod me;
 mod namespaces;
 mod rendering;
 mod routes;
 mod state;
+mod tokens;
 
 mod claims;
 mod config;
@@ -36,7 +36,7 @@ mod site;
 
 use std::sync::Arc;
 
-use api::{Draining, Options, Paces, RefusedPage, Requests, UserRates};
+use api::{Draining, Options, RefusedPage, Requests, UserRates, WakeQueues};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -52,7 +52,6 @@ use coordination::{
     barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues,
     schedules,
 };
-use job_pool::JobPool;
 use kv::{list as kv_list, watch, write as kv_write};
 use lists::{events as list_events, resources};
 use locks::{
@@ -63,11 +62,11 @@ use middleware::namespace_quota;
 use middleware::quota_usage::QuotaUsage;
 use middleware::stream_ticket;
 use middleware::tickets::Tickets;
-use middleware::{audit, authentication, metrics, pacing, rate_limit};
+use middleware::{audit, authentication, metrics, rate_limit};
 use problem::{Kind, Problem};
 use rendering::Rendering;
 use request::request_id::RequestIds;
-use routes::{Routes, Work, routes};
+use routes::{Routes, routes};
 use sessions::{events as session_events, keepalives as session_batch, list as session_list};
 
 /// Routes of this API, of its description and of its pages, and the responses to unknown paths
@@ -76,7 +75,7 @@ pub fn router(
     handle: Handle,
     draining: Draining,
     user_rates: UserRates,
-    paces: Paces,
+    wake_queues: WakeQueues,
     requests: Requests,
     options: &Options,
 ) -> Router {
@@ -90,7 +89,6 @@ pub fn router(
         router: routes,
         operations,
         lists,
-        work,
     } = all_routes();
     let shared = Shared {
         draining,
@@ -107,11 +105,9 @@ pub fn router(
         batch_renewals: KeyedSemaphore::new(session_batch::RENEWING_MAX),
         operations,
         lists,
-        work,
-        jobs: JobPool::default(),
         schema_program: options.schema_program.clone(),
         rendering: Rendering::default(),
-        paces,
+        wake_queues,
     };
     let rest = Rest {
         handle,
@@ -133,8 +129,7 @@ pub fn router(
 async fn through_layers(State(rest): State<Arc<Rest>>, request: Request, next: Next) -> Response {
     let rest = &*rest;
     let route = move |request| next.run(request);
-    let pace = move |request| pacing::pace(rest, request, route);
-    let guard = move |request| if_lock::refuse_unchecked(rest, request, pace);
+    let guard = move |request| if_lock::refuse_unchecked(rest, request, route);
     let quota = move |request| namespace_quota::enforce(rest, request, guard);
     let authentication = move |request| authentication::authenticate(rest, request, quota);
     let ticket = move |request| stream_ticket::redeem(rest, request, authentication);
@@ -192,7 +187,7 @@ fn namespace_routes() -> Routes {
         .merge(lock_routes())
         .merge(election_routes())
         .merge(coordination_routes())
-        .merge(config::routes().all_of(Work::Costly))
+        .merge(config::routes())
         .routes(routes!(resources::list => Readers))
         .routes(routes!(list_events::follow => Readers))
 }
@@ -209,23 +204,17 @@ fn coordination_routes() -> Routes {
         .merge(parties::list_double())
         .routes(routes!(parties::show_double => Readers, deletion::double_barrier => Participants))
         .routes(routes!(double_barriers::create => Participants))
-        .routes_of(
-            Work::Waiting,
-            routes!(
-                double_barriers::enter => Owners,
-                double_barriers::leave => Owners
-            ),
-        )
+        .routes(routes!(
+            double_barriers::enter => Owners,
+            double_barriers::leave => Owners
+        ))
         .merge(parties::list_cyclic())
         .routes(routes!(parties::show_cyclic => Readers, deletion::cyclic_barrier => Participants))
         .routes(routes!(cyclic_barriers::create => Participants))
-        .routes_of(
-            Work::Waiting,
-            routes!(
-                cyclic_barriers::arrive => Owners,
-                cyclic_barriers::withdraw => Owners
-            ),
-        )
+        .routes(routes!(
+            cyclic_barriers::arrive => Owners,
+            cyclic_barriers::withdraw => Owners
+        ))
         .merge(latches::list())
         .routes(routes!(
             latches::show => Readers,
@@ -318,10 +307,7 @@ fn election_routes() -> Routes {
 fn store_routes() -> Routes {
     Routes::default()
         .routes(routes!(kv_list::list => Readers))
-        .routes_of(
-            Work::Light,
-            routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers),
-        )
+        .routes(routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers))
         .routes(routes!(watch::watch => Readers))
         .routes(routes!(stream_ticket::issue => Users))
         .routes(routes!(cluster::show => Users))
@@ -330,4 +316,6 @@ fn store_routes() -> Routes {
         .routes(routes!(namespaces::list => Admins))
         .routes(routes!(namespaces::show => Readers))
         .routes(routes!(namespaces::set_quota => Admins, namespaces::remove_quota => Admins))
+        .routes(routes!(tokens::create => Admins, tokens::list => Admins))
+        .routes(routes!(tokens::revoke => Admins))
 }

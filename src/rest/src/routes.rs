@@ -32,20 +32,6 @@ pub(crate) struct Routes {
     pub(crate) router: Router,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
-    /// The routes that declare their work, by path.
-    pub(crate) work: BTreeMap<String, Work>,
-}
-
-/// The work of the requests of a route, which decides their pace. Without a declaration, reads are
-/// costly and writes are light.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
-    /// Reads are light too.
-    Light,
-    /// Writes are costly too: they parse stored data.
-    Costly,
-    /// All writes may wait for other clients.
-    Waiting,
 }
 
 /// Operations with their callers.
@@ -105,27 +91,10 @@ impl Routes {
         self
     }
 
-    /// Adds the result of [`routes!`], and declares its work.
-    pub(crate) fn routes_of(self, work: Work, routes: Handlers) -> Self {
-        self.merge(Self::default().routes(routes).all_of(work))
-    }
-
-    /// Declares the work of all these routes.
-    pub(crate) fn all_of(mut self, work: Work) -> Self {
-        self.work.extend(
-            self.operations
-                .0
-                .iter()
-                .map(|operation| (operation.path.clone(), work)),
-        );
-        self
-    }
-
     /// Adds the routes of `other`.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.operations.0.extend(other.operations.0);
         self.lists.extend(other.lists);
-        self.work.extend(other.work);
         Self {
             router: self.router.merge(other.router),
             ..self
@@ -142,12 +111,6 @@ impl Routes {
             .0
             .extend(other.operations.0.into_iter().map(nested));
         self.lists.extend(other.lists);
-        self.work.extend(
-            other
-                .work
-                .into_iter()
-                .map(|(path, work)| (format!("{prefix}{path}"), work)),
-        );
         Self {
             router: self.router.nest(prefix, other.router),
             ..self

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
+use api::{AccessTokens, Draining, FencingKeys, INLINE_BYTES_MAX, Requests, UserRates, WakeQueues};
 use bytes::Bytes;
 use configuration::secret::Vault;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
@@ -17,13 +17,12 @@ use tokio::task::yield_now;
 use crate::config::counts_cache::CountsCache;
 use crate::config::releases::cache::Releases;
 use crate::events::cursor::{Cursor, Epoch};
-use crate::job_pool::JobPool;
 use crate::middleware::quota_usage::QuotaUsage;
 use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
-use crate::rendering::{AT_ONCE_BYTES, Rendering, bytes_of};
+use crate::rendering::{Rendering, bytes_of};
 use crate::request::request_id::RequestIds;
-use crate::routes::{Operations, ReadFields, Work};
+use crate::routes::{Operations, ReadFields};
 
 /// Memory in bytes that a stream can keep without a reservation.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
@@ -48,18 +47,16 @@ pub(crate) struct Shared {
     pub(crate) vault: Vault,
     pub(crate) fencing_keys: Option<FencingKeys>,
     pub(crate) user_rates: UserRates,
-    pub(crate) access_tokens: Option<AccessTokens>,
+    pub(crate) access_tokens: AccessTokens,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) tickets: Tickets,
     /// The permits of each tenant for the sessions in its batches of keepalives.
     pub(crate) batch_renewals: KeyedSemaphore,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
-    pub(crate) work: BTreeMap<String, Work>,
-    pub(crate) jobs: JobPool,
     pub(crate) schema_program: Option<PathBuf>,
     pub(crate) rendering: Rendering,
-    pub(crate) paces: Paces,
+    pub(crate) wake_queues: WakeQueues,
 }
 
 /// Reads from the store of this member at `revision`, which it has applied. Zero is the newest.
@@ -114,7 +111,7 @@ impl Rest {
         self.handle
             .locks()
             .check_wait_queues(caller, wait_queues)
-            .map_err(Problem::of_claims)
+            .map_err(Problem::of_read)
     }
 
     /// Counts the `bytes` that a stream keeps, as followed keys of its user in the namespace of
@@ -159,7 +156,7 @@ impl ReadAt<'_> {
             ..range.at(self.revision)
         };
         let read = self.rest.handle.range(self.caller, range).await?;
-        if bytes_of(&read.kvs) > AT_ONCE_BYTES {
+        if bytes_of(&read.kvs) > INLINE_BYTES_MAX {
             yield_now().await;
         }
         Ok(read)

@@ -38,6 +38,7 @@ mod leases;
 mod lock_contention;
 mod maintenance;
 mod membership;
+mod overload;
 mod partitions;
 mod pauses;
 mod peer_tls;
@@ -45,6 +46,7 @@ mod queues;
 mod recovery_slips;
 mod refusals;
 mod restarts;
+mod service_tokens;
 mod snapshots;
 mod tools;
 #[cfg(feature = "next-release")]

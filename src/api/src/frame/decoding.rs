@@ -1,50 +1,63 @@
-//! Permits for decoding. An address decodes its compressed and its large messages one at a time,
-//! with pauses. tonic only gets plain messages.
+//! Decoding of compressed and of large requests, with permits of the encoding limiter. tonic only
+//! gets plain messages.
 
-use std::sync::Arc;
-
+use admission::Share;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use crate::encoding_limiter::INLINE_BYTES_MAX;
 use crate::grpc::Inflater;
-use crate::user_pace::Pace;
 
-/// Largest message in bytes that is decoded without a permit of its pool.
-pub(super) const AT_ONCE_BYTES: usize = 64 * 1024;
-
-/// Delivers bytes when their message has a permit. Dropping it releases the permit.
+/// Delivers bytes when tonic may decode their message. Dropping it releases the permit.
 pub(super) type DecodePermit = mpsc::Receiver<Result<Bytes, Status>>;
 
-/// Holds back the end of a message until it has a permit of `pace`. With `inflater`, `bytes` are a
-/// whole compressed message, which may inflate to `bytes_max`.
+/// Holds back the last `bytes` of a large message until it has a permit.
 ///
-/// A separate task takes the permits, because a client can stop the polls of its stream.
-pub(super) fn acquire_permit(
-    bytes: Bytes,
-    inflater: Option<Inflater>,
+/// A separate task takes the permit, because a client can stop the polls of its stream.
+pub(super) fn acquire_permit(bytes: Bytes, share: Share) -> DecodePermit {
+    let (sender, permit) = mpsc::channel(1);
+    tokio::spawn(deliver(Ok(bytes), Some(share), sender));
+    permit
+}
+
+/// Inflates a message to at most `bytes_max` bytes. A large result waits for a permit of `share`.
+pub(super) fn inflate(
+    message: Bytes,
+    inflater: Inflater,
     bytes_max: usize,
-    pace: Option<Arc<Pace>>,
+    share: Option<Share>,
 ) -> DecodePermit {
     let (sender, permit) = mpsc::channel(1);
     tokio::spawn(async move {
-        let plain = match &inflater {
-            Some(inflater) => tokio::select! {
-                biased;
-                () = sender.closed() => return,
-                plain = inflater.inflate(bytes, bytes_max) => plain,
-            },
-            None => Ok(bytes),
+        let plain = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            plain = inflater.inflate(message, bytes_max) => plain,
         };
-        let decoding = async {
-            if sender.send(plain).await.is_ok() && pace.is_some() {
-                sender.closed().await;
-            }
-        };
-        match &pace {
-            Some(pace) => pace.run_large(decoding).await,
-            None => decoding.await,
-        }
+        drop(inflater);
+        let is_large = plain
+            .as_ref()
+            .is_ok_and(|plain| plain.len() > INLINE_BYTES_MAX);
+        deliver(plain, share.filter(|_| is_large), sender).await;
     });
     permit
+}
+
+/// Sends the bytes. With a `share`, holds one of its permits until the receiver is dropped.
+async fn deliver(
+    bytes: Result<Bytes, Status>,
+    share: Option<Share>,
+    sender: mpsc::Sender<Result<Bytes, Status>>,
+) {
+    let _permit = match share {
+        Some(share) => tokio::select! {
+            () = sender.closed() => return,
+            permit = share.acquire(1) => Some(permit),
+        },
+        None => None,
+    };
+    if sender.send(bytes).await.is_ok() {
+        sender.closed().await;
+    }
 }

@@ -5,6 +5,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use admission::Limit;
+use admission::Share;
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use http_body_util::Either;
@@ -12,10 +14,12 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::task::coop::poll_proceed;
 use tonic::Status;
 
+use crate::connection::account::report_refusal;
 use crate::connection::read_ahead::RequestBody;
 use crate::connection::request_memory::MemoryShare;
-use crate::error::too_many_requests;
-use crate::frame::decoding::{AT_ONCE_BYTES, DecodePermit, acquire_permit};
+use crate::encoding_limiter::INLINE_BYTES_MAX;
+use crate::error::status;
+use crate::frame::decoding::{DecodePermit, acquire_permit, inflate};
 use crate::frame::limits::{Messages, bytes_max_of, too_large};
 use crate::gateway;
 use crate::grpc::Inflater;
@@ -47,6 +51,8 @@ pub(crate) struct Inbound<B> {
     message_bytes_max: usize,
     received: Counter,
     share: Option<MemoryShare>,
+    /// The permits with which tonic decodes a large message.
+    encoding: Option<Share>,
     inflater: Option<Inflater>,
     /// Received bytes of an incomplete compressed message.
     compressed: BytesMut,
@@ -75,10 +81,20 @@ impl<B> Inbound<B> {
             message_bytes_max: bytes_max_of(path, message_bytes_max),
             received,
             share,
+            encoding: None,
             inflater: None,
             compressed: BytesMut::new(),
             waiting: None,
             decoding: None,
+        }
+    }
+
+    /// Decodes a large message with a permit of `encoding`. A stream takes none, because a client
+    /// can stop its polls. Its messages are small.
+    pub(crate) fn limited_by(self, encoding: Share) -> Self {
+        Self {
+            encoding: (!self.is_stream).then_some(encoding),
+            ..self
         }
     }
 
@@ -96,7 +112,13 @@ impl<B> Inbound<B> {
         let was_complete = self.messages.cost > 0;
         let (used, length) = self.messages.advance(&self.rest);
         if length > self.message_bytes_max {
-            return Err(too_large(length, self.message_bytes_max));
+            let plain = too_large(length, self.message_bytes_max);
+            if self.is_stream {
+                return Err(plain);
+            }
+            return Err(
+                report_refusal(Limit::RequestSize).status(plain.code(), plain.message().to_owned())
+            );
         }
         let is_all = used == self.rest.len();
         if !self.is_stream && (!is_all || (was_complete && used > 0)) {
@@ -113,7 +135,7 @@ impl<B> Inbound<B> {
             .as_mut()
             .is_some_and(|share| !share.resize(largest))
         {
-            return Err(too_many_requests());
+            return Err(status(Limit::ClientMemory));
         }
         let piece = if is_all {
             std::mem::take(&mut self.rest)
@@ -121,34 +143,26 @@ impl<B> Inbound<B> {
             self.rest.split_to(used)
         };
         let is_complete = cost > 0 && used > 0;
-        if is_compressed && self.inflater.is_some() {
+        if is_compressed && let Some(inflater) = &self.inflater {
             self.compressed.extend_from_slice(&piece);
             if is_complete {
                 let message = std::mem::take(&mut self.compressed).freeze();
-                self.wait_for_permit(message, self.inflater.clone());
+                self.waiting = Some(inflate(
+                    message,
+                    inflater.clone(),
+                    self.message_bytes_max,
+                    self.encoding.take(),
+                ));
             }
-        } else if is_complete && largest > AT_ONCE_BYTES && !self.is_stream {
-            self.wait_for_permit(piece, None);
+        } else if is_complete
+            && largest > INLINE_BYTES_MAX
+            && let Some(encoding) = self.encoding.take()
+        {
+            self.waiting = Some(acquire_permit(piece, encoding));
         } else {
             return Ok(piece);
         }
         Ok(Bytes::new())
-    }
-
-    /// Holds back the end of a message until it has a permit. A stream has no permit while tonic
-    /// decodes, because a client can stop its polls. Its messages are small.
-    fn wait_for_permit(&mut self, bytes: Bytes, inflater: Option<Inflater>) {
-        let pace = self
-            .share
-            .as_ref()
-            .filter(|_| !self.is_stream)
-            .map(MemoryShare::pace);
-        self.waiting = Some(acquire_permit(
-            bytes,
-            inflater,
-            self.message_bytes_max,
-            pace,
-        ));
     }
 }
 

@@ -25,7 +25,10 @@ pub(crate) struct Outbound<B> {
 impl<B> Outbound<B> {
     /// Adds the bytes of the response to `sent`.
     pub(crate) fn of(response: Response<B>, sent: Counter) -> Response<Self> {
-        let is_large = response.extensions().get::<LargeResponse>().is_some();
+        let is_large = response
+            .extensions()
+            .get::<LargeResponse>()
+            .is_some_and(|large| large.is_slow_to_encode);
         // The gateway takes its lines itself.
         let large = response
             .extensions()

@@ -5,15 +5,14 @@ use std::io::Write;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::FutureExt;
 use http::Response;
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Full, StreamBody};
 use prometheus_client::metrics::counter::Counter;
 use tonic::{Code, Status};
 
-use crate::connection::request_memory::RequestMemory;
-use crate::frame::decoding::AT_ONCE_BYTES;
+use crate::connection::account::Account;
+use crate::encoding_limiter::{INLINE_BYTES_MAX, single_permit};
 use crate::frame::inbound::STREAMS;
 use crate::frame::{Inbound, Outbound, bytes_max_of};
 use crate::grpc::{Inflater, PREFIX_BYTES};
@@ -47,7 +46,7 @@ pub(super) fn message(length: usize) -> Vec<u8> {
 
 /// The body of a call with gzip from the address of `memory`.
 fn call_of(
-    memory: &RequestMemory,
+    memory: &Account,
     path: &str,
     pieces: &[&[u8]],
 ) -> impl Body<Data = Bytes, Error = Status> + Unpin + use<> {
@@ -63,7 +62,7 @@ fn call_of(
         Counter::default(),
         Some(memory.share()),
     )
-    .inflating(Inflater::new(memory.share()))
+    .inflating(Inflater::new(memory.share(), single_permit()))
 }
 
 fn compressed(gzip: &[u8]) -> Vec<u8> {
@@ -106,7 +105,7 @@ async fn read_only(body: &mut (impl Body<Data = Bytes, Error = Status> + Unpin),
 
 #[tokio::test]
 async fn compressed_messages_are_passed_on_plain_wherever_the_bytes_are_cut() {
-    let memory = RequestMemory::default();
+    let memory = Account::default();
     let fast = Compression::fast();
     let sent = [gzipped(300, fast), message(3), gzipped(0, fast)].concat();
     let plain = [message(300), message(3), message(0)].concat();
@@ -114,15 +113,15 @@ async fn compressed_messages_are_passed_on_plain_wherever_the_bytes_are_cut() {
         let body = call_of(&memory, STREAMS[0], &[&sent[..cut], &sent[cut..]]);
         assert_eq!(read(body).await, Ok(plain.clone()), "cut at {cut}");
     }
-    let in_many_steps = gzipped(100_000, Compression::none());
+    let long = gzipped(100_000, Compression::none());
     assert_eq!(
-        read(call_of(&memory, PUT, &[&in_many_steps])).await,
+        read(call_of(&memory, PUT, &[&long])).await,
         Ok(message(100_000))
     );
     for invalid in [
         &sent[..9],
         &compressed(b"no gzip"),
-        &compressed(&in_many_steps[PREFIX_BYTES..5000]),
+        &compressed(&long[PREFIX_BYTES..5000]),
     ] {
         assert_eq!(
             read(call_of(&memory, PUT, &[invalid])).await,
@@ -132,48 +131,8 @@ async fn compressed_messages_are_passed_on_plain_wherever_the_bytes_are_cut() {
 }
 
 #[tokio::test]
-async fn a_message_of_empty_blocks_lets_other_messages_pass() {
-    let head = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0];
-    let slow = compressed(
-        &[
-            &head[..],
-            &[2, 8, 0x20, 0x80, 0].repeat(10_000),
-            &[3, 0],
-            &[0; 8],
-        ]
-        .concat(),
-    );
-    let memory = RequestMemory::default();
-    let mut slow = std::pin::pin!(read(call_of(&memory, PUT, &[&slow])));
-    tokio::select! {
-        biased;
-        _ = &mut slow => panic!("the other message has waited"),
-        other = read(call_of(&memory, PUT, &[&gzipped(1, Compression::fast())])) =>
-            assert_eq!(other, Ok(message(1))),
-    }
-    assert_eq!(slow.await, Ok(message(0)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn other_tasks_run_after_a_short_message_that_inflates_to_a_long_one() {
-    for (length, is_at_once) in [(100, true), (10_000, false)] {
-        let inflater = Inflater::new(RequestMemory::default().share());
-        let sent = gzipped(length, Compression::best());
-        assert!(sent.len() < 200, "one step inflates it");
-        assert_eq!(
-            inflater
-                .inflate(sent.into(), 1 << 21)
-                .now_or_never()
-                .is_some(),
-            is_at_once,
-            "{length}"
-        );
-    }
-}
-
-#[tokio::test]
 async fn methods_for_small_messages_refuse_large_ones() {
-    let memory = RequestMemory::default();
+    let memory = Account::default();
     for path in STREAMS.into_iter().chain([
         "/etcdserverpb.Auth/Authenticate",
         "/grpc.health.v1.Health/Check",
@@ -201,46 +160,48 @@ async fn methods_for_small_messages_refuse_large_ones() {
 
 #[tokio::test]
 async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
-    let capacity = |memory: &RequestMemory| {
-        std::iter::from_fn(|| memory.of_call())
-            .collect::<Vec<_>>()
-            .len()
-    };
+    let used = |account: &Account| account.memory().used(admission::Purpose::Requests);
     for sent in [message(100_000), gzipped(100_000, Compression::fast())] {
-        let memory = RequestMemory::default();
-        let before = capacity(&memory);
+        let memory = Account::default();
+        let before = used(&memory);
         let mut body = call_of(&memory, STREAMS[0], &[&sent, &message(0)]);
         read_only(&mut body, 100_000 + 2 * PREFIX_BYTES).await;
-        assert!(capacity(&memory) <= before - 12);
+        assert!(used(&memory) >= before + 100_000);
         drop(body);
-        assert_eq!(capacity(&memory), before);
+        assert_eq!(used(&memory), before);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_and_compressed_messages_of_an_address_are_decoded_one_at_a_time() {
-    let memory = RequestMemory::default();
-    let large = message(AT_ONCE_BYTES + 1);
-    let small = gzipped(1, Compression::fast());
-    let passes = async |memory: &RequestMemory, sent: &[u8]| {
-        tokio::time::timeout(
-            std::time::Duration::from_secs(60),
-            read(call_of(memory, PUT, &[sent])),
-        )
-        .await
-        .is_ok()
+async fn only_large_messages_wait_for_a_permit() {
+    let memory = Account::default();
+    let share = single_permit();
+    let call = |path: &str, sent: &[u8]| {
+        let body = Full::new(Bytes::copy_from_slice(sent));
+        Inbound::new(body, path, 1 << 21, Counter::default(), None)
+            .limited_by(share.clone())
+            .inflating(Inflater::new(memory.share(), share.clone()))
     };
-    let mut first = call_of(&memory, PUT, &[&large]);
-    read_only(&mut first, large.len()).await;
-    assert!(!passes(&memory, &large).await && !passes(&memory, &small).await);
-    assert!(
-        passes(&memory, &message(AT_ONCE_BYTES)).await
-            && passes(&RequestMemory::default(), &large).await
-    );
-    assert!(first.frame().await.is_none());
-    let mut stopped_stream = call_of(&memory, STREAMS[0], &[&small]);
-    assert!(stopped_stream.frame().await.is_some());
-    assert!(passes(&memory, &large).await && passes(&memory, &small).await);
+    let passes = async |sent: &[u8]| {
+        let timeout = std::time::Duration::from_secs(60);
+        tokio::time::timeout(timeout, read(call(PUT, sent)))
+            .await
+            .is_ok()
+    };
+    let large = message(INLINE_BYTES_MAX + 1);
+    let expands = gzipped(INLINE_BYTES_MAX + 1, Compression::best());
+    for sent in [&large, &expands] {
+        let mut decoding = call(PUT, sent);
+        read_only(&mut decoding, large.len()).await;
+        assert!(!passes(&large).await && !passes(&expands).await);
+        assert!(passes(&message(INLINE_BYTES_MAX)).await);
+        assert!(passes(&gzipped(100, Compression::fast())).await);
+        assert!(decoding.frame().await.is_none());
+        assert!(passes(&large).await);
+    }
+    let mut stopped_stream = call(STREAMS[0], &expands);
+    read_only(&mut stopped_stream, large.len()).await;
+    assert!(passes(&large).await && passes(&expands).await);
 }
 
 #[tokio::test]

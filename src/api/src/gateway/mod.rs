@@ -12,7 +12,6 @@ mod messages;
 mod requests;
 mod response;
 mod routes;
-mod sender;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -23,6 +22,7 @@ pub(crate) use text::JsonLines;
 
 use std::sync::Arc;
 
+use admission::Limit;
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -33,15 +33,15 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::audit::SharedOrigin;
-use crate::auth::Credentials;
 use crate::auth::caller::ClientCertificate;
+use crate::auth::logins::is_login;
+use crate::connection::account::Account;
 use crate::connection::admission::exceeds_call_limit;
-use crate::connection::request_memory::RequestMemory;
-use crate::error::too_many_requests;
+use crate::encoding_limiter::share_of;
+use crate::error::status;
 use crate::frame::{Inbound, Outbound, bytes_max_of};
 use crate::gateway::deadline::Until;
 use crate::gateway::routes::{Responses, Route, Routes};
-use crate::gateway::sender::Sender;
 use crate::grpc::{ServiceContext, Services};
 use crate::traffic::Traffic;
 
@@ -80,9 +80,7 @@ async fn call(
     Path(path): Path<String>,
     request: Request,
 ) -> Response {
-    if gateway.context.handle().auth().is_enabled()
-        && request.extensions().get::<ClientCertificate>().is_some()
-    {
+    if gateway.context.handle().auth().is_enabled() && has_only_certificate(&request) {
         return named_by_certificate();
     }
     let Some(route) = gateway.routes.find(&path) else {
@@ -103,11 +101,18 @@ async fn call(
     response.unwrap_or_else(|status| error::refusal(&status))
 }
 
+/// Whether the name in a client certificate is the request's only credential.
+fn has_only_certificate(request: &Request) -> bool {
+    request.extensions().get::<ClientCertificate>().is_some()
+        && !request.headers().contains_key(http::header::AUTHORIZATION)
+        && !is_login(request.uri().path())
+}
+
 /// etcd's response to a client certificate with a name. It does not identify the caller here,
 /// because it may belong to a proxy.
 fn named_by_certificate() -> Response {
-    let text = "The JSON API does not authenticate by the name in a client certificate: use a \
-        certificate without a name, or gRPC.\n";
+    let text = "The JSON API does not authenticate by the name in a client certificate: send a \
+        token too, or use gRPC.\n";
     (http::StatusCode::BAD_REQUEST, text).into_response()
 }
 
@@ -127,7 +132,7 @@ impl Gateway {
         } = self;
         let (mut parts, body) = request.into_parts();
         if exceeds_call_limit(route.grpc_path.path(), &mut parts.extensions) {
-            return Err(too_many_requests());
+            return Err(status(Limit::AddressRate));
         }
         SharedOrigin::translate(&mut parts.extensions);
         if route.responses == Responses::Stream {
@@ -136,25 +141,13 @@ impl Gateway {
                 sent: traffic.sent.clone(),
             });
         }
-        let share = parts
-            .extensions
-            .remove::<RequestMemory>()
-            .unwrap_or_default()
-            .share();
+        let share = Account::current().share();
         let metadata = MetadataMap::from_headers(requests::metadata(&parts.headers));
-        let login = || {
-            Arc::new((
-                Credentials::of_call(&metadata, &parts.extensions),
-                context.clone(),
-            ))
-        };
-        let sender = Sender {
-            address: share.pace(),
-            login: context.handle().auth().is_enabled().then(login),
-        };
+        let account = share.account().clone();
+        let encoding = || share_of(context.handle(), &account);
         let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
         let messages =
-            Either::Right(requests::translate(route, body, bytes_max, share, &sender).await?);
+            Either::Right(requests::translate(route, body, bytes_max, share, &encoding()).await?);
         let mut request = http::Request::new(Inbound::new(
             messages,
             route.grpc_path.path(),
@@ -173,6 +166,6 @@ impl Gateway {
             }
             Err(never) => match never {},
         };
-        response::translate(route, response, sender).await
+        response::translate(route, response, &encoding()).await
     }
 }

@@ -1,7 +1,7 @@
 //! Translates HTTP requests to gRPC: metadata and messages.
 
-use std::sync::Arc;
-
+use admission::Limit;
+use admission::Share;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
@@ -9,7 +9,6 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
 use http_body_util::{BodyExt, LengthLimitError, StreamBody};
-use node::in_own_task;
 use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
 use tonic::Status;
@@ -17,12 +16,11 @@ use tonic::Status;
 use crate::connection::request_memory::{
     ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body,
 };
-use crate::conversions::convert;
-use crate::error::too_many_requests;
+use crate::encoding_limiter::convert;
+use crate::error::status;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};
 use crate::gateway::routes::{Requests, Route};
-use crate::gateway::sender::Sender;
 
 /// Prefix of headers that become metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -36,10 +34,6 @@ const JSON_FACTOR: usize = 2;
 
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;
-
-/// Largest text in bytes, with those for its objects, that is converted without a permit of its
-/// sender.
-const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// The body of a gRPC request.
 pub(crate) type Messages = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>;
@@ -83,18 +77,23 @@ pub(super) async fn translate(
     body: Body,
     message_bytes_max: usize,
     share: MemoryShare,
-    sender: &Sender,
+    encoding: &Share,
 ) -> Result<Messages, Status> {
     let bytes_max = message_bytes_max.saturating_mul(JSON_FACTOR);
     let messages = match route.requests {
         Requests::One => {
             let text = whole(body, bytes_max).await?;
-            let message = message(&route.input, text, sender).await?;
+            let message = message(&route.input, text, encoding).await?;
             stream::iter([Ok(Frame::data(message))]).boxed()
         }
         Requests::Stream { ends_call } => {
-            let messages =
-                translate_each(route.input.clone(), body, bytes_max, share, sender.clone());
+            let messages = translate_each(
+                route.input.clone(),
+                body,
+                bytes_max,
+                share,
+                encoding.clone(),
+            );
             let more = if ends_call {
                 stream::empty().boxed()
             } else {
@@ -110,21 +109,17 @@ pub(super) async fn translate(
 }
 
 /// Converts a JSON text to a gRPC frame.
-async fn message(input: &MessageDescriptor, text: Bytes, sender: &Sender) -> Result<Bytes, Status> {
+async fn message(
+    input: &MessageDescriptor,
+    text: Bytes,
+    encoding: &Share,
+) -> Result<Bytes, Status> {
     let input = input.clone();
     let bytes = text
         .len()
         .saturating_add(json::objects(&text).saturating_mul(OBJECT_BYTES));
     let conversion = move || json::frame(&json::parse(&input, &text)?);
-    if bytes <= AT_ONCE_BYTES {
-        return conversion();
-    }
-    let pace = sender.pace().await;
-    in_own_task(async move {
-        pace.run_large(convert(Arc::clone(&pace), bytes, conversion))
-            .await
-    })
-    .await
+    convert(encoding, bytes, conversion).await
 }
 
 async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
@@ -134,7 +129,9 @@ async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     match timeout(ARRIVAL_DEADLINE, whole_body(body, bytes_max)).await {
         Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(bytes_max)),
-        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => Err(too_many_requests()),
+        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
+            Err(status(Limit::ClientMemory))
+        }
         Ok(Err(error)) => Err(Status::invalid_argument(format!(
             "the body could not be read: {error}"
         ))),
@@ -148,14 +145,14 @@ fn translate_each(
     body: Body,
     bytes_max: usize,
     share: MemoryShare,
-    sender: Sender,
+    encoding: Share,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let reading = Reading {
         body,
         objects: Objects::new(bytes_max),
         input,
         share,
-        sender,
+        encoding,
     };
     stream::try_unfold(reading, |mut reading| async move {
         Ok(reading.next().await?.map(|message| (message, reading)))
@@ -168,19 +165,19 @@ struct Reading {
     input: MessageDescriptor,
     /// The memory of `objects`.
     share: MemoryShare,
-    sender: Sender,
+    encoding: Share,
 }
 
 impl Reading {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(object) = self.objects.next()? {
-                return message(&self.input, object, &self.sender).await.map(Some);
+                return message(&self.input, object, &self.encoding).await.map(Some);
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
                 Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => {
-                    return Err(too_many_requests());
+                    return Err(status(Limit::ClientMemory));
                 }
                 // A client that disconnects in the middle needs no response.
                 Some(Err(_)) => return Ok(None),
@@ -192,7 +189,7 @@ impl Reading {
                 }
             }
             if !self.share.grow_to(self.objects.bytes()) {
-                return Err(too_many_requests());
+                return Err(status(Limit::ClientMemory));
             }
         }
     }
@@ -203,23 +200,26 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::encoding_limiter::single_permit;
     use crate::gateway::routes::Routes;
-    use crate::user_pace::Paces;
 
     #[tokio::test]
     async fn a_short_text_with_many_objects_waits_for_a_permit() {
         let routes = Routes::new();
-        let sender = Sender {
-            address: Paces::default().of(""),
-            login: None,
-        };
+        let encoding = single_permit();
+        let busy = encoding.acquire(1).await;
         let input = &routes.find("kv/txn").expect("a route").input;
         let text = |objects: usize| {
             Bytes::from(format!("{{\"compare\":[{}{{}}]}}", "{},".repeat(objects)))
         };
-        assert!(message(input, text(10), &sender).now_or_never().is_some());
-        assert!(message(input, text(100), &sender).now_or_never().is_none());
-        assert!(message(input, text(100), &sender).await.is_ok());
+        assert!(message(input, text(10), &encoding).now_or_never().is_some());
+        assert!(
+            message(input, text(100), &encoding)
+                .now_or_never()
+                .is_none()
+        );
+        drop(busy);
+        assert!(message(input, text(100), &encoding).await.is_ok());
     }
 
     #[test]

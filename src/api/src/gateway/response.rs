@@ -2,6 +2,7 @@
 
 use std::task::Poll;
 
+use admission::Share;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::{Buf, Bytes};
@@ -11,9 +12,9 @@ use http_body::Body as HttpBody;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
+use crate::encoding_limiter::convert;
 use crate::gateway::error;
 use crate::gateway::routes::{Responses, Route};
-use crate::gateway::sender::Sender;
 use crate::gateway::text::{line, text};
 use crate::large_messages::LargeMessages;
 
@@ -38,7 +39,7 @@ enum Part {
 pub(super) async fn translate<B>(
     route: &Route,
     response: http::Response<B>,
-    sender: Sender,
+    encoding: &Share,
 ) -> Result<Response, Status>
 where
     B: HttpBody<Data = Bytes, Error = Status> + Send + 'static,
@@ -60,30 +61,25 @@ where
             match parts.next().await {
                 Some(Err(status)) => Err(status),
                 Some(Ok(_)) => Err(Status::internal("there is more than one response")),
-                None => Ok((
-                    METADATA,
-                    text(route.output.clone(), message, "", "", sender.pace()).await?,
-                )
-                    .into_response()),
+                None => {
+                    let output = route.output.clone();
+                    let text = convert(encoding, message.len(), move || text(&output, message));
+                    Ok((METADATA, text.await?).into_response())
+                }
             }
         }
         (Responses::One, _) => Err(Status::internal("there is no response")),
         (Responses::Stream, None) => Ok((METADATA, Body::empty()).into_response()),
         (Responses::Stream, Some(first)) => {
             let output = route.output.clone();
-            let lines = stream::iter([first]).chain(parts).then(move |part| {
-                let output = output.clone();
-                let sender = sender.clone();
-                async move {
-                    let line = match part {
-                        Ok(Part::Message(message)) => line(output, message, sender.pace()).await,
-                        Ok(Part::Lines(lines)) => Ok(lines),
-                        Err(status) => Err(status),
-                    };
-                    Ok::<_, std::convert::Infallible>(
-                        line.unwrap_or_else(|status| error::last_line(&status)),
-                    )
-                }
+            let lines = stream::iter([first]).chain(parts).map(move |part| {
+                let line = part.and_then(|part| match part {
+                    Part::Message(message) => line(&output, message),
+                    Part::Lines(lines) => Ok(lines),
+                });
+                Ok::<_, std::convert::Infallible>(
+                    line.unwrap_or_else(|status| error::last_line(&status)),
+                )
             });
             Ok((METADATA, Body::from_stream(lines)).into_response())
         }

@@ -5,8 +5,6 @@
 //!   then it remains, because another call may have reported it.
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them.
 
-use std::pin::pin;
-
 use model::{
     Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest,
     RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
@@ -86,15 +84,9 @@ impl Election {
             wait: AS_LONG_AS_IT_TAKES,
             keep_position: false,
         };
-        let tenant = caller.tenant().to_owned();
-        let campaign = pin!(self.context.handle().elections().campaign(caller, request));
-        match self
-            .context
-            .paces()
-            .run_waiting(&tenant, campaign)
-            .await
-            .map_err(status)?
-        {
+        self.context.wake_queues().join(&caller);
+        let campaign = self.context.handle().elections().campaign(caller, request);
+        match campaign.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 let leader = pb::LeaderKey {
                     name,

@@ -1,23 +1,27 @@
 //! Compression of messages, as in grpc-go and so in etcd: a client that sends gzip gets gzip, even
 //! if it accepts other encodings.
 //!
-//! tonic would inflate a request in one call, which can take seconds. So [`Inflater`] does it in
-//! short steps.
+//! tonic would inflate and compress on a thread of the runtime, which can take seconds. So the
+//! encoding limiter does it for all but small messages.
 
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use admission::Limit;
+use admission::Share;
 use bytes::{BufMut, Bytes};
 use flate2::write::GzDecoder;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use futures::FutureExt;
+use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http_body_util::BodyExt;
 use parking_lot::Mutex;
-use tokio::task::yield_now;
 use tonic::Status;
+use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataMap;
 
 use crate::connection::request_memory::MemoryShare;
-use crate::error::too_many_requests;
+use crate::large_messages::LargeResponse;
 
 /// Length of a message's prefix: one byte for compression, four for the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -30,78 +34,80 @@ const ACCEPTED: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
-/// Number of compressed bytes in one step. They can have 1,600 blocks or inflate to 2 MiB, which
-/// takes a few milliseconds.
-const STEP_BYTES: usize = 2 * 1024;
+/// Largest message in bytes, compressed and plain, that is inflated without a permit. Keepalives
+/// and releases are that small. Crafted data take about a microsecond for each byte.
+const SMALL_BYTES_MAX: usize = 512;
 
-/// Memory of a decoder between two steps.
-const DECODER_BYTES: usize = 80 * 1024;
-
-/// Inflates the requests of one call. The largest one counts in the memory of the address until the
-/// last clone is dropped.
+/// Inflates the requests of one call. The largest one counts in the client's memory until the last
+/// clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Inflater(Arc<Mutex<MemoryShare>>);
+pub(crate) struct Inflater {
+    memory: Arc<Mutex<MemoryShare>>,
+    encoding: Share,
+}
 
 impl Inflater {
-    pub(crate) fn new(share: MemoryShare) -> Self {
-        Self(Arc::new(Mutex::new(share)))
+    pub(crate) fn new(memory: MemoryShare, encoding: Share) -> Self {
+        Self {
+            memory: Arc::new(Mutex::new(memory)),
+            encoding,
+        }
     }
 
-    /// Converts a compressed message to a plain one, both with their prefix. Each step takes a
-    /// permit of the address.
+    /// Converts a compressed message to a plain one, both with their prefix.
     ///
     /// # Errors
     ///
-    /// The message is invalid, or inflates to more than `bytes_max` bytes. The address has reached
+    /// The message is invalid, or inflates to more than `bytes_max` bytes. The client has reached
     /// its memory limit.
     pub(crate) async fn inflate(&self, message: Bytes, bytes_max: usize) -> Result<Bytes, Status> {
-        let pace = self.0.lock().pace();
-        let mut rest = &message[PREFIX_BYTES..];
-        let mut unfinished = None;
-        loop {
-            let step = async {
-                let new = || {
-                    Box::new(GzDecoder::new(
-                        vec![0_u8; PREFIX_BYTES].limit(bytes_max).writer(),
-                    ))
-                };
-                let mut decoder = unfinished.take().unwrap_or_else(new);
-                let (piece, later) = rest.split_at(rest.len().min(STEP_BYTES));
-                rest = later;
-                let written = decoder.write_all(piece);
-                let written = written.and_then(|()| {
-                    if rest.is_empty() {
-                        decoder.try_finish()
-                    } else {
-                        Ok(())
-                    }
-                });
-                let output = decoder.get_mut().get_mut();
-                written.map_err(|error| refusal(&error, output.remaining_mut() == 0, bytes_max))?;
-                let working = if rest.is_empty() { 0 } else { DECODER_BYTES };
-                if !self.0.lock().grow_to(output.get_ref().len() + working) {
-                    return Err(too_many_requests());
-                }
-                if rest.is_empty() {
-                    let plain = std::mem::take(output.get_mut());
-                    // Many such messages fit into one read. The runtime must read other sockets
-                    // between their decodings.
-                    if plain.len() > STEP_BYTES {
-                        yield_now().await;
-                    }
-                    return Ok(Some(plain));
-                }
-                unfinished = Some(decoder);
-                Ok(None)
-            };
-            if let Some(mut plain) = pace.run_large(step).await? {
-                let length =
-                    u32::try_from(plain.len() - PREFIX_BYTES).map_err(|_| too_large(bytes_max))?;
-                plain[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-                return Ok(plain.into());
-            }
-            yield_now().await;
+        if message.len() <= SMALL_BYTES_MAX
+            && let Ok(plain) = inflate(&message, bytes_max.min(SMALL_BYTES_MAX))
+        {
+            return Ok(plain);
         }
+        let memory = Arc::clone(&self.memory);
+        let job = move || {
+            let plain = inflate(&message, bytes_max)?;
+            if !memory.lock().grow_to(plain.len()) {
+                return Err(memory.lock().account().refuse(Limit::ClientMemory));
+            }
+            Ok(plain)
+        };
+        self.encoding.run(job).await
+    }
+}
+
+fn inflate(message: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
+    let mut decoder = GzDecoder::new(vec![0_u8; PREFIX_BYTES].limit(bytes_max).writer());
+    let written = decoder
+        .write_all(&message[PREFIX_BYTES..])
+        .and_then(|()| decoder.try_finish());
+    let output = decoder.get_mut().get_mut();
+    written.map_err(|error| refusal(&error, output.remaining_mut() == 0, bytes_max))?;
+    let mut plain = std::mem::take(output.get_mut());
+    let length = u32::try_from(plain.len() - PREFIX_BYTES).map_err(|_| too_large(bytes_max))?;
+    plain[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(plain.into())
+}
+
+/// Compresses a [`LargeResponse`] with a permit. tonic compresses when its body is polled.
+pub(crate) async fn compress(mut response: Response<Body>, share: &Share) -> Response<Body> {
+    if response
+        .extensions_mut()
+        .remove::<LargeResponse>()
+        .is_none()
+    {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let job = || {
+        let collected = body.collect().now_or_never();
+        collected.unwrap_or_else(|| Err(Status::internal("the response was not encoded")))
+    };
+    match share.run(job).await {
+        Ok(compressed) => Response::from_parts(head, Body::new(compressed)),
+        Err(status) => status.into_http(),
     }
 }
 

@@ -63,11 +63,6 @@ impl KeepAlives {
 impl StreamHandler for KeepAlives {
     type Response = pb::LeaseKeepAliveResponse;
 
-    // A renewal must not wait behind events.
-    fn is_paced(_: &Self::Response) -> bool {
-        false
-    }
-
     async fn next(
         &mut self,
         call: &StreamCall,

@@ -9,8 +9,6 @@
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them: it passes on
 //!   the errors of its own client.
 
-use std::pin::pin;
-
 use bytes::Bytes;
 use model::{
     Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest,
@@ -61,15 +59,9 @@ impl Lock {
             keep_position: false,
             ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
         };
-        let tenant = caller.tenant().to_owned();
-        let claim = pin!(self.context.handle().locks().claim(caller, request));
-        match self
-            .context
-            .paces()
-            .run_waiting(&tenant, claim)
-            .await
-            .map_err(status)?
-        {
+        self.context.wake_queues().join(&caller);
+        let claim = self.context.handle().locks().claim(caller, request);
+        match claim.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => Ok(pb::LockResponse {
                 header: Some(self.context.header(claim.revision)),
                 key: claim.key,

@@ -28,6 +28,6 @@ mod unserved;
 mod watch;
 
 pub(crate) use dispatch::Services;
-pub(crate) use encoding::{Inflater, PREFIX_BYTES, settle as settle_encoding};
+pub(crate) use encoding::{Inflater, PREFIX_BYTES, compress, settle as settle_encoding};
 pub(crate) use service_context::ServiceContext;
 pub(crate) use unserved::with_reason;

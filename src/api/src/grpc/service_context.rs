@@ -3,6 +3,9 @@
 
 use std::sync::Arc;
 
+use admission::Limit;
+use admission::Share;
+use jwt::issuers::Refusal;
 use model::{Identity, Rejection, Revision};
 use node::{Handle, Unavailable};
 use proto::etcdserverpb::ResponseHeader;
@@ -19,7 +22,7 @@ use crate::auth::logins::{Login, LoginFrom, Logins};
 use crate::calls::Calls;
 use crate::connection::admission::NeverRefused;
 use crate::draining::Draining;
-use crate::error::{status, too_many_requests};
+use crate::error::status;
 use crate::grpc::encoding;
 use crate::grpc::leader::{RequiredLeader, StreamEnd};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
@@ -28,8 +31,8 @@ use crate::large_messages::LargeMessages;
 use crate::methods::Method;
 use crate::metrics::ClientVersions;
 use crate::options::Options;
-use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
+use crate::wake_queue::WakeQueues;
 
 /// Metadata of a client that requests an error at once if there is no leader, instead of waiting
 /// for one.
@@ -55,8 +58,8 @@ struct Shared {
     draining: Draining,
     message_bytes_max: usize,
     user_rates: UserRates,
-    paces: Paces,
-    access_tokens: Option<AccessTokens>,
+    wake_queues: WakeQueues,
+    access_tokens: AccessTokens,
     logins: Logins,
 }
 
@@ -67,7 +70,7 @@ impl ServiceContext {
         client_versions: ClientVersions,
         draining: Draining,
         user_rates: UserRates,
-        paces: Paces,
+        wake_queues: WakeQueues,
         options: &Options,
     ) -> Self {
         let shared = Shared {
@@ -77,7 +80,7 @@ impl ServiceContext {
             draining,
             message_bytes_max: options.message_bytes_max,
             user_rates,
-            paces,
+            wake_queues,
             access_tokens: options.access_tokens.clone(),
             logins: Logins::default(),
         };
@@ -94,18 +97,28 @@ impl ServiceContext {
         &self.shared.calls
     }
 
-    pub(crate) fn paces(&self) -> &Paces {
-        &self.shared.paces
+    pub(crate) fn wake_queues(&self) -> &WakeQueues {
+        &self.shared.wake_queues
     }
 
-    /// The path for the large responses of a stream. It has the pace of clients that are not
-    /// identified.
+    /// The path for the large responses of a stream whose caller is not identified yet.
     pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
         LargeMessages::new(
             request.extensions(),
             encoding::of_response(request.metadata()),
-            self.paces(),
+            self.encoding_share(&Identity::default()),
         )
+    }
+
+    /// Assigns the running stream to the wake queue and the encoding permits of its caller.
+    pub(crate) fn assign_stream(&self, large: &LargeMessages, caller: &Identity) {
+        self.wake_queues().join(caller);
+        large.set_share(self.encoding_share(caller));
+    }
+
+    fn encoding_share(&self, caller: &Identity) -> Share {
+        let handle = self.handle();
+        handle.limiters().encoding.share(handle.tenant(caller))
     }
 
     fn draining(&self) -> Draining {
@@ -167,7 +180,7 @@ impl ServiceContext {
         if extensions.get::<NeverRefused>().is_none()
             && !self.shared.user_rates.has_one_more(&caller.client())
         {
-            return Err(too_many_requests());
+            return Err(status(Limit::UserRate));
         }
         let auth = self.handle().auth();
         let permitted = match method.callers() {
@@ -200,19 +213,18 @@ impl ServiceContext {
     /// # Errors
     ///
     /// [`Rejection::InvalidAuthToken`]: the token is invalid or has expired. The client must
-    /// authenticate again.
+    /// authenticate again. [`Unavailable::NoLeader`]: the client must try another member.
     pub(crate) async fn identify(
         &self,
         credentials: &Credentials,
-    ) -> Result<(Identity, Option<Instant>), Rejection> {
+    ) -> Result<(Identity, Option<Instant>), node::Error> {
         match credentials
-            .token_grant(self.handle(), self.shared.access_tokens.as_ref())
+            .token_grant(self.handle(), &self.shared.access_tokens)
             .await
         {
-            Some(Ok(token_grant)) => {
-                Ok((token_grant.identity.clone(), Some(token_grant.expires_at)))
-            }
-            Some(Err(_)) => Err(Rejection::InvalidAuthToken),
+            Some(Ok(token_grant)) => Ok((token_grant.identity.clone(), token_grant.expires_at)),
+            Some(Err(Refusal::Unconfirmed)) => Err(Unavailable::NoLeader.into()),
+            Some(Err(_)) => Err(Rejection::InvalidAuthToken.into()),
             None => Ok((credentials.identify(self.handle()).await?, None)),
         }
     }
@@ -346,7 +358,7 @@ impl ServiceContext {
         let (metadata, extensions, request) = request.into_parts();
         let begun = match self.caller(method, &metadata, &extensions).await {
             Ok(caller) => {
-                large.set_user(self.paces(), caller.tenant());
+                self.assign_stream(&large, &caller);
                 begin(caller, request, end).await
             }
             Err(status) => Err(status),

@@ -1,16 +1,19 @@
 //! Bidirectional streams: a [`StreamHandler`] produces the responses, and the call is counted to
 //! its end.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt, unfold};
 use prost::Message;
+use tokio::task::coop::consume_budget;
 use tonic::{Code, Response, Status};
 
 use crate::calls::{Call, MethodCalls};
 use crate::large_messages::LargeMessages;
+
+/// Units of tokio's budget of 128 that a compressed or translated message costs. So a stream lets
+/// other tasks run after a few of them.
+const COSTLY_MESSAGE_UNITS: usize = 16;
 
 /// The counters of a streaming call.
 pub(crate) type StreamCall = Call<Arc<MethodCalls>>;
@@ -19,12 +22,6 @@ pub(crate) type StreamCall = Call<Arc<MethodCalls>>;
 pub(crate) trait StreamHandler: Send + 'static {
     /// The type of a response.
     type Response: Message + 'static;
-
-    /// Whether a small response still has to wait for the pace of its user. One write can cause
-    /// thousands.
-    fn is_paced(_response: &Self::Response) -> bool {
-        true
-    }
 
     /// The next response; `None` at the end. It is not called again after the end or an error.
     fn next(
@@ -54,28 +51,20 @@ fn stream<C: StreamHandler>(
         let mut state = state?;
         let (handler, call, large) = &mut *state;
         let status = loop {
-            let mut has_waited = false;
-            let next = {
-                let mut next = pin!(handler.next(call));
-                poll_fn(|context| {
-                    let polled = next.as_mut().poll(context);
-                    has_waited |= polled.is_pending();
-                    polled
-                })
-                .await
-            };
-            match next {
+            if large.are_costly() {
+                for _ in 0..COSTLY_MESSAGE_UNITS {
+                    consume_budget().await;
+                }
+            }
+            match handler.next(call).await {
                 // On the heap, because each stream has this future.
                 Ok(Some(response)) if large.is_large(&response) => {
-                    match Box::pin(large.send(|| [response].into())).await {
+                    match Box::pin(large.send(response.encoded_len(), || [response].into())).await {
                         Ok(_) => call.sent(),
                         Err(status) => break status,
                     }
                 }
                 Ok(Some(response)) => {
-                    if C::is_paced(&response) && large.is_small_paced(has_waited) {
-                        Box::pin(large.pace_small(response.encoded_len())).await;
-                    }
                     call.sent();
                     return Some((Ok(response), Some(state)));
                 }
@@ -94,16 +83,14 @@ fn stream<C: StreamHandler>(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt;
     use tonic::Extensions;
     use tonic::codec::CompressionEncoding::Gzip;
 
     use super::*;
     use crate::calls::Calls;
+    use crate::encoding_limiter::single_permit;
     use crate::methods::Method;
-    use crate::user_pace::Paces;
 
     struct Endless;
 
@@ -115,73 +102,21 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn small_responses_pause_only_if_they_are_compressed() {
+    #[tokio::test]
+    async fn other_tasks_run_after_a_few_compressed_responses() {
         for compression in [None, Some(Gzip)] {
-            let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
-            let responses = stream(
-                Endless,
-                Calls::new(&Arc::default()).stream(Method::Watch),
-                large,
-            );
-            let begun = tokio::time::Instant::now();
-            responses.take(1000).count().await;
-            assert_eq!(begun.elapsed().is_zero(), compression.is_none());
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn other_tasks_run_between_compressed_responses_that_take_longer_than_their_estimate() {
-        let large = LargeMessages::new(&Extensions::new(), Some(Gzip), &Paces::default());
-        let mut responses = stream(
-            Endless,
-            Calls::new(&Arc::default()).stream(Method::Watch),
-            large,
-        );
-        let mut in_a_row = 0;
-        while responses.next().now_or_never().is_some() {
-            // The time of the compression.
-            tokio::time::advance(Duration::from_millis(1)).await;
-            in_a_row += 1;
-            assert!(in_a_row < 10);
+            let large = LargeMessages::new(&Extensions::new(), compression, single_permit());
+            let call = Calls::new(&Arc::default()).stream(Method::Watch);
+            let in_a_row = stream(Endless, call, large).take(10).count().now_or_never();
+            assert_eq!(in_a_row.is_some(), compression.is_none());
         }
     }
 
     #[test]
     fn a_response_of_a_few_kib_is_large_if_it_is_compressed() {
         for compression in [None, Some(Gzip)] {
-            let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
+            let large = LargeMessages::new(&Extensions::new(), compression, single_permit());
             assert_eq!(large.is_large(&vec![7_u8; 4000]), compression.is_some());
-        }
-    }
-
-    struct Woken;
-
-    impl StreamHandler for Woken {
-        type Response = Vec<u8>;
-
-        async fn next(&mut self, _: &StreamCall) -> Result<Option<Vec<u8>>, Status> {
-            tokio::task::yield_now().await;
-            Ok(Some(vec![7]))
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn responses_that_wake_a_stream_pause_only_for_an_authenticated_user() {
-        for user in ["", "busy"] {
-            let paces = Paces::default();
-            let begun = tokio::time::Instant::now();
-            let large = LargeMessages::new(&Extensions::new(), None, &paces);
-            large.set_user(&paces, user);
-            stream(
-                Woken,
-                Calls::new(&Arc::default()).stream(Method::Watch),
-                large,
-            )
-            .take(1000)
-            .count()
-            .await;
-            assert_eq!(begun.elapsed().is_zero(), user.is_empty());
         }
     }
 }

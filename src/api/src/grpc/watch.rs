@@ -4,17 +4,16 @@
 //! hub's order. A client that sends requests without reading only stops its own stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
+use admission::{Limit, Purpose};
 use futures::stream::BoxStream;
 use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
 use node::{
-    KeyedSemaphore, MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest,
-    WatchStream,
+    MemoryReservation, ReaderId, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream,
 };
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use tokio::sync::{OwnedSemaphorePermit, watch as latest};
+use tokio::sync::watch as latest;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
@@ -22,7 +21,7 @@ use tonic::{Request, Status, Streaming};
 use crate::audit::{Entry, SharedOrigin};
 use crate::auth::Credentials;
 use crate::calls::name_of_code;
-use crate::connection::account::Account;
+use crate::connection::account::{Account, report_refusal};
 use crate::convert;
 use crate::draining::end_of;
 use crate::error::status;
@@ -30,7 +29,7 @@ use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
-use crate::large_messages::LargeMessages;
+use crate::large_messages::{LargeMessages, message_bytes};
 use crate::methods::Method;
 
 /// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers
@@ -44,14 +43,6 @@ const BURST_MAX: usize = 32;
 /// Memory of a watcher in bytes, without its range.
 const WATCHER_BYTES: usize = 1024;
 
-/// Maximum number of watchers of one [tenant](model::Identity::tenant) that is not root. One task
-/// serves the watchers of all users.
-const USER_WATCHERS_MAX: usize = 50_000;
-
-/// Maximum number of watchers of one subject of access tokens. The rest of its tenant's limit stays
-/// for the other subjects.
-const SUBJECT_WATCHERS_MAX: usize = USER_WATCHERS_MAX - USER_WATCHERS_MAX / 5;
-
 /// The watcher id in responses about all watchers of a stream, or about none.
 const NO_WATCHER: i64 = -1;
 
@@ -59,46 +50,11 @@ const NO_WATCHER: i64 = -1;
 #[derive(Debug)]
 pub(crate) struct Watch {
     context: ServiceContext,
-    limits: Arc<WatcherLimits>,
 }
-
-/// A permit for each further watcher of a tenant, and of a subject.
-#[derive(Debug)]
-struct WatcherLimits {
-    tenants: KeyedSemaphore,
-    subjects: KeyedSemaphore,
-}
-
-impl WatcherLimits {
-    fn new() -> Self {
-        Self {
-            tenants: KeyedSemaphore::new(USER_WATCHERS_MAX),
-            subjects: KeyedSemaphore::new(SUBJECT_WATCHERS_MAX),
-        }
-    }
-
-    /// The permits for one watcher. Returns `None` at a limit.
-    fn acquire(&self, identity: &Identity) -> Option<Permits> {
-        let permit =
-            |limit: &KeyedSemaphore, name: &str| limit.of(name.as_bytes()).try_acquire_owned().ok();
-        let of_subject = if identity.is_user() {
-            None
-        } else {
-            Some(permit(&self.subjects, &identity.client())?)
-        };
-        Some((permit(&self.tenants, identity.tenant())?, of_subject))
-    }
-}
-
-/// The permits of a watcher's tenant and of its subject.
-type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 impl Watch {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self {
-            context,
-            limits: Arc::new(WatcherLimits::new()),
-        }
+        Self { context }
     }
 }
 
@@ -117,13 +73,8 @@ impl pb::watch_server::Watch for Watch {
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
         self.context.recognize(&credentials).await;
         let large = self.context.large_messages(&request);
-        let account = request
-            .extensions()
-            .get::<Account>()
-            .cloned()
-            .unwrap_or_default();
+        let account = Account::current();
         let watchers = self.context.handle().watch(MESSAGES_MAX);
-        watchers.set_reader(account.responses().reader(""));
         let session = Session {
             credentials,
             identity: Identity::default(),
@@ -131,7 +82,6 @@ impl pb::watch_server::Watch for Watch {
             auth_seen: self.context.handle().auth().revision(),
             ranges: BTreeMap::new(),
             account,
-            limits: Arc::clone(&self.limits),
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
@@ -150,6 +100,7 @@ impl pb::watch_server::Watch for Watch {
             burst_left: 0,
             large: large.clone(),
         };
+        session.set_reader();
         Ok(responses(session, call, large))
     }
 }
@@ -169,12 +120,6 @@ enum Large {
     Fragmented,
 }
 
-/// The part of one watcher in the limits of its address and its user.
-struct Reservation {
-    _memory: MemoryReservation,
-    _permits: Option<Permits>,
-}
-
 /// The stream of a client.
 struct Session {
     context: ServiceContext,
@@ -189,10 +134,9 @@ struct Session {
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
     account: Account,
-    limits: Arc<WatcherLimits>,
     /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the
     /// client cancels it.
-    reserved: BTreeMap<i64, Reservation>,
+    reserved: BTreeMap<i64, MemoryReservation>,
     /// Watchers that the client may no longer read. Each gets a last response.
     denied: BTreeSet<i64>,
     /// Whether such a watcher has just ended. If it was the last watcher, the stream ends too.
@@ -208,7 +152,7 @@ struct Session {
     end: StreamEnd,
     pending_request: Option<PendingRequest>,
     /// Requested watchers without a response, in order.
-    creating: VecDeque<(Large, KeyRange, Reservation)>,
+    creating: VecDeque<(Large, KeyRange, MemoryReservation)>,
     /// The refusal of the last request. It waits for the responses to earlier ones, because clients
     /// match responses by their order.
     refused: Option<pb::WatchResponse>,
@@ -223,11 +167,6 @@ struct Session {
 
 impl StreamHandler for Session {
     type Response = pb::WatchResponse;
-
-    /// Events wait before their response is built, because until then all streams share one copy.
-    fn is_paced(response: &pb::WatchResponse) -> bool {
-        response.events.is_empty()
-    }
 
     async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::WatchResponse>, Status> {
         if let Some(piece) = self.pieces.pop_front() {
@@ -273,17 +212,11 @@ impl StreamHandler for Session {
                     Box::pin(self.send_large(events.clone(), call)).await?;
                     continue;
                 }
-                if let Some(work) = self.large.work_of(events, self.burst_left == BURST_MAX - 1) {
-                    Box::pin(self.large.pace(work)).await;
-                }
             }
             return Ok(Some(self.response(message)));
         }
     }
 }
-
-/// The refusal of a watcher whose address or user has reached its limit.
-const WATCHER_LIMIT: &str = "etcdserver: watcher limit reached";
 
 /// Memory of a watcher of this range in bytes.
 fn bytes_of(range: &KeyRange) -> usize {
@@ -339,7 +272,7 @@ impl Session {
         self.pending_request = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 if create.key.len().max(create.range_end.len()) > KEY_BYTES_MAX {
-                    return Some(self.refusal(&status(Rejection::RequestTooLarge)));
+                    return Some(self.refusal(&status(Limit::KeySize)));
                 }
                 let watched = convert::watch(&create);
                 let entry = Entry::of_call(self.trail.clone(), Method::Watch, &create);
@@ -348,8 +281,17 @@ impl Session {
                 if let Err(status) = permitted {
                     return Some(self.refusal(&status));
                 }
-                let Some(part) = self.reserve(&watched.range) else {
-                    return Some(self.refusal(&Status::resource_exhausted(WATCHER_LIMIT)));
+                let reserved = self
+                    .account
+                    .memory()
+                    .reserve(Purpose::Streams, bytes_of(&watched.range));
+                let part = match reserved {
+                    Ok(part) => part,
+                    // A response has no metadata, and etcd has no text for this refusal.
+                    Err(limit) => {
+                        let status = Status::resource_exhausted(report_refusal(limit).detail);
+                        return Some(self.refusal(&status));
+                    }
                 };
                 let large = if create.fragment {
                     Large::Fragmented
@@ -369,25 +311,18 @@ impl Session {
         None
     }
 
-    /// Counts a new watcher. Returns `None` if its pool or its user has reached the limit.
-    fn reserve(&self, range: &KeyRange) -> Option<Reservation> {
-        let mut memory = self.account.responses().part();
-        memory.grow(bytes_of(range)).ok()?;
-        let auth = self.context.handle().auth();
-        let permits = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
-            Some(self.limits.acquire(&self.identity)?)
-        } else {
-            None
-        };
-        Some(Reservation {
-            _memory: memory,
-            _permits: permits,
-        })
+    /// Names the client to the hub.
+    fn set_reader(&self) {
+        let reader =
+            ReaderId::of_user(self.identity.tenant()).at_address(self.account.connection().address);
+        self.watchers.set_reader(reader, self.account.memory());
     }
 
     async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {
         let handle = self.context.handle();
         if !handle.auth().is_enabled() {
+            self.context
+                .assign_stream(&self.large, &Identity::default());
             return Ok(());
         }
         let (identity, expires_at) = self
@@ -404,10 +339,9 @@ impl Session {
             .await
             .map_err(status)?;
         self.expires_at = expires_at;
-        self.large.set_user(self.context.paces(), identity.tenant());
-        self.watchers
-            .set_reader(self.account.responses().reader(identity.tenant()));
+        self.context.assign_stream(&self.large, &identity);
         self.identity = identity;
+        self.set_reader();
         Ok(())
     }
 
@@ -531,6 +465,7 @@ impl Session {
         } else {
             usize::MAX
         };
+        let bytes = message_bytes(&events);
         let make = move || {
             fragment::cut(
                 pb::WatchResponse {
@@ -544,7 +479,7 @@ impl Session {
             biased;
             end = self.end.reached() => return Err(status(end)),
             () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
-            sent = self.large.send(make) => sent?,
+            sent = self.large.send(bytes, make) => sent?,
         };
         for _ in 0..sent {
             call.sent();
@@ -564,31 +499,5 @@ impl Session {
         self.pieces
             .pop_front()
             .expect("a response is at least one piece")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::Grant;
-
-    use super::*;
-
-    #[test]
-    fn one_subject_leaves_watchers_for_the_others_of_its_tenant() {
-        let limits = WatcherLimits::new();
-        let take_all = |subject: &str| -> Vec<Permits> {
-            let identity = Identity::of_subject(
-                subject.to_owned(),
-                Grant::everything().of_tenant("issuer", "a").into(),
-            );
-            std::iter::from_fn(|| limits.acquire(&identity)).collect()
-        };
-        assert_eq!(
-            ["first", "second", "third"]
-                .map(take_all)
-                .each_ref()
-                .map(Vec::len),
-            [40_000, 10_000, 0]
-        );
     }
 }

@@ -411,7 +411,7 @@ pub(crate) async fn with_live_clients<T>(
             .collect();
         Ok(inspect(&clients))
     };
-    rest.rendering.run(&set.namespace, bytes, inspect).await
+    rest.render(caller, bytes, inspect).await
 }
 
 /// Filters of the list.
@@ -623,5 +623,5 @@ pub(crate) async fn list(
             },
         ))
     };
-    rest.rendering.run(&set.namespace, bytes, response).await
+    rest.render(&caller, bytes, response).await
 }

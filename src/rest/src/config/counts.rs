@@ -68,10 +68,7 @@ impl SetCounts {
             Err(problem) => return Err(problem),
         };
         let flags = || live.items.values().filter(|item| is_flag(item)).count();
-        let flags = rest
-            .rendering
-            .run(&set.namespace, size(&live.items), flags)
-            .await;
+        let flags = rest.render(caller, size(&live.items), flags).await;
         let numbers = Self {
             flags,
             draft_changes,

@@ -9,7 +9,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use configuration::item::check_content_type;
 use configuration::secret::is_sealed;
-use model::{KeyRange, Revision};
+use configuration::set::ConfigSet;
+use model::{KeyRange, Revision, Right};
 use recipes::config::{Condition, EditDraft, EditOutcome, Item, ItemMeta, Write};
 use serde::Serialize;
 use serde_json::Value;
@@ -21,6 +22,7 @@ use crate::config::item::document;
 use crate::config::set::{ItemPath, SetParams, item_url};
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
+use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body;
 use crate::request::call::Call;
@@ -51,11 +53,32 @@ pub(crate) struct WrittenItem {
     pub(crate) created: bool,
 }
 
-/// Whether parameter `secrets` asks for secrets in the clear.
-pub(crate) fn reveals_secrets(query: &mut Query) -> Result<bool, Problem> {
-    Ok(query
+/// Whether parameter `secrets` asks for secrets in the clear. Refuses an access token that may not
+/// get the secrets of all `sets`. A user needs only the right to read them.
+pub(crate) fn reveals_secrets(
+    query: &mut Query,
+    caller: &Caller,
+    sets: &[ConfigSet],
+) -> Result<bool, Problem> {
+    let reveals = query
         .choice("secrets", &[("hide", false), ("reveal", true)])?
-        .unwrap_or(false))
+        .unwrap_or(false);
+    let Some(grant) = caller.grant.as_ref().filter(|_| reveals) else {
+        return Ok(reveals);
+    };
+    for set in sets {
+        if let Err(denied) = grant
+            .rights()
+            .may(Right::Reveal, &KeyRange::prefix(set.prefix()))
+        {
+            let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
+            let mut problem = Problem::of_read(denied);
+            problem.extensions_mut().missing =
+                Some(RequiredScope::new("config:secrets".to_owned(), keys));
+            return Err(problem);
+        }
+    }
+    Ok(true)
 }
 
 /// Shows an item of a draft in its original bytes.
@@ -102,7 +125,7 @@ pub(crate) async fn show(
     mut query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let reveals = reveals_secrets(&mut query)?;
+    let reveals = reveals_secrets(&mut query, &caller, std::slice::from_ref(&set))?;
     query.finish()?;
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
     let keys =
@@ -215,12 +238,7 @@ pub(crate) async fn put(
     query.finish()?;
     let conditions = conditions_on(&headers, &format!("items/{key}"))?;
     let content_type = content_type(&headers)?;
-    let value = body::read(
-        body,
-        rest.handle.config().request_bytes_max,
-        Kind::ValueTooLarge,
-    )
-    .await?;
+    let value = body::read_value(&rest, body).await?;
     let is_secret = match is_secret {
         Some(is_secret) => is_secret,
         None => !rest.secrets_among(&caller, &set, &[&key]).await?.is_empty(),
@@ -266,10 +284,7 @@ pub(crate) async fn put(
             &written,
         )
     };
-    Ok(rest
-        .rendering
-        .run(&set.namespace, item.value.len(), response)
-        .await)
+    Ok(rest.render(&caller, item.value.len(), response).await)
 }
 
 /// Deletes an item of the draft. Repeating it is safe.

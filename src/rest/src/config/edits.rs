@@ -24,7 +24,7 @@ use crate::config::releases::read::base_at;
 use crate::config::set::{SetParams, SetPath};
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
-use crate::request::body::{Json, LARGE_JSON_BYTES_MAX};
+use crate::request::body::LargeJson;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
@@ -171,7 +171,7 @@ pub(crate) async fn show(
                 &Plain::of(&draft.content.items).values,
             )
         };
-        return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
+        return Ok(rest.render(&caller, bytes, response).await);
     }
     let live = version_of(&rest, &caller, &set, LIVE).await?;
     let live = base_at(&rest, &caller, &set, live).await?;
@@ -189,8 +189,7 @@ pub(crate) async fn show(
         reply(StatusCode::OK, revision, etag, &document)
     };
     Ok(rest
-        .rendering
-        .run(&set.namespace, bytes + size(&live.items), response)
+        .render(&caller, bytes + size(&live.items), response)
         .await)
 }
 
@@ -234,7 +233,7 @@ pub(crate) async fn edit(
     Guarded(rest): Guarded,
     Call(caller, SetPath(set)): Call<SetPath>,
     headers: HeaderMap,
-    Json(request): Json<Map<String, Value>, LARGE_JSON_BYTES_MAX>,
+    LargeJson(request): LargeJson<Map<String, Value>>,
 ) -> Result<Response, Problem> {
     let draft = match Tags::parse_one(&headers, &IF_MATCH)? {
         Some(Tags::Listed(tags)) => tags.first().copied(),

@@ -286,7 +286,10 @@ pub(crate) async fn show(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let selection = selection_of(set, &mut query)?;
-    let view = (View::of(&mut query)?, reveals_secrets(&mut query)?);
+    let view = (
+        View::of(&mut query)?,
+        reveals_secrets(&mut query, &caller, &selection.layers)?,
+    );
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let (mut revision, mut pointers) =
@@ -327,9 +330,7 @@ pub(crate) async fn show(
                 View::Document | View::Full => json_response(&document),
             })
         };
-        rest.rendering
-            .run(&selection.set().namespace, effective.size(), response)
-            .await?
+        rest.render(&caller, effective.size(), response).await?
     };
     let headers = response.headers_mut();
     headers.insert(REVISION, revision.get().into());

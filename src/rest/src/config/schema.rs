@@ -4,6 +4,8 @@
 //! The schema describes one object with a member for each item: a JSON item as its value, a
 //! text as a string.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG};
@@ -12,15 +14,15 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use configuration::schema::{Checker, Limits, SCHEMA_BYTES_MAX};
 use configuration::set::{ConfigSet, parse_version};
-use model::{KeyRange, RangeRequest, Right};
+use model::{Identity, KeyRange, RangeRequest, Right};
 use recipes::config::{EditDraft, Write};
-use recipes::names::Namespace;
 use serde_json::{Map, Value};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::config::draft_items::{conditions_on, edit_draft};
 use crate::config::releases::read::release_at;
 use crate::config::set::{SetParams, SetPath};
-use crate::job_pool;
 use crate::locks::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
@@ -35,10 +37,13 @@ use crate::state::Rest;
 /// The media type of schemas.
 const SCHEMA_JSON: &str = "application/schema+json";
 
+/// Longest duration of a check, and longest wait for its permit.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Checks that a text is a valid schema, and validates the object of `items` against it.
 pub(crate) async fn check(
     rest: &Rest,
-    namespace: &Namespace,
+    caller: &Identity,
     text: Bytes,
     items: Option<Map<String, Value>>,
 ) -> Result<(), Problem> {
@@ -51,10 +56,23 @@ pub(crate) async fn check(
     let checker = Checker {
         program,
         limits: Limits::default(),
-        timeout: job_pool::TIME_MAX,
+        timeout: CHECK_TIMEOUT,
     };
-    let job = move || checker.check(&text, items);
-    Ok(rest.jobs.run(namespace, job).await??)
+    // A check counts as a scan, because watch events must not wait that long for their encoding.
+    // It weighs a whole share, so at most two child processes need memory.
+    let share = rest
+        .handle
+        .limiters()
+        .scans
+        .share(rest.handle.tenant(caller));
+    let permit = timeout(CHECK_TIMEOUT, share.acquire(u32::MAX))
+        .await
+        .map_err(|_| Problem::of_read(node::Error::from(node::Unavailable::TooManyRequests)))?;
+    let checked = spawn_blocking(move || {
+        let _permit = permit;
+        checker.check(&text, items)
+    });
+    Ok(node::output_of(checked.await).await?)
 }
 
 /// Shows the schema of the draft, or of a release.
@@ -154,7 +172,7 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    // Checking a schema takes time from other clients of the namespace. So the permission is
+    // Checking a schema takes time from other clients. So the permission is
     // checked first.
     let own = KeyRange::Single(set.key("schema"));
     let auth = rest.handle.auth();
@@ -162,7 +180,7 @@ pub(crate) async fn put(
         .await
         .map_err(Problem::of_write)?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
-    check(&rest, &set.namespace, schema.clone(), None).await?;
+    check(&rest, &caller, schema.clone(), None).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await
 }
 

@@ -192,7 +192,7 @@ pub(crate) async fn watch(
 ) -> Result<Response, Problem> {
     let selection = selection_of(set, &mut query)?;
     let view = View::of(&mut query)?;
-    let reveals = reveals_secrets(&mut query)?;
+    let reveals = reveals_secrets(&mut query, &caller, &selection.layers)?;
     let since = StreamStart::of_request(&headers, &mut query)?;
     query.finish()?;
     if view == View::Values {
@@ -273,7 +273,7 @@ impl WatchOptions {
             let memory = reserve(frames.iter().map(Frame::memory).sum())?;
             Ok((frames, memory))
         };
-        rest.rendering.run(namespace, bytes, counted).await
+        rest.render(&self.caller, bytes, counted).await
     }
 }
 

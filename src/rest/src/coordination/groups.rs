@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use model::{KeyRange, KeyValue};
+use model::{Identity, KeyRange, KeyValue};
 use node::Keys;
 use recipes::Session;
 use recipes::names::SessionId;
@@ -341,8 +341,7 @@ pub(crate) async fn show(
         .map_err(Problem::of_read)?;
     let bytes = bytes_of(keys.iter());
     let mut state = rest
-        .rendering
-        .run(&group.namespace, bytes, || GroupState::of(&group, &keys))
+        .render(&caller, bytes, || GroupState::of(&group, &keys))
         .await;
     for member in state.members.iter_mut().take(NAMED_MAX) {
         member.name =
@@ -356,7 +355,7 @@ pub(crate) async fn show(
             .map(String::len)
             .sum::<usize>();
     let response = || reply(StatusCode::OK, keys.revision(), [], &state);
-    Ok(rest.rendering.run(&group.namespace, bytes, response).await)
+    Ok(rest.render(&caller, bytes, response).await)
 }
 
 /// Follows a group. Each event has all members as of one store revision.
@@ -379,12 +378,14 @@ pub(crate) async fn follow(
     group: Resource,
     subscription: Subscription,
 ) -> Result<Response, Problem> {
+    let caller = subscription.caller.identity();
     subscription
-        .stream(group.prefix(), GroupEvents { group })
+        .stream(group.prefix(), GroupEvents { group, caller })
         .await
 }
 
 struct GroupEvents {
+    caller: Identity,
     group: Resource,
 }
 
@@ -392,8 +393,7 @@ impl ResourceEvents for GroupEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         let event = || Frame::event("members", &GroupState::of(&self.group, keys));
         vec![
-            rest.rendering
-                .run(&self.group.namespace, bytes_of(keys.iter()), event)
+            rest.render(&self.caller, bytes_of(keys.iter()), event)
                 .await,
         ]
     }

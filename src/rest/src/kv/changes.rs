@@ -1,6 +1,7 @@
 //! Documents of changes: one event for each revision. A large revision is split into parts, and the
 //! last one completes it.
 
+use api::ResponsePermit;
 use model::{Event, EventKind, Revision};
 use node::WatchMessage;
 use serde::Serialize;
@@ -115,7 +116,9 @@ impl PendingChanges {
             )
         };
         let bytes = bytes_of(part.iter().map(|event| &event.kv));
-        let frame = rest.rendering.run_for(&options.caller, bytes, render).await;
+        let memory = ResponsePermit::wait(bytes).await;
+        let frame = rest.render(&options.caller, bytes, render).await;
+        memory.attach();
         if !is_last {
             self.event += part.len();
             return Some((frame, None));

@@ -3,6 +3,7 @@
 //! All pages show the revision of the first. The response has the cursor from which a watch
 //! continues without a gap.
 
+use api::{range_bytes, read_with_memory};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -157,10 +158,13 @@ pub(crate) async fn list(
             .at(cursor.revision),
     };
     let pinned = request.revision;
-    let read = rest
-        .handle
-        .first_of_range(&caller, request.with_limit(page.limit))
-        .await;
+    let request = request.with_limit(page.limit);
+    let read = read_with_memory(
+        0,
+        || rest.handle.first_of_range(&caller, request.clone()),
+        range_bytes,
+    )
+    .await;
     let mut read = read.map_err(|error| page.problem(error))?;
     let bytes = bytes_of(&read.kvs);
     let response = || {
@@ -196,7 +200,7 @@ pub(crate) async fn list(
         };
         reply(StatusCode::OK, read.revision, [], &document)
     };
-    Ok(rest.rendering.run_for(&caller, bytes, response).await)
+    Ok(rest.render(&caller, bytes, response).await)
 }
 
 /// Lists the keys and folders directly below a prefix.
@@ -221,16 +225,11 @@ async fn list_folder(
         serializable: consistency.serializable,
         names_only: false,
     };
-    let mut part = rest
-        .handle
-        .folder(caller, request)
+    let read = || rest.handle.folder(caller, request.clone());
+    let mut part = read_with_memory(0, read, |part| bytes_of_entries(&part.entries))
         .await
         .map_err(|error| page.problem(error))?;
-    let bytes_of_entry = |entry: &Entry| match entry {
-        Entry::Key(kv) => bytes_of([kv]),
-        Entry::Folder { prefix, .. } => prefix.len(),
-    };
-    let bytes = part.entries.iter().map(bytes_of_entry).sum();
+    let bytes = bytes_of_entries(&part.entries);
     let response = move || {
         let fitting = wanted.fitting(part.entries.iter().map(|entry| match entry {
             Entry::Key(kv) => &kv.value[..],
@@ -278,5 +277,13 @@ async fn list_folder(
         };
         reply(StatusCode::OK, revision, [], &document)
     };
-    Ok(rest.rendering.run_for(caller, bytes, response).await)
+    Ok(rest.render(caller, bytes, response).await)
+}
+
+fn bytes_of_entries(entries: &[Entry]) -> usize {
+    let bytes = |entry: &Entry| match entry {
+        Entry::Key(kv) => bytes_of([kv]),
+        Entry::Folder { prefix, .. } => prefix.len(),
+    };
+    entries.iter().map(bytes).sum()
 }

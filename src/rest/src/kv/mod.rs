@@ -9,6 +9,7 @@ pub(crate) mod watch;
 pub(crate) mod watch_stream;
 pub(crate) mod write;
 
+use api::{range_bytes, read_with_memory};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
@@ -173,11 +174,14 @@ pub(crate) async fn show(
             .map_err(Problem::of_read)?;
     }
     consistency.wait_for_min_revision(&rest).await?;
-    let read = rest
-        .handle
-        .range(&caller, consistency.read(KeyRange::Single(key)))
-        .await
-        .map_err(Problem::of_read)?;
+    let request = consistency.read(KeyRange::Single(key));
+    let read = read_with_memory(
+        0,
+        || rest.handle.range(&caller, request.clone()),
+        range_bytes,
+    )
+    .await
+    .map_err(Problem::of_read)?;
     let Some(kv) = read.kvs.into_iter().next() else {
         return Err(Problem::new(Kind::KeyNotFound, "there is no such key").seen_at(read.revision));
     };
@@ -199,9 +203,7 @@ pub(crate) async fn show(
                 ..wanted.document(&kv)
             })
         };
-        rest.rendering
-            .run_for(&caller, kv.value.len(), response)
-            .await
+        rest.render(&caller, kv.value.len(), response).await
     } else {
         raw(&kv)
     };

@@ -10,7 +10,7 @@
 //!   reset.
 
 use model::{KeyValue, Revision};
-use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
+use node::{WatchMessage, WatchRequest, WatchStream};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -118,8 +118,10 @@ impl KeyStream {
 
     async fn live_after(&mut self, revision: Revision) -> Phase {
         self.sent = revision;
-        let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(self.options.caller.tenant()));
+        let stream = self
+            .rest
+            .handle
+            .watch_for(&self.options.caller, QUEUED_MESSAGES);
         stream
             .create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next()))
             .await;
@@ -171,8 +173,7 @@ impl KeyStream {
             })
         };
         self.rest
-            .rendering
-            .run_for(&self.options.caller, bytes_of(kvs), render)
+            .render(&self.options.caller, bytes_of(kvs), render)
             .await
     }
 

@@ -14,9 +14,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
-use node::{
-    Error, FolderRequest, MemoryReservation, ReaderId, WatchMessage, WatchRequest, WatchStream,
-};
+use node::{Error, FolderRequest, MemoryReservation, WatchMessage, WatchRequest, WatchStream};
 use recipes::ResourceKind;
 use recipes::names::Namespace;
 use serde::Serialize;
@@ -365,8 +363,10 @@ impl ListStream {
     async fn live_after(&mut self, revision: Revision) -> Phase {
         (self.seen, self.due) = (revision, Instant::now());
         self.changed = ChangedNames::default();
-        let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(self.list.caller.tenant()));
+        let stream = self
+            .rest
+            .handle
+            .watch_for(&self.list.caller, QUEUED_MESSAGES);
         let range = KeyRange::prefix(self.list.prefix.clone());
         stream
             .create(WatchRequest::new(range).starting_at(revision.next()))
@@ -454,8 +454,7 @@ impl ListStream {
                             .for_each(|event| changed.insert(list.name_in(&event.kv.key)))
                     };
                     self.rest
-                        .rendering
-                        .run(&list.namespace, selection.len() * NAME_BYTES, names)
+                        .render(&list.caller, selection.len() * NAME_BYTES, names)
                         .await;
                     if let Err(error) = self.changed.count(&self.rest, &self.list) {
                         return Some(self.fail(error));

@@ -1,12 +1,11 @@
 //! Layers around all routes: the envelope of responses, metrics, the audit log, rate limits,
-//! authentication, quotas and pacing.
+//! authentication and quotas.
 
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod envelope;
 pub(crate) mod metrics;
 pub(crate) mod namespace_quota;
-pub(crate) mod pacing;
 pub(crate) mod quota_usage;
 pub(crate) mod rate_limit;
 pub(crate) mod required_scope;

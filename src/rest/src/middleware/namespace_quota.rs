@@ -26,7 +26,6 @@ use percent_encoding::percent_decode_str;
 use crate::events::framing::{Framing, keep_with_stream};
 use crate::middleware::audit;
 use crate::middleware::quota_usage::{NamespaceUsage, Slot, take_slot};
-use crate::middleware::rate_limit;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller;
 use crate::request::query::Query;
@@ -72,7 +71,7 @@ where
     let Some((namespace, quota)) = quota else {
         return next(request).await;
     };
-    if rate_limit::is_never_refused(request.method(), request.uri().path()) {
+    if api::is_never_refused(request.method(), request.uri().path()) {
         return next(request).await;
     }
     let (parts, body) = request.into_parts();
@@ -227,7 +226,7 @@ fn namespace_requested(request: &Request) -> Option<String> {
     let path = request.uri().path().strip_prefix("/v1/")?;
     let (folder, rest) = path.split_once('/').unwrap_or((path, ""));
     match folder {
-        "namespaces" => None,
+        "namespaces" | "tokens" => None,
         "ns" => Some(
             percent_decode_str(rest.split('/').next()?)
                 .decode_utf8()
@@ -259,7 +258,7 @@ fn is_stream(request: &Request) -> bool {
 }
 
 /// Whether a request may have to wait for other clients: for a lock, for a message, for a change.
-pub(crate) fn may_wait(request: &Request) -> bool {
+fn may_wait(request: &Request) -> bool {
     let mut segments = request.uri().path().rsplit('/');
     let part = match *request.method() {
         Method::GET => {

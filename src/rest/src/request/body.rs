@@ -3,10 +3,9 @@
 use std::error::Error;
 use std::iter::successors;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use api::{ARRIVAL_DEADLINE, Pace, RequestMemoryExceeded, convert, whole_body};
+use api::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
@@ -21,6 +20,8 @@ use tokio::time::Instant;
 
 use crate::middleware::rate_limit;
 use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::request::caller::identify;
+use crate::state::Rest;
 
 /// Largest JSON body in bytes.
 const JSON_BYTES_MAX: usize = 64 * 1024;
@@ -29,25 +30,28 @@ const JSON_BYTES_MAX: usize = 64 * 1024;
 pub(crate) const LARGE_JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// A JSON body with known fields only. A missing body is the default of `T`.
-pub(crate) struct Json<T, const BYTES_MAX: usize = JSON_BYTES_MAX>(pub(crate) T);
+pub(crate) struct Json<T>(pub(crate) T);
 
-impl<T, S, const BYTES_MAX: usize> FromRequest<S> for Json<T, BYTES_MAX>
-where
-    T: DeserializeOwned + Default + Send + 'static,
-    S: Sync,
-{
+/// As [`Json`], for a body with stored values. The encoding limiter parses it.
+pub(crate) struct LargeJson<T>(pub(crate) T);
+
+impl<T: DeserializeOwned + Default, S: Sync> FromRequest<S> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        // Only requests for configurations have large bodies. They carry the pace of their user.
-        let pace = request.extensions().get::<Arc<Pace>>().cloned();
-        let text = read_json(request, BYTES_MAX).await?;
-        let Some(pace) = pace else {
-            return parse(&text).map(Self);
-        };
-        convert(pace, text.len(), move || parse(&text))
+        parse(&read_json(request, JSON_BYTES_MAX).await?).map(Self)
+    }
+}
+
+impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
+        let (parts, body) = request.into_parts();
+        let (caller, _) = identify(&parts, rest).await.map_err(Problem::of_read)?;
+        let text = read_json(Request::from_parts(parts, body), LARGE_JSON_BYTES_MAX).await?;
+        rest.render(&caller, text.len(), || parse(&text).map(Self))
             .await
-            .map(Self)
     }
 }
 
@@ -61,6 +65,20 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
         return Err(Problem::new(Kind::UnsupportedMediaType, detail));
     }
     Ok(text)
+}
+
+/// Reads a body that becomes the value of a write.
+pub(crate) async fn read_value(rest: &Rest, body: Body) -> Result<Bytes, Problem> {
+    let value = read(
+        body,
+        rest.handle.config().request_bytes_max,
+        Kind::ValueTooLarge,
+    )
+    .await;
+    value.map_err(|problem| match problem.kind() {
+        Kind::ValueTooLarge => problem.by_limit(node::Limit::RequestSize),
+        _ => problem,
+    })
 }
 
 /// Reads a body of at most `bytes_max` bytes. A larger one is a problem of kind `too_large`.
@@ -83,9 +101,10 @@ pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Resul
     {
         Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(refusal()),
-        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
-            Err(rate_limit::refusal(&RequestMemoryExceeded.to_string()))
-        }
+        Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => Err(rate_limit::refusal(
+            node::Limit::ClientMemory,
+            &RequestMemoryExceeded.to_string(),
+        )),
         Ok(Err(error)) if is_late(&*error) => Err(Problem::of_read(Rejection::InvalidAuthToken)),
         Ok(Err(error)) => Err(Problem::invalid(format!(
             "the body could not be read: {error}"

@@ -57,7 +57,7 @@ pub(crate) async fn identify(
         return Ok((Identity::default(), None));
     }
     if let Some(token_grant) = parts.extensions.get::<Arc<TokenGrant>>() {
-        return Ok((token_grant.identity.clone(), Some(token_grant.expires_at)));
+        return Ok((token_grant.identity.clone(), token_grant.expires_at));
     }
     let identity = Credentials::of_http(&parts.headers, &parts.extensions)
         .identify(&rest.handle)
@@ -67,19 +67,6 @@ pub(crate) async fn identify(
     }
     rest.handle.auth().permit_login(&identity)?;
     Ok((identity, None))
-}
-
-/// The [tenant](Identity::tenant) of the caller for a layer; empty if it has none. The request
-/// keeps the caller, so that its handler need not identify it again.
-pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
-    match identify(parts, rest).await {
-        Ok((identity, expires_at)) if !identity.user.is_empty() => {
-            let tenant = identity.tenant().to_owned();
-            parts.extensions.insert(Caller(identity, expires_at));
-            tenant
-        }
-        Ok(_) | Err(_) => String::new(),
-    }
 }
 
 /// Callers of the operation that a request is for. A dry run is open to readers.
@@ -141,19 +128,20 @@ impl FromRequestParts<Rest> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
-        let (identity, expires_at) = match parts.extensions.remove::<Self>() {
-            Some(Self(identity, expires_at)) => (identity, expires_at),
-            None => identify(parts, rest).await.map_err(Problem::of_read)?,
-        };
+        let (identity, expires_at) = identify(parts, rest).await.map_err(Problem::of_read)?;
         SharedOrigin::identify(&parts.extensions, &identity.user);
-        if !rate_limit::is_never_refused(&parts.method, parts.uri.path())
-            && !rest.user_rates.has_one_more(&identity.client())
-        {
+        let is_urgent = api::is_never_refused(&parts.method, parts.uri.path());
+        if !is_urgent && !rest.user_rates.has_one_more(&identity.client()) {
             return Err(rate_limit::refusal(
+                node::Limit::UserRate,
                 "too many requests of this user in a second",
             ));
         }
         permit_change(parts, rest, &identity).await?;
+        // One write can wake the event streams of all sessions, so these join too.
+        if !is_urgent || parts.method == Method::GET {
+            rest.wake_queues.join(&identity);
+        }
         Ok(Self(identity, expires_at))
     }
 }

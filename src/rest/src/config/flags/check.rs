@@ -31,7 +31,7 @@ pub(crate) async fn check_flags(
             .take(ERRORS_MAX)
             .collect()
     };
-    let errors = rest.rendering.run_for(caller, bytes, find_errors).await;
+    let errors = rest.render(caller, bytes, find_errors).await;
     let Some(Violation { pointer, detail }) = errors.first() else {
         return Ok(());
     };

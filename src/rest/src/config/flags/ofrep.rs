@@ -250,7 +250,6 @@ pub(crate) async fn evaluate_one(
         }
         request => request?,
     };
-    let namespace = set.namespace.clone();
     let (_, effective) = configuration(&rest, &caller, set, &request).await?;
     let Some((_, item)) = effective.items().get(key.as_str()).copied() else {
         let missing = NotEvaluated {
@@ -268,10 +267,7 @@ pub(crate) async fn evaluate_one(
         Ok(evaluated) => json_response(&evaluated),
         Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
     };
-    Ok(rest
-        .rendering
-        .run(&namespace, item.value.len(), response)
-        .await)
+    Ok(rest.render(&caller, item.value.len(), response).await)
 }
 
 /// Evaluates all flags (OpenFeature Remote Evaluation Protocol).
@@ -350,10 +346,7 @@ pub(crate) async fn evaluate_all(
             }),
         )
     };
-    let (tag, mut response) = rest
-        .rendering
-        .run(&set.namespace, effective.size(), response)
-        .await;
+    let (tag, mut response) = rest.render(&caller, effective.size(), response).await;
     let headers = response.headers_mut();
     headers.insert(
         ETAG,

@@ -274,9 +274,8 @@ pub(crate) async fn list(
         )
     };
     Ok(rest
-        .rendering
-        .run(
-            &set.namespace,
+        .render(
+            &caller,
             bytes_of(labels.kvs.iter().chain(&found.kvs)),
             response,
         )
@@ -374,7 +373,7 @@ pub(crate) async fn show(
                 &Plain::of(&release.items).values,
             )
         };
-        return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
+        return Ok(rest.render(&caller, bytes, response).await);
     }
     let about = about(&rest, &caller, &set, version).await?;
     let response = || {
@@ -390,7 +389,7 @@ pub(crate) async fn show(
         };
         reply(StatusCode::OK, revision, etag, &document)
     };
-    Ok(rest.rendering.run(&set.namespace, bytes, response).await)
+    Ok(rest.render(&caller, bytes, response).await)
 }
 
 /// Compares two releases. The response is the JSON Patch from the other release to this one.
@@ -439,12 +438,7 @@ pub(crate) async fn compare(
         serde_json::to_vec(&diff(&other.items, &release.items)).expect("a patch is texts and JSON")
     };
     let json = rest
-        .rendering
-        .run(
-            &set.namespace,
-            size(&other.items) + size(&release.items),
-            json,
-        )
+        .render(&caller, size(&other.items) + size(&release.items), json)
         .await;
     let mut response = ([(CONTENT_TYPE, "application/json-patch+json")], json).into_response();
     response

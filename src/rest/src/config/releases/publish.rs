@@ -34,7 +34,7 @@ use crate::config::schema;
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::locks::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::body::{Json, LARGE_JSON_BYTES_MAX};
+use crate::request::body::LargeJson;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
@@ -349,7 +349,7 @@ pub(crate) async fn publish(
     SetPath(set): SetPath,
     mut query: Query,
     headers: HeaderMap,
-    Idempotent(rest, Json(request)): Idempotent<Json<ReleaseRequest, LARGE_JSON_BYTES_MAX>>,
+    Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
     let is_dry = query
         .choice("dry_run", &[("true", true), ("false", false)])?
@@ -392,7 +392,7 @@ pub(crate) async fn publish(
                 reply(StatusCode::OK, rest.handle.revision(), [], &dry_run)
             };
             let bytes = size(&base_content.items) + size(&content.items);
-            return Ok(rest.rendering.run(&set.namespace, bytes, response).await);
+            return Ok(rest.render(&caller, bytes, response).await);
         }
         let written = rest.written_by(&caller);
         let about = ReleaseMetadata {
@@ -489,12 +489,7 @@ async fn released(
         reply(StatusCode::CREATED, revision, [location, etag], &document)
     };
     Ok(rest
-        .rendering
-        .run(
-            &set.namespace,
-            size(&base.items) + size(&release.items),
-            response,
-        )
+        .render(caller, size(&base.items) + size(&release.items), response)
         .await)
 }
 
@@ -523,11 +518,8 @@ async fn check(
             .map(value)
             .collect::<Result<Map<String, Value>, Problem>>()
     };
-    let instance = rest
-        .rendering
-        .run(&set.namespace, size(&content.items), instance)
-        .await?;
-    schema::check(rest, &set.namespace, text.into(), Some(instance)).await
+    let instance = rest.render(caller, size(&content.items), instance).await?;
+    schema::check(rest, caller, text.into(), Some(instance)).await
 }
 
 /// The problem of a release with more changes than a draft can lose at once.

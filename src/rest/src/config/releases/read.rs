@@ -89,10 +89,7 @@ async fn read_release(
         );
         Some((kv.mod_revision, release))
     };
-    Ok(rest
-        .rendering
-        .run(&set.namespace, kv.value.len(), parse)
-        .await)
+    Ok(rest.render(caller, kv.value.len(), parse).await)
 }
 
 /// Estimates the memory of a parsed release in bytes.

@@ -116,15 +116,14 @@ pub(crate) async fn export(
             let convert = || TransferredSet::of(set, &content);
             transfer
                 .sets
-                .push(rest.rendering.run(&namespace, set_bytes, convert).await?);
+                .push(rest.render(&caller, set_bytes, convert).await?);
         }
         // One set can take many milliseconds.
         yield_now().await;
     };
     let format = Format::accepted(&headers);
-    rest.jobs
-        .run(&namespace, move || format.response(&transfer, revision))
-        .await?
+    rest.render_large(&caller, move || format.response(&transfer, revision))
+        .await
 }
 
 /// Imports drafts. Each set changes in one revision: all its changes or none. Nothing is published.
@@ -188,7 +187,7 @@ pub(crate) async fn import(
     auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &all))
         .await
         .map_err(Problem::of_read)?;
-    let request = rest.jobs.run(&namespace, move || incoming.read()).await??;
+    let request = rest.render_large(&caller, move || incoming.read()).await?;
     // Checks all sets before writing any.
     let mut checked = Vec::with_capacity(request.sets.len());
     let mut names = BTreeSet::new();
@@ -199,7 +198,7 @@ pub(crate) async fn import(
                 set.app, set.env
             )));
         }
-        let set = CheckedSet::of(&rest, &namespace, set).await?;
+        let set = CheckedSet::of(&rest, &caller, &namespace, set).await?;
         let own = KeyRange::prefix(set.set.prefix());
         auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &own))
             .await
@@ -228,10 +227,7 @@ pub(crate) async fn import(
             },
         )
     };
-    Ok(rest
-        .rendering
-        .run(&namespace, total.bytes(), response)
-        .await)
+    Ok(rest.render(&caller, total.bytes(), response).await)
 }
 
 /// A set of an import, checked.
@@ -243,13 +239,14 @@ struct CheckedSet {
 impl CheckedSet {
     async fn of(
         rest: &Rest,
+        caller: &Caller,
         namespace: &Namespace,
         incoming: &TransferredSet,
     ) -> Result<Self, Problem> {
         let set = ConfigSet::parse(namespace.clone(), &incoming.app, &incoming.env)?;
         let content = incoming.content(&rest.vault, &set)?;
         if let Some(schema) = &content.schema {
-            schema::check(rest, namespace, schema.clone().into(), None).await?;
+            schema::check(rest, caller, schema.clone().into(), None).await?;
         }
         Ok(Self { set, content })
     }
@@ -299,7 +296,7 @@ impl CheckedSet {
                 present.writes_to(&content, &rest.written_by(caller)),
             ))
         };
-        let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
+        let (changes, writes) = rest.render(caller, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
             let detail = format!(
                 "the import would change more than {ITEMS_MAX} items of {}/{}, counting its schema \

@@ -1,0 +1,276 @@
+//! Cost of admission control: one load without authentication, as root and as a user.
+//!
+//! The three run on one server, and then again in reverse order. So the growth of the server
+//! affects all equally.
+
+use bytes::Bytes;
+use http::{HeaderName, Method, header};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{
+    AuthDisableRequest, AuthEnableRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
+};
+use tokio::task::JoinSet;
+
+use super::auth::{USERS, add_users, log_in, token_of};
+use super::kv::{Shape, run_over};
+use super::{Consistency, Plan, preload, watch};
+use crate::connection::{Connection, Connections, Rest};
+use crate::keys::KeySpace;
+use crate::load::{Operation, Window, drive};
+use crate::sample::{Failure, Metric, Sample};
+use crate::servers::Server;
+
+/// Concurrent clients.
+const CLIENTS: usize = 64;
+/// Number of responses that a server stores for one client.
+const STORED_RESPONSES: usize = 65_536;
+/// Path of the lock that the clients read.
+const LOCK: &str = "/v1/locks/bench";
+
+/// The load of a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UserLoad {
+    /// Puts with `ignore_value`.
+    IgnoreValue,
+    /// Transactions with a put and four deletes of empty prefixes.
+    Deletes,
+    /// POSTs with an idempotency key, while the client has the most stored responses.
+    Post,
+    /// Linearizable gets.
+    Get,
+    /// Events for many watchers of one key.
+    Watch,
+    /// GETs of a held lock.
+    LockGet,
+}
+
+impl UserLoad {
+    /// Returns the name of the scenario.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::IgnoreValue => "user-ignore-value",
+            Self::Deletes => "user-deletes",
+            Self::Post => "user-post",
+            Self::Get => "user-get",
+            Self::Watch => "user-watch",
+            Self::LockGet => "user-lock-get",
+        }
+    }
+
+    /// Returns the description in one line.
+    pub(super) fn about(self) -> &'static str {
+        match self {
+            Self::IgnoreValue => "a user's puts with ignore_value, against root's",
+            Self::Deletes => "a user's puts with 4 deletes of empty prefixes, against root's",
+            Self::Post => "a user's POSTs with 65,536 stored responses, against root's",
+            Self::Get => "a user's gets, against those without authentication",
+            Self::Watch => "a user's watch events, against those without authentication",
+            Self::LockGet => "a user's GETs of a lock, against those without authentication",
+        }
+    }
+}
+
+/// Measures the load of a user, and compares it with the two others.
+pub(super) async fn compare(
+    server: &Server,
+    plan: &Plan,
+    load: UserLoad,
+) -> Result<Sample, Failure> {
+    let plan = &Plan {
+        keys: KeySpace::new(CLIENTS, plan.seed),
+        // Each caller has two windows.
+        window: Window {
+            warm_up: plan.window.warm_up / 2,
+            duration: plan.window.duration / 2,
+        },
+        ..plan.clone()
+    };
+    preload::load(server, plan, &plan.keys).await?;
+    if load == UserLoad::LockGet {
+        let mut rest = Rest::open(server.address()).await?;
+        send(
+            &mut rest,
+            Method::POST,
+            &format!("{LOCK}/claims"),
+            r#"{"ttl":"1h"}"#,
+        )
+        .await?;
+    }
+    let connections = plan.connect(server, CLIENTS).await?;
+    add_users(&connections).await?;
+    let [root, user] = USERS;
+    let callers = [None, Some(root), Some(user)];
+    let mut samples = [const { Vec::new() }; 3];
+    for index in [0, 1, 2, 2, 1, 0] {
+        let mut token = None;
+        if let Some(name) = callers[index] {
+            connections
+                .auth(0)
+                .auth_enable(AuthEnableRequest {})
+                .await?;
+            token = Some(token_of(&connections, name).await?);
+        }
+        if load == UserLoad::Post && samples[index].is_empty() {
+            store_responses(server, token.as_deref()).await?;
+        }
+        samples[index].push(measure(server, plan, load, token.as_deref()).await?);
+        if token.is_some() {
+            let root = log_in(&connections, root).await?;
+            root.auth(0).auth_disable(AuthDisableRequest {}).await?;
+        }
+    }
+    Ok(summary(samples.map(|samples| {
+        Sample::median_of(&samples.iter().collect::<Vec<_>>())
+    })))
+}
+
+/// The figures of the user, with the others in ratios and in the note.
+fn summary([open, root, mut user]: [Sample; 3]) -> Sample {
+    let speed = |sample: &Sample| sample.figures[&Metric::Throughput];
+    let cpu = |sample: &Sample| sample.figures[&Metric::ServerCpu];
+    let both = |sample: &Sample| format!("{:.0} ops/s, {:.1} µs/op", speed(sample), cpu(sample));
+    user.set(Metric::ThroughputOfRoot, speed(&user) / speed(&root));
+    user.set(Metric::CpuOfNoAuth, cpu(&user) / cpu(&open));
+    user.note = Some(format!(
+        "no authentication: {}; root: {}",
+        both(&open),
+        both(&root)
+    ));
+    user
+}
+
+async fn measure(
+    server: &Server,
+    plan: &Plan,
+    load: UserLoad,
+    token: Option<&str>,
+) -> Result<Sample, Failure> {
+    let mut connections = plan.connect(server, CLIENTS).await?;
+    if let Some(token) = token {
+        connections = connections.with_token(token)?;
+    }
+    let clients = match load {
+        UserLoad::Get => {
+            let shape = Shape::Get(Consistency::Linearizable);
+            return run_over(&connections, server, plan, CLIENTS, shape).await;
+        }
+        UserLoad::Watch => return watch::fan_out_over(&connections, server, plan).await,
+        UserLoad::IgnoreValue => kv_clients(&connections, &plan.keys, Client::IgnoreValue),
+        UserLoad::Deletes => kv_clients(&connections, &plan.keys, Client::Deletes),
+        UserLoad::Post => rest_clients(server, token, Client::Post).await?,
+        UserLoad::LockGet => rest_clients(server, token, Client::LockGet).await?,
+    };
+    Ok(drive(clients, || server.usage(), plan.window)
+        .await?
+        .plain_sample())
+}
+
+async fn store_responses(server: &Server, token: Option<&str>) -> Result<(), Failure> {
+    let mut running = JoinSet::new();
+    for mut client in rest_clients(server, token, Client::Post).await? {
+        running.spawn(async move {
+            for _ in 0..STORED_RESPONSES / CLIENTS {
+                client.call().await?;
+            }
+            Ok(())
+        });
+    }
+    running.join_all().await.into_iter().collect()
+}
+
+fn kv_clients(
+    connections: &Connections,
+    keys: &KeySpace,
+    new: fn(KvClient<Connection>, Bytes) -> Client,
+) -> Vec<Client> {
+    (0..CLIENTS)
+        .map(|number| new(connections.kv(number), keys.key(number)))
+        .collect()
+}
+
+async fn rest_clients(
+    server: &Server,
+    token: Option<&str>,
+    new: fn(Rest) -> Client,
+) -> Result<Vec<Client>, Failure> {
+    let mut clients = Vec::new();
+    for address in server.all_addresses().into_iter().cycle().take(CLIENTS) {
+        let mut rest = Rest::open(address).await?;
+        if let Some(token) = token {
+            rest.set_header(header::AUTHORIZATION, token)?;
+        }
+        clients.push(new(rest));
+    }
+    Ok(clients)
+}
+
+/// A client of a [`UserLoad`]. One that writes over gRPC has its own key.
+enum Client {
+    IgnoreValue(KvClient<Connection>, Bytes),
+    Deletes(KvClient<Connection>, Bytes),
+    Post(Rest),
+    LockGet(Rest),
+}
+
+impl Operation for Client {
+    async fn call(&mut self) -> Result<(), Failure> {
+        match self {
+            Self::IgnoreValue(kv, key) => {
+                let request = PutRequest {
+                    key: key.clone(),
+                    ignore_value: true,
+                    ..PutRequest::default()
+                };
+                kv.put(request).await?;
+            }
+            Self::Deletes(kv, key) => {
+                kv.txn(put_with_deletes(key.clone())).await?;
+            }
+            Self::Post(rest) => {
+                let key = format!("\"{:032x}\"", rand::random::<u128>());
+                rest.set_header(HeaderName::from_static("idempotency-key"), &key)?;
+                send(rest, Method::POST, "/v1/counters/bench/increments", "").await?;
+            }
+            Self::LockGet(rest) => send(rest, Method::GET, LOCK, "").await?,
+        }
+        Ok(())
+    }
+}
+
+fn put_with_deletes(key: Bytes) -> TxnRequest {
+    let put = Request::RequestPut(PutRequest {
+        key,
+        ..PutRequest::default()
+    });
+    let deletes = (0..4).map(|number| {
+        Request::RequestDeleteRange(DeleteRangeRequest {
+            key: format!("/empty/{number}/").into(),
+            range_end: format!("/empty/{number}0").into(),
+            prev_kv: false,
+        })
+    });
+    let operation = |request| RequestOp {
+        request: Some(request),
+    };
+    TxnRequest {
+        success: deletes.chain([put]).map(operation).collect(),
+        ..TxnRequest::default()
+    }
+}
+
+async fn send(
+    rest: &mut Rest,
+    method: Method,
+    path: &str,
+    body: &'static str,
+) -> Result<(), Failure> {
+    let (status, body) = rest.call(method, path, None, body.into()).await?;
+    if status.is_success() {
+        return Ok(());
+    }
+    Err(Failure::broken(format!(
+        "{path}: {status} {}",
+        String::from_utf8_lossy(&body)
+    )))
+}

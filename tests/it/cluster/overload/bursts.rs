@@ -1,0 +1,345 @@
+//! S1 to S7: Alice overloads all members. She may be refused, and Bob may not.
+
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, future};
+use jwt::{Algorithm, EncodingKey, Header};
+use proto::v3lockpb::LockRequest;
+use serde_json::json;
+use testkit::RSA_KEY;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::connection::{Connection, Reply};
+use super::requests::{RANGE, concurrently, field, list};
+use super::stage::{Authentication, MEMBERS, Stage};
+use super::{HANG_TIMEOUT, KIB, MIB, overload_duration, sized};
+use crate::cluster::http;
+
+/// Names of locks whose wait queues contain each other. A member caches only four such queues.
+const NESTED_LOCKS: [&str; 5] = ["/a/1", "/a/1/2", "/a/1/2/3", "/a/1/2/3/4", "/a/1/2/3/4/5"];
+
+/// Prefix of the keys that are in all of these queues.
+const NESTED_KEYS: &str = "/a/1/2/3/4/5/key";
+
+/// Pause after a refusal, and between two reads of a state.
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[tokio::test]
+async fn s1_locks_with_a_long_uncached_queue_and_then_a_crash() -> Result<()> {
+    let mut stage = Stage::start(Authentication::On, &[]).await?;
+    let lease = fill_nested_locks(&stage).await?;
+    stage.beside_bob(lock_outermost(&stage, lease)).await?;
+
+    stage.cluster.members[stage.follower].kill();
+    let begun = Instant::now();
+    stage.cluster.start_member(stage.follower);
+    let is_ready = async || {
+        let reply = http::request(stage.url(stage.follower), "GET", "/health", "", "").await;
+        reply.ok().filter(|reply| reply.status == 200)
+    };
+    stage.cluster.until("a ready member", is_ready).await;
+    println!("the member was ready after {:?}", begun.elapsed());
+    ensure!(begun.elapsed() <= sized(HANG_TIMEOUT, Duration::from_secs(15)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn s2_locks_over_tombstones() -> Result<()> {
+    let stage = Stage::start(Authentication::On, &[]).await?;
+    let lease = fill_nested_locks(&stage).await?;
+    let alice = stage.alice(0).await?;
+    // In parts, because all keys together are more than the work of one write.
+    for part in 0..10 {
+        alice.delete(&format!("{NESTED_KEYS}0{part}")).await?;
+    }
+    ensure!(alice.count(NESTED_KEYS).await? == 0);
+    stage.beside_bob(lock_outermost(&stage, lease)).await
+}
+
+#[tokio::test]
+async fn s3_large_values_and_deletes_of_their_range() -> Result<()> {
+    // The threat model promises no space without a quota.
+    let stage = Stage::start(Authentication::On, &["--quota-backend-bytes=17179869184"]).await?;
+    let load = repeat(&stage, sized(3, 64), async |alice, client| {
+        for key in 0..sized(1, 4) {
+            alice.put(&format!("/a/{client}/{key}"), MIB, 0).await?;
+        }
+        alice.delete(&format!("/a/{client}/")).await
+    });
+    stage.beside_bob(load).await
+}
+
+#[tokio::test]
+async fn s4_many_sessions_expire_together() -> Result<()> {
+    let stage = Stage::start(Authentication::On, &[]).await?;
+    let alice = stage.alice_everywhere().await?;
+    let begun = Instant::now();
+    let mut sessions = concurrently(sized(30, 20_000), async |number| {
+        let body = r#"{"ttl":"1h","lock_delay":"1s","wait":"0s","keep_position":true}"#;
+        let claim = alice[number % MEMBERS].rest("POST", "/v1/ns/a/locks/hot/claims", body);
+        field(&claim.await?, "/session")
+    })
+    .await?;
+    let time_for_all = begun.elapsed();
+    for _ in 0..sized(2, 20) {
+        let session = alice[0].session("a", "1h").await?;
+        let lease = i64::from_str_radix(&session, 16)?;
+        // The record of the session is one more key.
+        alice[0]
+            .fill(&format!("/a/{session}/"), sized(300, 4999), 0, lease)
+            .await?;
+        sessions.push(session);
+    }
+    let expiry = Instant::now() + time_for_all;
+    let load = async {
+        concurrently(sessions.len(), async |number| {
+            let path = format!("/v1/ns/a/sessions/{}/keepalive", sessions[number]);
+            let seconds = (expiry - Instant::now()).as_secs() + 2;
+            let body = format!(r#"{{"ttl":"{seconds}s"}}"#);
+            alice[number % MEMBERS].rest("POST", &path, &body).await
+        })
+        .await?;
+        while alice[0].count("/a/_sessions/").await? > 0 {
+            sleep(PAUSE).await;
+        }
+        println!("all sessions had ended after {:?}", expiry.elapsed());
+        Ok(())
+    };
+    stage.beside_bob(load).await
+}
+
+#[tokio::test]
+async fn s5_scans_as_json() -> Result<()> {
+    let stage = Stage::start(Authentication::On, &[]).await?;
+    let keys = sized(1200, 500_000);
+    stage
+        .alice(0)
+        .await?
+        .fill("/a/", keys, sized(50, 1), 0)
+        .await?;
+    let load = repeat(&stage, sized(4, 64), async |alice, _| {
+        // From `/a/` to `/a0`.
+        let range = r#"{"key":"L2Ev","range_end":"L2Ew"}"#;
+        let bytes = alice
+            .http("POST", "/v3/kv/range", range)
+            .await?
+            .discard()
+            .await?;
+        assert!(bytes > 50 * keys, "{bytes} bytes are not all keys");
+        Ok(())
+    });
+    stage.beside_bob(load).await
+}
+
+#[tokio::test]
+async fn s6_writes_wake_many_streams() -> Result<()> {
+    wake_streams(Authentication::On).await
+}
+
+#[tokio::test]
+async fn s6_without_authentication() -> Result<()> {
+    wake_streams(Authentication::Off).await
+}
+
+#[tokio::test]
+async fn s7_many_subjects_read_nothing() -> Result<()> {
+    const REQUESTS_EACH: usize = 8;
+    const VALUE_BYTES: usize = 64 * KIB;
+    let memory_max = sized(64, 512) * MIB;
+    let response_bytes = sized(1, 4) * MIB;
+    let folder = tempfile::tempdir()?;
+    let (issuers, tokens) = issue_tokens(folder.path(), sized(18, 100))?;
+    let memory = format!("--max-client-memory={memory_max}");
+    let stage = Stage::start(Authentication::On, &[&issuers, &memory]).await?;
+    let alice = stage.alice(0).await?;
+    alice
+        .fill("/a/kv/", response_bytes / VALUE_BYTES, VALUE_BYTES, 0)
+        .await?;
+
+    let closed = Cell::new(0);
+    let read_nothing = async |(number, token): (usize, &String)| -> Result<()> {
+        loop {
+            let subject = Connection::open(stage.url(number % MEMBERS), Some(token)).await?;
+            let request = list("/a/kv/");
+            let requests = (0..REQUESTS_EACH).map(|_| subject.send(RANGE, &request, true));
+            let _unread = future::join_all(requests).await;
+            subject.closed().await;
+            closed.set(closed.get() + 1);
+        }
+    };
+    let check_memory = async {
+        let begun = Instant::now();
+        let mut peak = 0;
+        // A member closes a connection only if an account is full.
+        while begun.elapsed() < overload_duration() || closed.get() == 0 || peak < response_bytes {
+            sleep(4 * PAUSE).await;
+            for member in 0..MEMBERS {
+                peak = peak.max(stage.metric(member, "quorate_client_memory_bytes").await?);
+            }
+        }
+        println!("a member accounted {} MiB at most", peak / MIB);
+        // A tenant has half of the memory, and may exceed it once. Bob needs less than a MiB.
+        ensure!(peak <= memory_max / 2 + response_bytes + MIB);
+        Ok(())
+    };
+    let load = async {
+        let subjects = future::try_join_all(tokens.iter().enumerate().map(read_nothing));
+        tokio::select! {
+            Err(error) = subjects => Err(error),
+            checked = check_memory => checked,
+        }
+    };
+    stage.beside_bob(load).await
+}
+
+/// Lets each client repeat an operation for the duration of the overload. In the small form, each
+/// client succeeds once.
+async fn repeat(
+    stage: &Stage,
+    clients: usize,
+    operation: impl AsyncFn(&Connection, usize) -> Result<()>,
+) -> Result<()> {
+    let connections =
+        concurrently(clients, async |client| stage.alice(client % MEMBERS).await).await?;
+    if overload_duration().is_zero() {
+        concurrently(clients, async |client| {
+            operation(&connections[client], client).await
+        })
+        .await?;
+        return Ok(());
+    }
+    let served = Cell::new(0);
+    let refusals = RefCell::new(Vec::new());
+    let work = async |client: usize| {
+        loop {
+            if let Err(refusal) = operation(&connections[client], client).await {
+                refusals.borrow_mut().push(format!("{refusal:#}"));
+                sleep(PAUSE).await;
+            } else {
+                served.set(served.get() + 1);
+            }
+        }
+    };
+    let all: FuturesUnordered<_> = (0..clients).map(work).collect();
+    _ = timeout(overload_duration(), all.count()).await;
+    let refusals = refusals.borrow();
+    println!(
+        "Alice: {} served, {} refused; last: {:?}",
+        served.get(),
+        refusals.len(),
+        refusals.last()
+    );
+    ensure!(served.get() > 0, "the load has done no work");
+    Ok(())
+}
+
+/// Fills the nested wait queues, and lets the members cache the four inner ones. Returns the lease
+/// that holds all five locks, so its calls do not wait.
+async fn fill_nested_locks(stage: &Stage) -> Result<i64> {
+    let alice = stage.alice(0).await?;
+    let lease = alice.grant().await?;
+    for name in NESTED_LOCKS {
+        alice.put(&format!("{name}/{lease:x}"), 0, lease).await?;
+    }
+    let keys = sized(500, 100_000) - NESTED_LOCKS.len();
+    alice.fill(NESTED_KEYS, keys, 0, 0).await?;
+    for name in NESTED_LOCKS[1..].iter().rev() {
+        lock(&alice, name, lease).await?;
+    }
+    Ok(lease)
+}
+
+async fn lock_outermost(stage: &Stage, lease: i64) -> Result<()> {
+    let inner_key = format!("{NESTED_KEYS}000000");
+    repeat(stage, sized(9, 300), async |alice, _| {
+        // A write into all five queues drops the cache of the outermost one.
+        alice.put(&inner_key, 0, 0).await?;
+        lock(alice, NESTED_LOCKS[0], lease).await
+    })
+    .await
+}
+
+async fn lock(client: &Connection, name: &'static str, lease: i64) -> Result<()> {
+    let name = name.into();
+    client
+        .call("/v3lockpb.Lock/Lock", &LockRequest { name, lease })
+        .await
+}
+
+async fn wake_streams(authentication: Authentication) -> Result<()> {
+    let stage = Stage::start(authentication, &[]).await?;
+    // Keys with the size of their values, and their number of streams.
+    let followed = [
+        ("/a/small", 400, sized(120, 10_000)),
+        ("/a/large", sized(100 * KIB, MIB), sized(6, 200)),
+    ];
+    let mut first_events = Vec::new();
+    for (key, bytes, count) in followed {
+        for mut stream in open_streams(&stage, key, count).await? {
+            first_events.push(tokio::spawn(async move {
+                stream.take(bytes).await?;
+                tokio::spawn(stream.discard());
+                anyhow::Ok(())
+            }));
+        }
+    }
+    let load = async {
+        repeat(&stage, followed.len(), async |alice, client| {
+            let (key, bytes, _) = followed[client];
+            alice.put(key, bytes, 0).await?;
+            // Ten values a second keep the streams busy, and do not fill the store.
+            sleep(Duration::from_millis(100)).await;
+            Ok(())
+        })
+        .await?;
+        future::try_join_all(first_events)
+            .await?
+            .into_iter()
+            .collect()
+    };
+    stage.beside_bob(load).await
+}
+
+/// Opens streams that follow a key at all members: half over gRPC, and half over REST.
+async fn open_streams(stage: &Stage, key: &str, count: usize) -> Result<Vec<Reply>> {
+    let alice = stage.alice_everywhere().await?;
+    let path = format!("/v1/watch?key={key}");
+    concurrently(count, async |number| {
+        let alice = &alice[number % MEMBERS];
+        if number % 2 == 0 {
+            alice.watch(key).await
+        } else {
+            alice.http("GET", &path, "").await
+        }
+    })
+    .await
+}
+
+/// Writes the files of an issuer. Returns its flag, and tokens of subjects that are one tenant.
+fn issue_tokens(folder: &Path, subjects: usize) -> Result<(String, Vec<String>)> {
+    let key = EncodingKey::from_rsa_pem(RSA_KEY.as_bytes())?;
+    let public_key = jwt::jwk::public_key_of(&key, Algorithm::RS256).expect("an RSA key");
+    let jwks = folder.join("jwks.json");
+    std::fs::write(&jwks, json!({"keys": [public_key]}).to_string())?;
+    let issuers = folder.join("issuers.json");
+    let issuer =
+        json!({"issuer": "me", "audiences": ["quorate"], "jwks_file": jwks, "plain_jwt": true});
+    std::fs::write(&issuers, json!([issuer]).to_string())?;
+    let token = |subject: usize| {
+        let claims = json!({
+            "iss": "me",
+            "aud": "quorate",
+            "sub": subject.to_string(),
+            "scope": "kv:read",
+            "coord": [{"ns": "a"}],
+            "exp": jwt::get_current_timestamp() + 3600,
+        });
+        jwt::encode(&Header::new(Algorithm::RS256), &claims, &key)
+    };
+    let tokens = (0..subjects).map(token).collect::<Result<_, _>>()?;
+    Ok((format!("--jwt-issuers={}", issuers.display()), tokens))
+}

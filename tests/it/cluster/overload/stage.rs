@@ -1,0 +1,155 @@
+//! The cluster of a scenario, with its users.
+
+use anyhow::{Result, ensure};
+use proto::authpb::{Permission, permission};
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::{
+    AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
+    AuthUserGrantRoleRequest, AuthenticateRequest, RangeResponse,
+};
+use tokio::time::timeout;
+
+use super::bob::Bob;
+use super::connection::Connection;
+use super::requests::{RANGE, list};
+use super::{HANG_TIMEOUT, full_program, sized};
+use crate::cluster::convert::prefix_end;
+use crate::cluster::members::{Cluster, LONG_ELECTION_TIMEOUT};
+
+pub(super) const MEMBERS: usize = 3;
+
+const PASSWORD: &str = "password";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Authentication {
+    Off,
+    On,
+}
+
+/// Three members, and the tokens of their users while authentication is on.
+pub(super) struct Stage {
+    pub(super) cluster: Cluster,
+    /// A member that did not lead at the start.
+    pub(super) follower: usize,
+    alice: Option<String>,
+    bob: Option<String>,
+}
+
+impl Stage {
+    pub(super) async fn start(authentication: Authentication, flags: &[&str]) -> Result<Self> {
+        let mut flags = [flags, &["--bcrypt-cost=4", "--auth-token-ttl=3600"]].concat();
+        flags.extend(sized(Some(LONG_ELECTION_TIMEOUT), None));
+        let mut cluster = Cluster::prepare(MEMBERS, 0, &flags).await;
+        for member in 0..MEMBERS {
+            cluster.members[member].program = full_program();
+            cluster.start_member(member);
+        }
+        for member in 0..MEMBERS {
+            cluster.votes(member).await;
+        }
+        let mut stage = Self {
+            follower: (cluster.leader().await + 1) % MEMBERS,
+            cluster,
+            alice: None,
+            bob: None,
+        };
+        if authentication == Authentication::On {
+            stage.enable_authentication().await?;
+        }
+        Ok(stage)
+    }
+
+    pub(super) async fn enable_authentication(&mut self) -> Result<()> {
+        let mut auth = AuthClient::new(self.cluster.channel(0));
+        for (name, prefix) in [("root", "/"), ("alice", "/a/"), ("bob", "/b/")] {
+            let permission = Permission {
+                perm_type: permission::Type::Readwrite.into(),
+                key: prefix.into(),
+                range_end: prefix_end(prefix),
+            };
+            auth.role_add(AuthRoleAddRequest { name: name.into() })
+                .await?;
+            auth.role_grant_permission(AuthRoleGrantPermissionRequest {
+                name: name.into(),
+                perm: Some(permission),
+            })
+            .await?;
+            auth.user_add(AuthUserAddRequest {
+                name: name.into(),
+                password: PASSWORD.into(),
+                ..AuthUserAddRequest::default()
+            })
+            .await?;
+            auth.user_grant_role(AuthUserGrantRoleRequest {
+                user: name.into(),
+                role: name.into(),
+            })
+            .await?;
+        }
+        auth.auth_enable(AuthEnableRequest {}).await?;
+        for (name, token) in [("bob", &mut self.bob), ("alice", &mut self.alice)] {
+            let login = AuthenticateRequest {
+                name: name.into(),
+                password: PASSWORD.into(),
+            };
+            *token = Some(auth.authenticate(login).await?.into_inner().token);
+        }
+        for alice in self.alice_everywhere().await? {
+            let knows_token = async || alice.count("/a/").await.ok();
+            self.cluster
+                .until("a login at each member", knows_token)
+                .await;
+        }
+        Ok(())
+    }
+
+    pub(super) fn url(&self, member: usize) -> &str {
+        &self.cluster.members[member].client_url
+    }
+
+    /// Opens a connection of Alice.
+    pub(super) async fn alice(&self, member: usize) -> Result<Connection> {
+        Connection::open(self.url(member), self.alice.as_deref()).await
+    }
+
+    /// Opens a connection of Alice to each member.
+    pub(super) async fn alice_everywhere(&self) -> Result<Vec<Connection>> {
+        futures::future::try_join_all((0..MEMBERS).map(|member| self.alice(member))).await
+    }
+
+    /// Runs `load`. Fails if a request of Bob fails meanwhile, or if the Raft leader changes.
+    pub(super) async fn beside_bob(&self, load: impl Future<Output = Result<()>>) -> Result<()> {
+        let term = self.term().await?;
+        let bob = Bob::start(self.url(self.follower), self.bob.clone()).await;
+        let loaded = timeout(HANG_TIMEOUT, load).await;
+        if let Err(error) = bob.finish().await {
+            return Err(error.context(format!("Bob has failed\n{}", self.cluster.output())));
+        }
+        ensure!(
+            self.term().await? == term,
+            "the leader has changed\n{}",
+            self.cluster.output()
+        );
+        loaded?
+    }
+
+    async fn term(&self) -> Result<u64> {
+        let bob = Connection::open(self.url(self.follower), self.bob.as_deref()).await?;
+        let response: RangeResponse = bob.call(RANGE, &list("/b/none/")).await?;
+        Ok(response.header.expect("a header").raft_term)
+    }
+
+    /// The sum of a metric over its labels.
+    pub(super) async fn metric(&self, member: usize, name: &str) -> Result<usize> {
+        let connection = Connection::open(self.url(member), None).await?;
+        let page = connection.http("GET", "/metrics", "").await?.text().await?;
+        let values = page
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '))
+            .filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'))
+            .map(|(_, value)| value.trim_end_matches(".0").parse())
+            .collect::<Result<Vec<usize>, _>>()?;
+        ensure!(!values.is_empty(), "there is no metric {name}");
+        Ok(values.iter().sum())
+    }
+}
