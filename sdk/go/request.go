@@ -94,7 +94,7 @@ func (r request) encode() (http.Header, []byte, error) {
 }
 
 // globalCollections are the paths below /v1 that belong to no namespace.
-var globalCollections = []string{"ns", "kv", "watch", "cluster", "me", "namespaces", "stream-tickets"}
+var globalCollections = []string{"ns", "kv", "watch", "cluster", "me", "namespaces", "tokens", "stream-tickets"}
 
 // absolutePath puts a path into the namespace, unless it belongs to none.
 func absolutePath(namespace, path string) string {

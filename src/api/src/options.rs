@@ -51,8 +51,8 @@ pub struct Options {
     pub hosts: Names,
     /// Sites whose pages may read responses over HTTP.
     pub origins: Names,
-    /// Trusted external issuers of access tokens, while authentication is on.
-    pub access_tokens: Option<AccessTokens>,
+    /// Verifies service tokens, and the access tokens of trusted issuers.
+    pub access_tokens: AccessTokens,
     /// The key that encrypts secrets of configurations. `None`: this member neither encrypts nor
     /// decrypts them.
     pub config_secret_key: Option<SecretKey>,
@@ -111,7 +111,7 @@ impl Default for Options {
             serves_gateway: true,
             hosts: Names::Any,
             origins: Names::Any,
-            access_tokens: None,
+            access_tokens: AccessTokens::default(),
             config_secret_key: None,
             fencing_keys: None,
             certificates: Vec::new(),

@@ -15,6 +15,8 @@ pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) config: etcd_client::Config,
     pub(crate) out: Printer,
+    /// Whether the program runs under the name `etcdctl`.
+    pub(crate) is_etcdctl: bool,
     /// Namespace of locks and elections. None for etcdctl.
     pub(crate) namespace: Option<Namespace>,
     pub(crate) claim_flags: ClaimFlags,
@@ -38,8 +40,8 @@ impl Context {
         let mut builder = Builder::default()
             .endpoints(&config.endpoints)
             .timeout(config.request_timeout);
-        if let Some(namespace) = &self.namespace {
-            builder = builder.namespace(namespace.name());
+        if let Some(name) = self.namespace.as_ref().and_then(Namespace::chosen) {
+            builder = builder.namespace(name);
         }
         if let Some(token) = &config.token {
             builder = builder.token(token.clone());

@@ -3,6 +3,7 @@
 //! exclude each other.
 
 use clap::Arg;
+use clap::parser::ValueSource;
 
 use crate::exit::Exit;
 
@@ -17,36 +18,43 @@ const NAME_BYTES_MAX: usize = 512;
 
 /// A namespace of locks, elections and sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Namespace(String);
+pub(crate) struct Namespace {
+    name: String,
+    /// Whether the user has named it. Otherwise the namespace of a token has precedence.
+    is_chosen: bool,
+}
 
 impl Namespace {
     /// Returns the flag `--ns`. etcdctl does not have it.
     pub(crate) fn flag() -> Arg {
         Arg::new(FLAG)
             .long(FLAG)
+            .visible_alias("namespace")
             .value_name("NAMESPACE")
             .env("QUORATE_NAMESPACE")
             .default_value("default")
             .value_parser(Self::parse)
             .global(true)
-            .help("Namespace of the resource")
+            .hide_default_value(true)
+            .help("Namespace of the resource [default: that of the token, or \"default\"]")
     }
 
     /// Returns the value of the flag, if the command has the flag.
     pub(crate) fn given(matches: &clap::ArgMatches) -> Option<Self> {
-        matches
-            .subcommand()?
-            .1
-            .try_get_one::<Self>(FLAG)
-            .ok()?
-            .cloned()
+        let (_, flags) = matches.subcommand()?;
+        let name = flags.try_get_one::<Self>(FLAG).ok()??.name.clone();
+        let is_chosen = flags.value_source(FLAG) != Some(ValueSource::DefaultValue);
+        Some(Self { name, is_chosen })
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         let starts_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
         if starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word) {
-            return Ok(Self(text.to_owned()));
+            return Ok(Self {
+                name: text.to_owned(),
+                is_chosen: true,
+            });
         }
         Err(format!(
             "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and \
@@ -54,8 +62,9 @@ impl Namespace {
         ))
     }
 
-    pub(crate) fn name(&self) -> &str {
-        &self.0
+    /// Returns its name, if the user has chosen it.
+    pub(crate) fn chosen(&self) -> Option<&str> {
+        self.is_chosen.then_some(self.name.as_str())
     }
 
     /// Returns the name of a lock or an election for etcd's lock API: the prefix of its keys.
@@ -80,7 +89,7 @@ impl Namespace {
         }
         Ok(format!(
             "/{}/{folder}/{}",
-            self.0,
+            self.name,
             name.replace('%', "%25").replace('/', "%2F")
         ))
     }

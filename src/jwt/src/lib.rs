@@ -5,6 +5,7 @@
 
 pub mod issuers;
 mod provider;
+pub mod service_token;
 
 use jsonwebtoken::crypto;
 pub use jsonwebtoken::{

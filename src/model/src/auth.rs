@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{CodecError, KeyRange, Rejection, Wire, put_bytes, wire};
+use crate::{CodecError, KeyRange, Rejection, ServiceToken, ServiceTokenId, Wire, put_bytes, wire};
 
 /// The user, and the role, with all permissions.
 pub const ROOT: &str = "root";
@@ -122,6 +122,16 @@ pub enum AuthCommand {
         /// The auth store's revision when the password was checked.
         auth_revision: u64,
     },
+    /// Adds the user root with the role root, and enables authentication. Refused if that user
+    /// exists.
+    Initialize {
+        /// Hash of the password.
+        password: Bytes,
+    },
+    /// Adds the record of a service token.
+    ServiceTokenAdd(Box<ServiceToken>),
+    /// Deletes the record of a service token, if it exists.
+    ServiceTokenRevoke(ServiceTokenId),
 }
 
 pub(crate) const GRANT_TOKEN: u8 = 13;
@@ -140,6 +150,9 @@ wire! { AuthCommand:
     11 role permission => RoleGrantPermission { role, permission },
     12 role range => RoleRevokePermission { role, range },
     GRANT_TOKEN user token auth_revision => GrantToken { user, token, auth_revision },
+    14 password => Initialize { password },
+    15 token => ServiceTokenAdd(token),
+    16 id => ServiceTokenRevoke(id),
 }
 
 wire!(Permission { access, range });
@@ -185,7 +198,10 @@ impl AuthCommand {
             | Self::RoleDelete { .. }
             | Self::RoleGrantPermission { .. }
             | Self::RoleRevokePermission { .. }
-            | Self::GrantToken { .. } => Ok(()),
+            | Self::GrantToken { .. }
+            | Self::Initialize { .. }
+            | Self::ServiceTokenAdd(_)
+            | Self::ServiceTokenRevoke(_) => Ok(()),
         }
     }
 }

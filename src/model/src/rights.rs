@@ -24,16 +24,19 @@ pub enum Right {
     Edit = 4,
     /// Publish a configuration.
     Publish = 5,
+    /// Get the secrets of a configuration in the clear. Users need only [`Self::Read`] for that.
+    Reveal = 6,
 }
 
 impl Right {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Read,
         Self::Write,
         Self::TakePart,
         Self::Acknowledge,
         Self::Edit,
         Self::Publish,
+        Self::Reveal,
     ];
 }
 

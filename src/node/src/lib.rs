@@ -55,7 +55,7 @@ pub use backup::restore::{
     BackupStatus, RestoreConfig, RestoreError, restore, scratch_folder, verify,
 };
 pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
-pub use backup::{Backup, BackupHealth, BackupPart};
+pub use backup::{Backup, BackupPart};
 pub use claims::candidacies::CampaignRequest;
 pub use claims::claim_counts::ClaimCounts;
 pub use claims::claim_outcome::{Claim, ClaimOutcome, Session};
@@ -94,7 +94,7 @@ pub use lifecycle::start::Environment;
 pub use limiters::Limiters;
 pub use maintenance::namespaces::NamePage;
 pub use maintenance::store_quota::StoreUsage;
-pub use metrics::{Metrics, QueueCensus, QueueCounts};
+pub use metrics::{BackupHealth, Metrics, QueueCensus, QueueCounts};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};

@@ -277,6 +277,7 @@ export function confirm({
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
+    const asked = modal.show;
     Object.assign(modal, { isBusy: true, error: undefined });
     draw();
     try {
@@ -285,7 +286,8 @@ export function confirm({
         const [method, path, body, headers] = request(form);
         await callApi(method, path, { body, headers });
       }
-      close();
+      // `run` may have opened the next dialog.
+      if (modal.show === asked) close();
       if (done) showToast(done);
     } catch (error) {
       Object.assign(modal, { isBusy: false, error });
@@ -417,11 +419,11 @@ export function command(method, path, body, headers = {}) {
 }
 
 /** @param {string} text */
-export const code = (text) =>
+export const code = (text, what = "command") =>
   h(
     "div.code",
     h("pre", { tabindex: 0 }, text),
-    button("Copy", copy, { class: "plain", "aria-label": "Copy command" }),
+    button("Copy", copy, { class: "plain", "aria-label": `Copy ${what}` }),
   );
 
 /** @param {ApiCall} request */

@@ -7,8 +7,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use model::Grant;
 use serde::Serialize;
-use tokio::time::Instant;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
@@ -39,7 +39,7 @@ pub(crate) struct MeDocument {
     /// Namespace of the access token, which applies to paths without a namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<String>,
-    /// Time at which the access token expires.
+    /// Time at which the access token expires; absent if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
 }
@@ -69,17 +69,13 @@ pub(crate) async fn show(
     let document = match token_grant {
         _ if !rest.handle.auth().is_enabled() => MeDocument::default(),
         Some(Extension(token_grant)) => {
-            let left = token_grant
-                .expires_at
-                .saturating_duration_since(Instant::now())
-                .as_millis();
-            let left = u64::try_from(left).unwrap_or(u64::MAX);
+            let expires_at_ms = caller.grant.as_deref().and_then(Grant::expires_at_ms);
             MeDocument {
                 authentication: true,
                 subject: Some(caller.user.clone()),
                 scopes: Some(token_grant.scopes.clone()),
                 namespace: Some(token_grant.home.as_str().to_owned()),
-                expires_at: Timestamp::of_ms(rest.handle.wall_clock_ms().saturating_add(left)),
+                expires_at: expires_at_ms.and_then(Timestamp::of_ms),
                 ..MeDocument::default()
             }
         }

@@ -17,13 +17,14 @@ use crate::error::{Error, Result};
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The paths below `/v1` that belong to no namespace.
-const GLOBAL: [&str; 7] = [
+const GLOBAL: [&str; 8] = [
     "ns",
     "kv",
     "watch",
     "cluster",
     "me",
     "namespaces",
+    "tokens",
     "stream-tickets",
 ];
 

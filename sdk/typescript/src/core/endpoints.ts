@@ -1,7 +1,7 @@
 // Endpoints, namespaces and paths, which mean the same in all SDKs.
 
 const OUTSIDE_NAMESPACES =
-    /^(ns|kv|watch|cluster|me|namespaces|stream-tickets)([/?]|$)/;
+    /^(ns|kv|watch|cluster|me|namespaces|tokens|stream-tickets)([/?]|$)/;
 
 export function parseEndpoints(endpoints: string | readonly string[]): URL[] {
     const texts =

@@ -1,10 +1,11 @@
 //! The identity of the client of a connection. Its requests carry it in their extensions.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use crate::audit::{Audit, SharedOrigin};
 use crate::auth::logins::{LoginFrom, is_login};
-use crate::connection::account::{Account, AddressMemory};
+use crate::connection::account::ConnectionAccounts;
 use crate::connection::activity::Activity;
 use crate::connection::admission::Allowance;
 
@@ -28,8 +29,7 @@ pub(crate) struct Caller {
     pub(crate) certificate: Option<ClientCertificate>,
     pub(crate) allowance: Option<Allowance>,
     pub(crate) activity: Activity,
-    /// The memory limits of the client's address.
-    pub(crate) memory: AddressMemory,
+    pub(crate) accounts: Arc<ConnectionAccounts>,
     /// The audit log, and the address for its lines.
     pub(crate) audit: Option<(Audit, SocketAddr)>,
 }
@@ -46,12 +46,7 @@ impl Caller {
 
     /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`:
     /// whether authentication is on.
-    pub(crate) fn mark<B>(
-        &self,
-        request: &mut http::Request<B>,
-        has_to_be_known: bool,
-        account: &Account,
-    ) {
+    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool) {
         if has_to_be_known {
             request.extensions_mut().insert(self.activity.clone());
         } else if !self.activity.is_known() {
@@ -60,14 +55,7 @@ impl Caller {
         if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
             request.extensions_mut().insert(LoginFrom(address));
         }
-        // The paths of watches and observations in gRPC and JSON.
-        let follows_changes = ["/Watch", "/watch", "/Observe", "/observe"]
-            .iter()
-            .any(|end| request.uri().path().ends_with(end));
         let extensions = request.extensions_mut();
-        if follows_changes || account.began_anonymous() {
-            extensions.insert(account.clone());
-        }
         if let Some(secured) = self.secured {
             extensions.insert(secured);
         }

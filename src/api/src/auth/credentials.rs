@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use jwt::issuers::Refusal;
+use jwt::issuers::{Refusal, name_of_issuer};
 use model::{Identity, Rejection};
 use node::Handle;
 use tonic::Extensions;
@@ -40,7 +40,7 @@ pub struct Credentials {
     common_name: Option<String>,
     /// The connection, while authentication is on.
     activity: Option<Activity>,
-    /// The account, if the request may have to move to the pools of its user.
+    /// The request, if it has to move to the account of its user.
     account: Option<Account>,
 }
 
@@ -56,7 +56,7 @@ impl Credentials {
         let certificate = extensions
             .get::<ClientCertificate>()
             .filter(|_| !metadata.contains_key(OF_GATEWAY));
-        Self::new(token, certificate, extensions.get(), extensions.get())
+        Self::new(token, certificate, extensions.get())
     }
 
     /// Reads the credentials of an HTTP request.
@@ -69,7 +69,6 @@ impl Credentials {
             token,
             extensions.get::<ClientCertificate>(),
             extensions.get(),
-            extensions.get(),
         )
     }
 
@@ -77,40 +76,35 @@ impl Credentials {
     /// has none.
     pub(crate) fn of_signed_token(headers: &HeaderMap) -> Option<Self> {
         let token = token_in(headers).filter(|token| token.matches('.').count() == 2)?;
-        Some(Self::new(Some(token.into_owned()), None, None, None))
+        Some(Self::new(Some(token.into_owned()), None, None))
     }
 
-    /// Checks the credentials, and returns the [name](Identity::client) of their user. It chooses
+    /// Checks the credentials, and returns their user. It chooses
     /// the account of the request, and grants nothing.
     pub(crate) async fn checked_user(
         &self,
         handle: &Handle,
-        access_tokens: Option<&AccessTokens>,
-    ) -> Option<String> {
+        access_tokens: &AccessTokens,
+    ) -> Option<Identity> {
         match self.token_grant(handle, access_tokens).await {
-            Some(token_grant) => Some(token_grant.ok()?.identity.client().into_owned()),
-            None => Some(self.identify(handle).await.ok()?.client().into_owned()),
+            Some(token_grant) => Some(token_grant.ok()?.identity.clone()),
+            None => self.identify(handle).await.ok(),
         }
     }
 
-    /// The [name](Identity::client) of the user whom the head of a request of any API names, if
+    /// The user whom the head of a request of any API names, if
     /// this member can tell the user without a check of a signature and without waiting. It chooses
     /// the account of the request, and grants nothing.
     pub(crate) fn cached_user(
         headers: &HeaderMap,
         certificate: Option<&ClientCertificate>,
         handle: &Handle,
-        access_tokens: Option<&AccessTokens>,
-    ) -> Option<String> {
+        access_tokens: &AccessTokens,
+    ) -> Option<Identity> {
         match token_in(headers) {
             Some(token) => user_of_cached(bare(&token), handle, access_tokens),
-            None => certificate.map(|certificate| {
-                handle
-                    .auth()
-                    .identify_certificate(&certificate.common_name)
-                    .client()
-                    .into_owned()
-            }),
+            None => certificate
+                .map(|certificate| handle.auth().identify_certificate(&certificate.common_name)),
         }
     }
 
@@ -118,7 +112,6 @@ impl Credentials {
         token: Option<String>,
         certificate: Option<&ClientCertificate>,
         activity: Option<&Activity>,
-        account: Option<&Account>,
     ) -> Self {
         let token = token.map(|mut token| {
             token.replace_range(..token.len() - bare(&token).len(), "");
@@ -129,12 +122,11 @@ impl Credentials {
             token,
             common_name,
             activity: activity.cloned(),
-            account: account.cloned(),
+            account: activity.and_then(|_| Account::current_if_anonymous()),
         }
     }
 
-    /// The permissions, if the credentials are an access token of an external issuer. `None` while
-    /// authentication is off.
+    /// The permissions, if the credentials are an access token. `None` while authentication is off.
     ///
     /// # Errors
     ///
@@ -142,19 +134,26 @@ impl Credentials {
     pub async fn token_grant(
         &self,
         handle: &Handle,
-        access_tokens: Option<&AccessTokens>,
+        access_tokens: &AccessTokens,
     ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
-        let (access_tokens, token) = access_tokens
-            .zip(self.token.as_deref())
+        let token = self
+            .token
+            .as_deref()
             .filter(|_| handle.auth().is_enabled())?;
-        self.permit_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some())
+        self.permit_for_token(|| user_of_cached(token, handle, access_tokens).is_some())
             .await;
-        let token_grant = access_tokens.token_grant(token).await?;
+        let token_grant = access_tokens.token_grant(handle, token).await?;
         self.record_token(token_grant.is_err());
         if let Ok(token_grant) = &token_grant {
             self.record_known(&token_grant.identity);
         }
         Some(token_grant)
+    }
+
+    /// Whether the token is a JSON Web Token with the claim `iss`, which a login token lacks.
+    #[must_use]
+    pub fn names_issuer(&self) -> bool {
+        self.token.as_deref().and_then(name_of_issuer).is_some()
     }
 
     /// Identifies the caller by a token or certificate of the cluster. The identity is empty
@@ -169,7 +168,7 @@ impl Credentials {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
             (None, None) => Identity::default(),
             (Some(token), _) => {
-                self.permit_for_token(|| user_of_cached(token, handle, None).is_some())
+                self.permit_for_token(|| handle.auth().cached_user(token).is_some())
                     .await;
                 let identity = handle.auth().identify(Some(token.as_str())).await;
                 self.record_token(identity.is_err());
@@ -202,7 +201,7 @@ impl Credentials {
             activity.mark_authenticated(identity.tenant(), &client, identity.grant.as_ref());
         }
         if let Some(account) = &self.account {
-            account.move_to(&client);
+            account.move_to(identity);
         }
     }
 }
@@ -226,16 +225,9 @@ fn bare(token: &str) -> &str {
 }
 
 /// The user or subject of a token that this member already knows.
-fn user_of_cached(
-    token: &str,
-    handle: &Handle,
-    access_tokens: Option<&AccessTokens>,
-) -> Option<String> {
-    let of_user = handle
-        .auth()
-        .cached_user(token)
-        .map(|identity| identity.client().into_owned());
-    of_user.or_else(|| Some(access_tokens?.cached(token)?.identity.client().into_owned()))
+fn user_of_cached(token: &str, handle: &Handle, access_tokens: &AccessTokens) -> Option<Identity> {
+    let of_user = handle.auth().cached_user(token);
+    of_user.or_else(|| Some(access_tokens.cached(handle, token)?.identity.clone()))
 }
 
 #[cfg(test)]

@@ -3,13 +3,16 @@
 //!
 //! ```text
 //! locks, elections, sync    read | acquire | admin          sync: all other coordination recipes
-//! config                    read | write | publish | admin
+//! config                    read | secrets | write | publish | admin
 //! kv                        read | write                    keys below /<namespace>/kv/
 //! cluster                   admin                           everything (within its key scopes)
 //! ```
 //!
 //! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows
 //! access with etcd's clients and, except for `config`, changes to sessions of others.
+
+use std::collections::BTreeSet;
+use std::slice::from_ref;
 
 use bytes::Bytes;
 use model::{Right, RightSet};
@@ -37,6 +40,7 @@ const READ: RightSet = RightSet::of(&[Right::Read]);
 const TAKE_PART: RightSet = RightSet::of(&[Right::Read, Right::TakePart]);
 const ADMINISTER: RightSet = RightSet::of(&[Right::Read, Right::TakePart, Right::Write]);
 const FOLLOW: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge]);
+const REVEAL: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Reveal]);
 const EDIT: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Edit]);
 const PUBLISH: RightSet = RightSet::of(&[Right::Read, Right::Acknowledge, Right::Publish]);
 const CONFIGURE: RightSet = RightSet::of(&[
@@ -44,6 +48,7 @@ const CONFIGURE: RightSet = RightSet::of(&[
     Right::Acknowledge,
     Right::Edit,
     Right::Publish,
+    Right::Reveal,
     Right::Write,
 ]);
 const CHANGE: RightSet = RightSet::of(&[Right::Read, Right::Write]);
@@ -52,7 +57,53 @@ const CHANGE: RightSet = RightSet::of(&[Right::Read, Right::Write]);
 pub(crate) const EVERY_RIGHT: RightSet = ADMINISTER.and(CONFIGURE);
 
 /// The scope that allows everything.
-pub(crate) const EVERYTHING: &str = "cluster:admin";
+const EVERYTHING: &str = "cluster:admin";
+
+/// The default scopes of a service. They do not let it break the claims of others, change
+/// configurations or read their secrets.
+const OF_A_SERVICE: [&str; 5] = [
+    "config:read",
+    "elections:acquire",
+    "kv:write",
+    "locks:acquire",
+    "sync:acquire",
+];
+
+/// Whether the scopes include `cluster:admin`.
+#[must_use]
+pub fn allows_everything(scopes: &[String]) -> bool {
+    scopes.iter().any(|scope| scope == EVERYTHING)
+}
+
+/// Checks the scopes that an administrator gives to a service, and returns them sorted. `None` and
+/// the word `default` stand for the default scopes.
+///
+/// # Errors
+///
+/// The list is empty, or has an unknown scope. Show the text to the administrator.
+pub fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, String> {
+    let Some(given) = given else {
+        return Ok(OF_A_SERVICE.map(str::to_owned).into());
+    };
+    let mut scopes = BTreeSet::new();
+    for scope in given {
+        let grants = |kind: ScopeKind| kind.rights_of(from_ref(scope)) != RightSet::default();
+        if scope == "default" {
+            scopes.extend(OF_A_SERVICE);
+        } else if ScopeKind::ALL.into_iter().any(grants) {
+            scopes.insert(scope.as_str());
+        } else {
+            return Err(format!(
+                "unknown scope {scope:?}; use default, locks|elections|sync:read|acquire|admin, \
+                 config:read|secrets|write|publish|admin, kv:read|write or {EVERYTHING}"
+            ));
+        }
+    }
+    if scopes.is_empty() {
+        return Err("list at least one scope, or omit the list".to_owned());
+    }
+    Ok(scopes.into_iter().map(str::to_owned).collect())
+}
 
 impl ScopeKind {
     pub(crate) const ALL: [Self; 5] = [
@@ -97,6 +148,7 @@ impl ScopeKind {
             (Self::Locks | Self::Elections | Self::Sync, "acquire") => Some(TAKE_PART),
             (Self::Locks | Self::Elections | Self::Sync, "admin") => Some(ADMINISTER),
             (Self::Config, "read") => Some(FOLLOW),
+            (Self::Config, "secrets") => Some(REVEAL),
             (Self::Config, "write") => Some(EDIT),
             (Self::Config, "publish") => Some(PUBLISH),
             (Self::Config, "admin") => Some(CONFIGURE),

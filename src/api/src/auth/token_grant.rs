@@ -12,15 +12,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings};
-use model::{Grant, Identity, Right, RightSet};
+use model::{Grant, Identity, Right, RightSet, ServiceToken};
 use recipes::names::Namespace;
 use tokio::time::Instant;
 
-use super::scope::{EVERY_RIGHT, EVERYTHING, ScopeKind};
+use super::scope::{EVERY_RIGHT, ScopeKind, allows_everything, service_scopes};
 
 /// The permissions of an access token.
 #[derive(Debug)]
@@ -31,8 +31,8 @@ pub struct TokenGrant {
     pub home: Namespace,
     /// The scopes in the token.
     pub scopes: Vec<String>,
-    /// Expiry of the token.
-    pub expires_at: Instant,
+    /// Expiry of the token. `None`: it never expires.
+    pub expires_at: Option<Instant>,
 }
 
 impl TokenGrant {
@@ -40,88 +40,129 @@ impl TokenGrant {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Claims`]: the token has an invalid namespace, or so many key scopes that they
-    /// would slow down every command.
-    pub(crate) fn of(token: AccessToken, issuer: &Settings) -> Result<Self, Refusal> {
-        let is_bounded = !issuer.namespaces.is_empty();
-        let default = [default_key_scope(issuer)];
-        let key_scopes = token.key_scopes.as_deref().unwrap_or(&default);
-        let mut parts = Vec::new();
-        let mut home = None;
-        // The namespaces and raw prefixes with rights. Together they identify the tenant.
-        let mut reached = BTreeSet::new();
-        for key_scope in key_scopes {
-            let (target, granted) = match key_scope {
-                KeyScope::Namespace { ns, prefix, .. } => {
-                    let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
-                    if is_bounded && !issuer.namespaces.contains(ns) {
-                        continue;
-                    }
-                    let granted = in_namespace(&token.scopes, key_scope, &namespace, prefix);
-                    home.get_or_insert(namespace);
-                    (("ns", ns), granted)
-                }
-                // An empty prefix would allow all keys.
-                KeyScope::Keys { keys, .. } if !issuer.raw_keys || keys.is_empty() => continue,
-                KeyScope::Keys { keys, .. } => {
-                    (("keys", keys), on_keys(&token.scopes, key_scope, keys))
-                }
-            };
-            if !granted.is_empty() {
-                reached.insert(target);
-            }
-            parts.extend(granted);
+    /// [`Refusal::Subject`]: the settings list other subjects. [`Refusal::Claims`]: the token has an
+    /// invalid namespace, or so many key scopes that they would slow down every command.
+    pub(crate) fn of(mut token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
+        if let Some(subjects) = &settings.subjects {
+            let rights = subjects.get(&token.subject).ok_or(Refusal::Subject)?;
+            token.scopes = service_scopes(rights.scopes.as_deref()).map_err(|_| Refusal::Claims)?;
+            token.key_scopes = Some(vec![all_of(&rights.namespace)]);
         }
-        // An issuer that is limited to some namespaces cannot grant access to others. A token with
-        // key scopes is limited to those.
-        let is_everything =
-            !is_bounded && token.key_scopes.is_none() && allows_everything(&token.scopes);
-        let grant = if is_everything {
-            Some(Grant::everything())
-        } else {
-            Grant::new(parts)
+        let issuer = Issuer {
+            name: &token.issuer,
+            namespaces: &settings.namespaces,
+            raw_keys: settings.raw_keys,
         };
-        let subject = format!("{}#{}", token.issuer, token.subject);
-        let left = token
-            .expires_at
-            .duration_since(SystemTime::now())
-            .unwrap_or_default();
-        let expires_at = token
-            .expires_at
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let grant = grant
-            .ok_or(Refusal::Claims)?
-            .of_tenant(
-                &token.issuer,
-                &if is_everything {
-                    String::new()
-                } else {
-                    format!("{reached:?}")
-                },
-            )
-            .until(
-                u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX),
-                token.withdrawal.flag(),
-            );
+        let (grant, home) = compile(issuer, &token.scopes, token.key_scopes.as_deref())?;
+        let since = |start| token.expires_at.duration_since(start).unwrap_or_default();
+        let expires_at_ms = u64::try_from(since(UNIX_EPOCH).as_millis()).unwrap_or(u64::MAX);
+        let grant = grant.until(expires_at_ms, token.withdrawal.flag());
         Ok(Self {
-            identity: Identity::of_subject(subject, Arc::new(grant)),
-            home: home.unwrap_or_default(),
+            identity: issuer.identity(&token.subject, grant),
+            home,
             scopes: token.scopes,
-            expires_at: Instant::now() + left,
+            expires_at: Some(Instant::now() + since(SystemTime::now())),
+        })
+    }
+
+    /// Converts the record of a service token that was created at `auth_revision`.
+    pub(crate) fn of_service(
+        auth_revision: u64,
+        record: &ServiceToken,
+        now_ms: u64,
+    ) -> Result<Self, Refusal> {
+        let key_scopes = record.namespace.as_deref().map(|name| vec![all_of(name)]);
+        let (mut grant, home) = compile(CLUSTER, &record.scopes, key_scopes.as_deref())?;
+        let mut expires_at = None;
+        if let Some(end) = record.expires_at_ms {
+            grant = grant.until(end, Arc::default());
+            let left = Duration::from_millis(end.saturating_sub(now_ms));
+            expires_at = Instant::now().checked_add(left);
+        }
+        Ok(Self {
+            identity: Identity {
+                auth_revision,
+                ..CLUSTER.identity(&record.name, grant)
+            },
+            home,
+            scopes: record.scopes.clone(),
+            expires_at,
         })
     }
 }
 
-fn allows_everything(scopes: &[String]) -> bool {
-    scopes.iter().any(|scope| scope == EVERYTHING)
+/// An issuer, and the limits of its tokens as in [`Settings`].
+#[derive(Clone, Copy)]
+struct Issuer<'a> {
+    name: &'a str,
+    namespaces: &'a [String],
+    raw_keys: bool,
 }
 
-/// The key scope of a token without the claim `coord`.
-fn default_key_scope(issuer: &Settings) -> KeyScope {
-    let first = issuer.namespaces.first().cloned();
+/// The issuer of service tokens.
+const CLUSTER: Issuer<'static> = Issuer {
+    name: jwt::service_token::ISSUER,
+    namespaces: &[],
+    raw_keys: false,
+};
+
+impl Issuer<'_> {
+    fn identity(self, subject: &str, grant: Grant) -> Identity {
+        Identity::of_subject(format!("{}#{subject}", self.name), Arc::new(grant))
+    }
+}
+
+/// Compiles the claims `scope` and `coord`. Returns the rights and the first namespace.
+fn compile(
+    issuer: Issuer<'_>,
+    scopes: &[String],
+    key_scopes: Option<&[KeyScope]>,
+) -> Result<(Grant, Namespace), Refusal> {
+    let is_bounded = !issuer.namespaces.is_empty();
+    let default = match issuer.namespaces.first() {
+        Some(first) => [all_of(first)],
+        None => [all_of(Namespace::default().as_str())],
+    };
+    let mut parts = Vec::new();
+    let mut home = None;
+    // The namespaces and raw prefixes with rights. Together they identify the tenant.
+    let mut reached = BTreeSet::new();
+    for key_scope in key_scopes.unwrap_or(&default) {
+        let (target, granted) = match key_scope {
+            KeyScope::Namespace { ns, prefix, .. } => {
+                let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
+                if is_bounded && !issuer.namespaces.contains(ns) {
+                    continue;
+                }
+                let granted = in_namespace(scopes, key_scope, &namespace, prefix);
+                home.get_or_insert(namespace);
+                (("ns", ns), granted)
+            }
+            // An empty prefix would allow all keys.
+            KeyScope::Keys { keys, .. } if !issuer.raw_keys || keys.is_empty() => continue,
+            KeyScope::Keys { keys, .. } => (("keys", keys), on_keys(scopes, key_scope, keys)),
+        };
+        if !granted.is_empty() {
+            reached.insert(target);
+        }
+        parts.extend(granted);
+    }
+    // An issuer that is limited to some namespaces cannot grant access to others. A token with
+    // key scopes is limited to those.
+    let is_everything = !is_bounded && key_scopes.is_none() && allows_everything(scopes);
+    let grant = if is_everything {
+        Grant::everything().of_tenant(issuer.name, "")
+    } else {
+        let grant = Grant::new(parts).ok_or(Refusal::Claims)?;
+        grant.of_tenant(issuer.name, &format!("{reached:?}"))
+    };
+    Ok((grant, home.unwrap_or_default()))
+}
+
+/// The key scope for a whole namespace.
+fn all_of(namespace: &str) -> KeyScope {
     KeyScope::Namespace {
-        ns: first.unwrap_or_else(|| Namespace::default().as_str().to_owned()),
+        ns: namespace.to_owned(),
         prefix: String::new(),
         kinds: None,
         verbs: None,

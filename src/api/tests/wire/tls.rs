@@ -359,12 +359,15 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
         )
         .await;
     let identity = (cert, key);
-    let range = async || {
+    let post = async |path: &str, headers: &str, body: &str| {
         let mut stream = connect_as(address, identity.clone(), &["http/1.1"]).await;
-        let head = "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: \
-            14\r\n\r\n";
+        let length = body.len();
+        let request = format!(
+            "POST /v3/{path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
+             content-length: {length}\r\n{headers}\r\n{body}"
+        );
         stream
-            .write_all(format!("{head}{{\"key\":\"YQ==\"}}").as_bytes())
+            .write_all(request.as_bytes())
             .await
             .expect("a request");
         let mut response = Vec::new();
@@ -373,7 +376,8 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
             .expect("an end");
         String::from_utf8(response).expect("text")
     };
-    let response = range().await;
+    let range = async |headers: &str| post("kv/range", headers, r#"{"key":"YQ=="}"#).await;
+    let response = range("").await;
     assert!(
         response.starts_with("HTTP/1.1 200 "),
         "while authentication is off: {response}"
@@ -392,6 +396,7 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
         role: "root".to_owned(),
     };
     auth.user_grant_role(grant).await.expect("a role");
+    post("auth/user/add", "", r#"{"name":"ann","password":"p"}"#).await;
     auth.auth_enable(pb::AuthEnableRequest {})
         .await
         .expect("it is on");
@@ -409,7 +414,14 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
         .put(put("a", "1"))
         .await
         .expect("root may");
-    let response = range().await;
+    let response = range("").await;
     assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+
+    // With a password or a token, that user is the caller, and has none of the certificate's rights.
+    let login = post("auth/authenticate", "", r#"{"name":"ann","password":"p"}"#).await;
+    let (_, token) = login.split_once(r#""token":""#).expect("a token");
+    let (token, _) = token.split_once('"').expect("its end");
+    let response = range(&format!("authorization: {token}\r\n")).await;
+    assert!(response.starts_with("HTTP/1.1 403 "), "{response}");
     member.stop().await;
 }

@@ -1,5 +1,4 @@
-//! Flags of authentication. They do not turn it on: `etcdctl auth enable` does, for the whole
-//! cluster.
+//! Flags of authentication. Whether it is on is a state of the whole cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,6 +11,10 @@ use node::{AuthConfig, BcryptCost, TokenKind};
 /// Flags of authentication.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuthFlags {
+    /// File with a password. If the cluster has no user root, the member creates it and turns
+    /// authentication on before it serves clients
+    #[arg(long, env = "QUORATE_INITIAL_ROOT_PASSWORD_FILE", value_name = "FILE")]
+    pub(super) initial_root_password_file: Option<PathBuf>,
     /// Kind of login tokens: simple, or jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m
     #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]
     auth_token: TokenKind,
@@ -28,12 +31,13 @@ pub(crate) struct AuthFlags {
 }
 
 impl AuthFlags {
-    /// Reads the external issuers whose access tokens are valid. None if the flag is not set.
-    pub(crate) fn access_tokens(&self) -> Result<Option<AccessTokens>> {
+    /// Reads the external issuers whose access tokens are valid.
+    pub(crate) fn access_tokens(&self) -> Result<AccessTokens> {
         self.jwt_issuers
             .as_deref()
             .map(AccessTokens::of_file)
             .transpose()
+            .map(Option::unwrap_or_default)
             .context("--jwt-issuers")
     }
 

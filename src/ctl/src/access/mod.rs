@@ -1,7 +1,8 @@
-//! Commands for authentication, users and roles.
+//! Commands for authentication, users, roles and service tokens.
 
 pub(crate) mod auth;
 pub(crate) mod role;
+pub(crate) mod token;
 pub(crate) mod user;
 
 use crate::exit::Exit;

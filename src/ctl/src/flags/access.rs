@@ -1,6 +1,7 @@
-//! Flags of the commands for authentication, users and roles.
+//! Flags of the commands for authentication, users, roles and service tokens.
 
 use clap::{Args, Subcommand};
+use model::ServiceTokenId;
 
 use super::positional::{Positional, named};
 
@@ -97,4 +98,39 @@ pub(crate) struct Permission {
     /// Applies to all keys from this one on, in byte order
     #[arg(long)]
     pub(crate) from_key: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Token {
+    /// Creates a token for a service, and prints it once
+    Create(TokenCreate),
+    /// Lists the tokens: id, name, namespace, expiry and scopes
+    List,
+    /// Revokes a token at all members, and ends its streams
+    Revoke {
+        /// Id of the token, which "list" prints
+        #[arg(value_parser = token_id)]
+        id: ServiceTokenId,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TokenCreate {
+    /// Name of the service. Tokens of one name share their sessions and locks
+    pub(crate) name: String,
+    /// Namespace in which the token works [default: "default"; with cluster:admin, all]
+    #[arg(long, visible_alias = "ns", env = "QUORATE_NAMESPACE")]
+    pub(crate) namespace: Option<String>,
+    /// Scopes, such as locks:acquire,kv:read or default,config:secrets [default: use all recipes
+    /// and keys, and read configurations without their secrets]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) scope: Option<Vec<String>>,
+    /// Lifetime, such as 12h or 30d, or never [default: 90d]
+    #[arg(long, value_name = "DURATION")]
+    pub(crate) expires: Option<String>,
+}
+
+fn token_id(text: &str) -> Result<ServiceTokenId, &'static str> {
+    text.parse()
+        .map_err(|_| "`quorate token list` prints the ids")
 }

@@ -77,6 +77,17 @@ fn namespace(context: &Context) -> Option<&Namespace> {
         .filter(|_| !context.claim_flags.raw)
 }
 
+/// Returns the namespace in which the member runs the requests. It can be that of the token.
+async fn effective(context: &Context, given: &Namespace) -> Result<Namespace, Exit> {
+    if given.chosen().is_none() && context.config.token.is_some() {
+        let me = recipes::rest::call(context, client::Method::GET, "me", None).await?;
+        if let Some(name) = me["namespace"].as_str() {
+            return Namespace::parse(name).map_err(Exit::failed);
+        }
+    }
+    Ok(given.clone())
+}
+
 /// Returns the prefix of the keys of a lock or an election, without `/SESSION`.
 fn etcd_name(context: &Context, folder: &str, name: &str) -> Result<String, Exit> {
     match namespace(context) {
@@ -224,7 +235,12 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     if flags.listen {
         let listen = async {
             match namespace(context) {
-                Some(_) => recipes::lock::observe(context, name, &prefix).await,
+                Some(given) => {
+                    let prefix = effective(context, given)
+                        .await?
+                        .etcd_name("elections", name)?;
+                    recipes::lock::observe(context, name, &prefix).await
+                }
                 None => observe(context, &prefix).await,
             }
         };

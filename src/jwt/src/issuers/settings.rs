@@ -1,5 +1,6 @@
 //! Settings of the trusted issuers: a file with a list, in YAML or JSON.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::{Algorithm, AlgorithmFamily};
@@ -8,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
 use crate::issuers::fetch::Url;
+use crate::service_token;
 
 /// Longest name of an issuer in bytes. It is a part of the names of its subjects.
 const ISSUER_BYTES_MAX: usize = 256;
@@ -54,6 +56,19 @@ pub struct Settings {
     /// namespace, also one that `namespaces` does not list.
     #[serde(default)]
     pub raw_keys: bool,
+    /// The only accepted values of `sub`, with rights that replace the claims `scope` and `coord`.
+    /// `None`: each token has the rights in its claims.
+    pub subjects: Option<BTreeMap<String, SubjectRights>>,
+}
+
+/// The rights of a subject whose tokens name none, such as a service account of Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SubjectRights {
+    /// The namespace of its scopes.
+    pub namespace: String,
+    /// Its scopes. `None` for the default scopes of a service.
+    pub scopes: Option<Vec<String>>,
 }
 
 /// Reads the list of namespaces. It refuses an empty list, because its author can mean none or all.
@@ -141,6 +156,9 @@ impl Settings {
             return Err(format!(
                 "its name has 1 to {ISSUER_BYTES_MAX} bytes and no '#'"
             ));
+        }
+        if self.issuer == service_token::ISSUER {
+            return Err("the cluster issues its service tokens under this name".to_owned());
         }
         if self.audiences.is_empty() || self.audiences.iter().any(String::is_empty) {
             return Err("audiences: list the names of this service in its tokens".to_owned());

@@ -96,8 +96,8 @@ pub enum KeyScope {
     },
 }
 
-/// Reason why a token is refused. It is for logs: the client only learns whether the token has
-/// expired.
+/// Reason why a token is refused. The client gets its text, so the text contains no part of the
+/// token or of the settings, and only characters that RFC 6750 allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The token is not a signed JSON Web Token of an acceptable length, or has unsupported
@@ -108,7 +108,7 @@ pub enum Refusal {
     #[error("its algorithm is not one of the issuer's")]
     Algorithm,
     /// The token is not an access token.
-    #[error("it is no access token")]
+    #[error("its typ is not at+jwt, and its issuer does not have plain_jwt")]
     Type,
     /// The issuer has no such key, or its keys cannot be read.
     #[error("it is signed with a key that is not known")]
@@ -116,12 +116,33 @@ pub enum Refusal {
     /// The signature does not match the key.
     #[error("its signature is wrong")]
     Signature,
-    /// A required claim is missing or invalid, or the token is for another service.
-    #[error("its claims are not those of a token for this service")]
+    /// A required claim is missing or invalid.
+    #[error("a claim is missing or invalid")]
     Claims,
     /// The token was valid, but has expired.
     #[error("it has expired")]
     Expired,
+    /// The token's `nbf` or `iat` is in the future.
+    #[error("it is not valid yet")]
+    NotYetValid,
+    /// The token of an external issuer expires too late.
+    #[error("its lifetime is too long: it must expire within {} hours", LIFETIME_MAX_S / 3600)]
+    Lifetime,
+    /// The token is for another service.
+    #[error("its audience is wrong")]
+    Audience,
+    /// The settings do not list the token's issuer.
+    #[error("its issuer is not trusted")]
+    Issuer,
+    /// The settings of the issuer list subjects, but not this one.
+    #[error("its subject is not among the subjects of its issuer")]
+    Subject,
+    /// The cluster has no record of this service token.
+    #[error("it was revoked, or this cluster did not issue it")]
+    Revoked,
+    /// This member has no record of this service token, but may be behind. Try another member.
+    #[error("this member does not know it, and cannot ask the leader")]
+    Unconfirmed,
 }
 
 /// Claims of a token.
@@ -176,11 +197,15 @@ impl Claims {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_secs());
-        let is_of_now = self.iat.is_none_or(|iat| iat <= now + LEEWAY_S)
-            && self.exp <= now + LIFETIME_MAX_S + LEEWAY_S;
+        if self.iat.is_some_and(|iat| iat > now + LEEWAY_S) {
+            return Err(Refusal::NotYetValid);
+        }
+        if self.exp > now + LIFETIME_MAX_S + LEEWAY_S {
+            return Err(Refusal::Lifetime);
+        }
         let names_subject = (1..=SUBJECT_BYTES_MAX).contains(&self.sub.len())
             && !self.sub.chars().any(char::is_control);
-        if !is_of_now || !names_subject {
+        if !names_subject {
             return Err(Refusal::Claims);
         }
         let scopes = self
@@ -206,6 +231,8 @@ impl Claims {
 pub(crate) fn refusal_of(error: &crate::errors::Error) -> Refusal {
     match error.kind() {
         ErrorKind::ExpiredSignature => Refusal::Expired,
+        ErrorKind::ImmatureSignature => Refusal::NotYetValid,
+        ErrorKind::InvalidAudience => Refusal::Audience,
         ErrorKind::InvalidSignature | ErrorKind::InvalidEcdsaKey | ErrorKind::InvalidRsaKey(_) => {
             Refusal::Signature
         }

@@ -230,7 +230,8 @@ fn validation(settings: &Settings, algorithm: Algorithm) -> Validation {
 
 /// Returns the issuer that a token names. It only selects the settings. No other claim of an
 /// unverified token is used.
-fn name_of_issuer(token: &str) -> Option<String> {
+#[must_use]
+pub fn name_of_issuer(token: &str) -> Option<String> {
     if token.len() > TOKEN_BYTES_MAX {
         return None;
     }

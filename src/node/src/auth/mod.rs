@@ -6,8 +6,10 @@
 
 pub(crate) mod auth_config;
 pub(crate) mod authentication;
+mod initial_root;
 pub(crate) mod jwt_tokens;
 pub(crate) mod passwords;
+pub(crate) mod service_tokens;
 pub(crate) mod simple_tokens;
 pub(crate) mod verified_tokens;
 
@@ -157,7 +159,7 @@ impl AccessControl<'_> {
 
     /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a
     /// quorum.
-    async fn catch_up(self) -> bool {
+    pub async fn catch_up(self) -> bool {
         // On the heap, because few requests need this large future.
         matches!(
             Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await,

@@ -15,7 +15,7 @@ use crate::auth::auth_config::BcryptCost;
 use crate::error::{Error, Unavailable};
 
 /// Longest password that bcrypt hashes whole, in bytes.
-const PASSWORD_BYTES_MAX: usize = 72;
+pub const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Passwords that can wait in each queue; more are refused with [`Unavailable::TooManyRequests`].
 const WAITING_MAX: usize = 500;

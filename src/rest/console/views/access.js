@@ -1,10 +1,11 @@
-// Access: the current user, all users, and their permissions.
+// Access: the current user, all users with their permissions, and the tokens.
 import {
   auth,
   bind,
   callApi,
   code,
   confirm,
+  href,
   live,
   now,
   page,
@@ -23,6 +24,7 @@ import {
   risky,
   tag,
 } from "../components.js";
+import { showTokens } from "./tokens.js";
 
 export const title = "Access";
 
@@ -82,6 +84,9 @@ function permissions(role) {
 
 export function show() {
   const me = live("v1/me", 10000).value;
+  const isTokens = page.params.tab === "tokens";
+  const above = [me && authStatus(me), tabs(isTokens)];
+  if (isTokens) return showTokens(title, above);
   const source = read("user/list");
   /** @type {{ users?: string[] }} */
   const { users = [] } = source.value ?? {};
@@ -105,11 +110,24 @@ export function show() {
         me?.authentication &&
         source.value &&
         button("Add a user…", () => add(roles)),
-      above: me && authStatus(me),
+      above,
     }),
     chosen && details(chosen, roles),
   ];
 }
+
+/** @param {boolean} isTokens */
+const tabs = (isTokens) =>
+  h(
+    "nav.tabs",
+    { "aria-label": "Parts" },
+    h("a", { href: href("access"), "aria-current": !isTokens }, "Users"),
+    h(
+      "a",
+      { href: href("access", [], { tab: "tokens" }), "aria-current": isTokens },
+      "Service tokens",
+    ),
+  );
 
 /** @param {Api["Me"]} me */
 function authStatus({

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use api::{Callers, Credentials};
 use axum::extract::{MatchedPath, Request};
-use axum::http::HeaderValue;
 use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jwt::issuers::Refusal;
+use node::Unavailable;
 
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
@@ -31,7 +32,7 @@ where
     }
     let credentials = Credentials::of_http(request.headers(), request.extensions());
     let token_grant = match credentials
-        .token_grant(&rest.handle, rest.access_tokens.as_ref())
+        .token_grant(&rest.handle, &rest.access_tokens)
         .await
     {
         Some(Err(refusal)) => return refused(refusal),
@@ -52,13 +53,19 @@ where
         });
     }
     let mut response = next(request).await;
+    if response.status() == StatusCode::UNAUTHORIZED
+        && token_grant.is_none()
+        && credentials.names_issuer()
+    {
+        return refused(Refusal::Issuer);
+    }
     let problem = response.extensions_mut().get_mut::<Problem>();
     let Some(problem) = problem.filter(|problem| problem.lacks_permission()) else {
         return response;
     };
     let required = match problem.extensions_mut().missing.take() {
-        // The caller may not read a lock of `If-Lock`, which the path does not name.
-        Some(lock) => Some((Callers::Readers, lock)),
+        // The path does not name what the caller may not read: a lock of `If-Lock`, or secrets.
+        Some(missing) => Some((Callers::Readers, missing)),
         None => {
             let home = token_grant
                 .as_ref()
@@ -75,14 +82,12 @@ where
     }
 }
 
-/// The response to an invalid token. The reason is only in the log, because it would help a forger.
+/// The response to an invalid token, with its reason (RFC 6750).
 fn refused(refusal: Refusal) -> Response {
-    let is_expired = matches!(refusal, Refusal::Expired);
-    let detail = if is_expired {
-        "the access token has expired"
-    } else {
-        "the access token is not accepted"
-    };
+    if refusal == Refusal::Unconfirmed {
+        return Problem::of_read(Unavailable::NoLeader).into_response();
+    }
+    let detail = format!("the access token is not accepted: {refusal}");
     let header = format!("Bearer error=\"invalid_token\", error_description=\"{detail}\"");
     let mut response = Problem::new(Kind::Unauthenticated, detail).into_response();
     response.headers_mut().insert(

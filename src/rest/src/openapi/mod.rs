@@ -88,6 +88,10 @@ const INTRODUCTION: &str = include_str!("introduction.md");
             description = "A snapshot of keys, and then every change, without a gap."
         ),
         (
+            name = "tokens",
+            description = "Access tokens that the cluster issues to services."
+        ),
+        (
             name = "cluster",
             description = "The members and their health, and the identity of the caller."
         ),

@@ -65,6 +65,7 @@ const CONSOLE_FILES: &[(&str, &str)] = files![
     "views/rollout.js",
     "views/rules.js",
     "views/sessions.js",
+    "views/tokens.js",
 ];
 
 /// The files of Swagger UI that `docs.html` loads.

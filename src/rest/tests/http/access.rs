@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Client, Issuer, TestResponse, joined, seconds, secured};
 
-async fn call(
+pub(crate) async fn call(
     client: Client,
     token: &str,
     method: Method,
@@ -358,7 +358,7 @@ async fn etcd_lock(client: Client, token: &str, name: &str) -> TestResponse {
 
 #[tokio::test]
 async fn a_token_with_keys_takes_an_etcd_lock_that_only_an_admin_breaks() {
-    let issuer = Issuer::of("pay").with_raw_keys();
+    let issuer = Issuer::of("pay").with("raw_keys", json!(true));
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let token = |subject, scope| issuer.token_in(&json!({"keys": "jobs/"}), subject, scope, 600);

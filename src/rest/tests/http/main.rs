@@ -36,6 +36,7 @@ mod resources;
 mod revoked_permissions;
 mod roles;
 mod schedules;
+mod service_tokens;
 mod session_events;
 mod sessions;
 mod shared_locks;

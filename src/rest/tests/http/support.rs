@@ -415,7 +415,7 @@ pub(crate) async fn until_written(
 /// `/alice/`, and `nobody` has no permission.
 pub(crate) async fn secured(access_tokens: Option<AccessTokens>) -> RestMember {
     let member = RestMember::start_with(Options {
-        access_tokens,
+        access_tokens: access_tokens.unwrap_or_default(),
         ..options()
     })
     .await;
@@ -490,7 +490,7 @@ pub(crate) async fn log_in(member: &RestMember, name: &str) -> String {
     format!("Bearer {token}")
 }
 
-const ISSUER: &str = "https://login.example";
+pub(crate) const ISSUER: &str = "https://login.example";
 
 /// An external issuer of access tokens for one namespace, and the files that make a member trust
 /// it.
@@ -518,12 +518,12 @@ impl Issuer {
         }
     }
 
-    /// Lets its tokens name raw key prefixes.
-    pub(crate) fn with_raw_keys(self) -> Self {
+    /// Changes a field of its settings.
+    pub(crate) fn with(self, field: &str, value: Value) -> Self {
         let path = self.files.path().join("issuers.json");
         let text = std::fs::read(&path).expect("a file");
         let mut issuers: Value = serde_json::from_slice(&text).expect("JSON");
-        issuers[0]["raw_keys"] = json!(true);
+        issuers[0][field] = value;
         std::fs::write(path, issuers.to_string()).expect("written");
         self
     }
@@ -539,6 +539,14 @@ impl Issuer {
     /// in the namespace that `scope` allows.
     pub(crate) fn token_for(&self, subject: &str, scope: &str, seconds: i64) -> String {
         self.token_in(&json!({"ns": self.namespace}), subject, scope, seconds)
+    }
+
+    /// The same for exactly these claims, without a `typ`.
+    pub(crate) fn plain_token(&self, claims: &Value) -> String {
+        let mut header = Header::new(Algorithm::ES256);
+        header.typ = None;
+        let token = encode(&header, claims, &self.key).expect("a token");
+        format!("Bearer {token}")
     }
 
     /// The same for one entry of `coord`.

@@ -11,23 +11,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, namespace_of,
+    Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, ServiceToken,
+    ServiceTokenId, namespace_of,
 };
 use recipes::SESSION_RECORDS;
 
 use crate::Fault;
+use crate::metadata::service_tokens::ServiceTokens;
 use crate::metadata::{Metadata, auth_record};
 
 /// Revision of an auth store without changes.
 const FIRST_REVISION: u64 = 1;
 
-/// The users and roles.
+/// The users, roles and service tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auth {
     pub(crate) enabled: bool,
     pub(crate) revision: u64,
     pub(crate) users: BTreeMap<String, Arc<User>>,
     pub(crate) roles: BTreeMap<String, Arc<Role>>,
+    /// Shared, because each login copies the auth store.
+    pub(super) service_tokens: Arc<ServiceTokens>,
 }
 
 /// A user.
@@ -57,6 +61,7 @@ impl Default for Auth {
             revision: FIRST_REVISION,
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
+            service_tokens: Arc::default(),
         }
     }
 }
@@ -79,6 +84,10 @@ impl Auth {
             let rights = auth.rights_of(&user.roles);
             auth.users.insert(name, Arc::new(User { rights, ..user }));
         }
+        for (_, record) in metadata.under(auth_record::TOKENS) {
+            let (revision, token) = auth_record::decode_token(record)?;
+            Arc::make_mut(&mut auth.service_tokens).insert(revision, token);
+        }
         Ok(auth)
     }
 
@@ -88,8 +97,8 @@ impl Auth {
         self.enabled
     }
 
-    /// Number of changes that invalidate tokens: changes of users and roles, and disabling
-    /// authentication.
+    /// Number of changes that invalidate tokens: changes of users, roles and service tokens, and
+    /// disabling authentication.
     #[must_use]
     pub const fn revision(&self) -> u64 {
         self.revision
@@ -149,6 +158,17 @@ impl Auth {
         self.roles.keys().map(String::as_str)
     }
 
+    /// The revision at which a service token was created, and its record.
+    #[must_use]
+    pub fn service_token(&self, id: ServiceTokenId) -> Option<(u64, &ServiceToken)> {
+        self.service_tokens.get(id)
+    }
+
+    /// The records of all service tokens, by id. Expired tokens stay until they are revoked.
+    pub fn service_tokens(&self) -> impl Iterator<Item = &ServiceToken> {
+        self.service_tokens.iter()
+    }
+
     /// Checks that the identity is root. As in etcd, changes since the authentication do not
     /// matter, because the user's role is looked up now.
     ///
@@ -182,12 +202,15 @@ impl Auth {
     ///
     /// [`Rejection::UserNameEmpty`] without a user, [`Rejection::PermissionDenied`] for a deleted
     /// one, [`Rejection::InvalidAuthToken`] if the user got another password since the
-    /// authentication.
+    /// authentication, or if the service token was revoked.
     pub fn present_rights<'a>(&'a self, identity: &'a Identity) -> Result<&'a Rights, Rejection> {
         if !self.enabled || identity.is_cluster() {
             return Ok(Rights::all());
         }
         if let Some(grant) = &identity.grant {
+            if self.service_tokens.is_revoked(identity.auth_revision) {
+                return Err(Rejection::InvalidAuthToken);
+            }
             return Ok(grant.rights());
         }
         if identity.user.is_empty() {

@@ -10,7 +10,7 @@ use model::{AuthChange, AuthCommand, LogIndex, Permission, ROOT, Rejection};
 use crate::metadata::MetadataTable;
 use crate::metadata::auth::{Auth, Role, User};
 use crate::metadata::auth_record::{
-    ROLES, STORE, USERS, name_under, role_record, store_record, user_record,
+    ROLES, STORE, TOKENS, USERS, name_under, role_record, store_record, token_record, user_record,
 };
 
 impl Auth {
@@ -19,14 +19,9 @@ impl Auth {
         command.check()?;
         match command {
             AuthCommand::Enable => self.check_root(),
-            AuthCommand::Disable => Ok(()),
-            AuthCommand::UserAdd { name, .. } => {
-                if self.users.contains_key(name) {
-                    Err(Rejection::UserExists)
-                } else {
-                    Ok(())
-                }
-            }
+            AuthCommand::Disable | AuthCommand::ServiceTokenRevoke(_) => Ok(()),
+            AuthCommand::Initialize { .. } => self.check_new_user(ROOT),
+            AuthCommand::UserAdd { name, .. } => self.check_new_user(name),
             AuthCommand::UserDelete { name } => {
                 self.check_not_locked_out(name == ROOT)?;
                 self.find_user(name).map(drop)
@@ -75,6 +70,18 @@ impl Auth {
                 auth_revision,
                 ..
             } => self.check_token(user, *auth_revision),
+            AuthCommand::ServiceTokenAdd(token) => match self.service_token(token.id()) {
+                Some(_) => Err(Rejection::InvalidAuthManagement),
+                None => Ok(()),
+            },
+        }
+    }
+
+    fn check_new_user(&self, name: &str) -> Result<(), Rejection> {
+        if self.users.contains_key(name) {
+            Err(Rejection::UserExists)
+        } else {
+            Ok(())
         }
     }
 
@@ -198,6 +205,22 @@ impl Auth {
                     .permissions
                     .remove(&(range.start().clone(), range.range_end()));
                 self.set_role(metadata, role, changed);
+            }
+            AuthCommand::Initialize { password } => {
+                let roles = BTreeSet::from([ROOT.to_owned()]);
+                let since = self.revision + 1;
+                self.set_user(metadata, ROOT.to_owned(), Some(password), roles, since);
+                self.enabled = true;
+            }
+            AuthCommand::ServiceTokenAdd(token) => {
+                let revision = self.revision + 1;
+                let name = name_under(TOKENS, &token.id().to_string());
+                metadata.set(name, token_record(revision, &token));
+                Arc::make_mut(&mut self.service_tokens).insert(revision, *token);
+            }
+            AuthCommand::ServiceTokenRevoke(id) => {
+                metadata.remove(&name_under(TOKENS, &id.to_string()));
+                Arc::make_mut(&mut self.service_tokens).remove(id);
             }
         }
         self.revision += 1;

@@ -5,6 +5,7 @@
 //! auth/store          enabled:u8 revision:u64
 //! auth/role/NAME      permissions, each access:u8 key:bytes range_end:bytes
 //! auth/user/NAME      has_password:u8 added:u64 since:u64 password:bytes roles, each bytes
+//! auth/token/ID       revision:u64, and the record in the form of the log
 //!
 //! access    = 0 read, 1 write, 2 both
 //! bytes     = length:u32 octets; integers are big-endian; lists extend to the end of the value
@@ -13,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use model::{AUTH_NAME_BYTES_MAX, Access, Rights};
+use model::{AUTH_NAME_BYTES_MAX, Access, Rights, ServiceToken, Wire};
 
 use crate::Fault;
 use crate::metadata::METADATA_NAME_BYTES_MAX;
@@ -25,6 +26,8 @@ pub(crate) const STORE: &[u8] = b"auth/store";
 pub(crate) const ROLES: &[u8] = b"auth/role/";
 /// Prefix of the names of metadata entries about users.
 pub(crate) const USERS: &[u8] = b"auth/user/";
+/// Prefix of the names of metadata entries about service tokens.
+pub(crate) const TOKENS: &[u8] = b"auth/token/";
 
 const _: () = assert!(
     AUTH_NAME_BYTES_MAX + ROLES.len() <= METADATA_NAME_BYTES_MAX,
@@ -117,6 +120,19 @@ pub(crate) fn decode_user(record: &Bytes) -> Result<User, Fault> {
         added,
         since,
     })
+}
+
+pub(crate) fn token_record(revision: u64, token: &ServiceToken) -> Bytes {
+    let mut out = BytesMut::new();
+    out.put_u64(revision);
+    token.put(&mut out);
+    out.freeze()
+}
+
+pub(crate) fn decode_token(record: &Bytes) -> Result<(u64, ServiceToken), Fault> {
+    let mut rest = record.clone();
+    let revision = rest.try_get_u64().map_err(|_| DAMAGED)?;
+    Ok((revision, ServiceToken::decode(rest).map_err(|_| DAMAGED)?))
 }
 
 fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {

@@ -182,7 +182,11 @@ impl Reference {
                 let key = (range.start().clone(), range.range_end());
                 role.remove(&key).ok_or(Rejection::PermissionNotGranted)?;
             }
-            AuthCommand::UserChangePassword { .. } | AuthCommand::GrantToken { .. } => {
+            AuthCommand::UserChangePassword { .. }
+            | AuthCommand::GrantToken { .. }
+            | AuthCommand::Initialize { .. }
+            | AuthCommand::ServiceTokenAdd(_)
+            | AuthCommand::ServiceTokenRevoke(_) => {
                 unreachable!("not in programs")
             }
         }

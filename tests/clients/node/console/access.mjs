@@ -121,6 +121,33 @@ export const checks = {
     );
   },
 
+  "a service token is shown once, works, and is revoked": async (
+    page,
+    space,
+  ) => {
+    const press = (within, name) =>
+      within.getByRole("button", { name, exact: true }).click();
+    await space.open(page, "access");
+    await enter(page, "right");
+    await page.getByRole("link", { name: "Service tokens" }).click();
+    await press(page, "Create a token…");
+    await dialog(page).getByLabel("Service").fill("billing");
+    await press(dialog(page), "Create");
+    const token = await dialog(page).locator("pre").textContent();
+    const me = () =>
+      fetch(`${member}/v1/me`, { headers: { authorization: token } });
+    assert.equal((await (await me()).json()).namespace, space.name);
+    await press(dialog(page), "Done");
+
+    await page.getByRole("searchbox").fill(space.name);
+    const row = page.locator(".row", { hasText: space.name });
+    await row.getByRole("link").click();
+    await press(details(page), "Revoke…");
+    await press(dialog(page), "Revoke");
+    await row.waitFor({ state: "detached" });
+    assert.equal((await me()).status, 401);
+  },
+
   "a role is given and taken": async (page, space) => {
     const name = `tom-${space.name}`;
     await send("POST", "/v3/auth/user/add", { name, password: "x" });

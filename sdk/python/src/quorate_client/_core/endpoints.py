@@ -11,6 +11,7 @@ OUTSIDE_NAMESPACES = {
     "cluster",
     "me",
     "namespaces",
+    "tokens",
     "stream-tickets",
 }
 

@@ -1,7 +1,5 @@
 //! The rights of scopes and key scopes.
 
-use std::time::Duration;
-
 use jwt::issuers::Withdrawal;
 use model::Rejection;
 
@@ -17,6 +15,7 @@ fn issuer(namespaces: &[&str]) -> Settings {
         ca_file: None,
         plain_jwt: false,
         raw_keys: true,
+        subjects: None,
         namespaces: namespaces.iter().map(ToString::to_string).collect(),
     }
 }

@@ -268,14 +268,7 @@ async fn claims_are_for_this_service_and_for_now() {
         json!({"exp": -1}),
         json!({"exp": 1.5}),
         json!({"exp": null}),
-        json!({"exp": 253_402_300_799_u64}),
-        json!({"exp": u64::MAX}),
-        json!({"nbf": now() + 600}),
         json!({"nbf": (now() - 600).to_string()}),
-        json!({"iat": now() + 600}),
-        json!({"aud": "another"}),
-        json!({"aud": ["another", "quorate.example"]}),
-        json!({"aud": []}),
         json!({"aud": {"quorate": true}}),
         json!({"sub": ""}),
         json!({"sub": "a\nb"}),
@@ -301,11 +294,22 @@ async fn claims_are_for_this_service_and_for_now() {
             "{other}"
         );
     }
-    let expired = claims_with(&json!({"exp": now() - 60}));
-    assert_eq!(
-        verify(&issuers, &key.sign(&expired)).await,
-        Err(Refusal::Expired)
-    );
+    for (other, refusal) in [
+        (json!({"exp": now() - 60}), Refusal::Expired),
+        (json!({"exp": 253_402_300_799_u64}), Refusal::Lifetime),
+        (json!({"exp": u64::MAX}), Refusal::Lifetime),
+        (json!({"nbf": now() + 600}), Refusal::NotYetValid),
+        (json!({"iat": now() + 600}), Refusal::NotYetValid),
+        (json!({"aud": "another"}), Refusal::Audience),
+        (
+            json!({"aud": ["another", "quorate.example"]}),
+            Refusal::Audience,
+        ),
+        (json!({"aud": []}), Refusal::Audience),
+    ] {
+        let token = key.sign(&claims_with(&other));
+        assert_eq!(verify(&issuers, &token).await, Err(refusal), "{other}");
+    }
     let head = serde_json::to_string(&key.head()).unwrap();
     let twice = claims()
         .to_string()

@@ -151,6 +151,7 @@ pub(super) fn settings(jwks_file: PathBuf) -> Settings {
         plain_jwt: false,
         namespaces: Vec::new(),
         raw_keys: false,
+        subjects: None,
     }
 }
 

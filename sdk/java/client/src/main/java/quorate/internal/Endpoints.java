@@ -11,7 +11,8 @@ import java.util.stream.Stream;
 final class Endpoints {
   /** Paths that belong to no namespace, or name their own. */
   private static final Pattern GLOBAL =
-      Pattern.compile("/(?!v1/)|/v1/(ns|kv|watch|cluster|me|namespaces|stream-tickets)($|[/?])");
+      Pattern.compile(
+          "/(?!v1/)|/v1/(ns|kv|watch|cluster|me|namespaces|tokens|stream-tickets)($|[/?])");
 
   private final List<URI> urls;
   private final String base;

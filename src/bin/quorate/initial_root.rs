@@ -1,0 +1,39 @@
+//! Reads the file of `--initial-root-password-file`.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use node::{Handle, PASSWORD_BYTES_MAX};
+
+/// Returns the password, unless the member already has the user root. So an operator may delete the
+/// file after a member's first start.
+///
+/// # Errors
+///
+/// The member needs the file, but it is unreadable or has no valid password.
+pub(crate) fn password(file: Option<&Path>, handle: &Handle) -> Result<Option<String>> {
+    let Some(file) = file else {
+        return Ok(None);
+    };
+    if !handle.auth().has_root() {
+        let flag = || format!("--initial-root-password-file {}", file.display());
+        return read(file).map(Some).with_context(flag);
+    }
+    if !handle.auth().is_enabled() {
+        tracing::warn!(
+            "authentication is off, and --initial-root-password-file has no effect because the \
+             user root exists: run `quorate auth enable`"
+        );
+    }
+    Ok(None)
+}
+
+fn read(file: &Path) -> Result<String> {
+    let text = std::fs::read_to_string(file)?;
+    let password = text.trim_end_matches(['\r', '\n']);
+    ensure!(
+        (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains('\n'),
+        "the file must have one line of 1 to {PASSWORD_BYTES_MAX} bytes"
+    );
+    Ok(password.to_owned())
+}

@@ -1,0 +1,63 @@
+//! Command `token`: creates, lists and revokes service tokens through the REST API.
+
+use client::Method;
+use serde_json::{Value, json};
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::flags::{Token, TokenCreate};
+use crate::recipes::rest::{Document, call, plain};
+
+pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
+    match task {
+        Token::Create(flags) => create(context, flags).await,
+        Token::List => {
+            let json = call(context, Method::GET, "tokens", None).await?["items"].take();
+            context.out.show(&Document { json, lines })
+        }
+        Token::Revoke { id } => {
+            call(context, Method::DELETE, &format!("tokens/{id}"), None).await?;
+            Ok(())
+        }
+    }
+}
+
+/// Prints only the token on stdout, so that a script can capture it.
+async fn create(context: &Context, flags: &TokenCreate) -> Result<(), Exit> {
+    if call(context, Method::GET, "me", None).await?["authentication"] == false {
+        eprintln!("Warning: members ignore tokens until you run `quorate auth enable`.");
+    }
+    let body = json!({
+        "name": flags.name,
+        "namespace": flags.namespace,
+        "scopes": flags.scope,
+        "expires_in": flags.expires,
+    });
+    let json = call(context, Method::POST, "tokens", Some(&body)).await?;
+    eprintln!(
+        "Created {}Store the token now: you cannot read it again.",
+        line(&json)
+    );
+    context.out.show(&Document {
+        json,
+        lines: |created| plain(&created["token"]) + "\n",
+    })
+}
+
+fn lines(tokens: &Value) -> String {
+    tokens.as_array().into_iter().flatten().map(line).collect()
+}
+
+fn line(token: &Value) -> String {
+    let [id, name] = ["id", "name"].map(|field| plain(&token[field]));
+    let namespace = token["namespace"].as_str().unwrap_or("all namespaces");
+    let verb = if token["expired"] == true {
+        "expired"
+    } else {
+        "expires"
+    };
+    let end = token["expires_at"].as_str().unwrap_or("never");
+    let scopes = token["scopes"].as_array().into_iter().flatten();
+    let scopes = scopes.map(plain).collect::<Vec<_>>().join(" ");
+    format!("{id}, {name}, {namespace}, {verb} {end}, {scopes}\n")
+}

@@ -1,0 +1,84 @@
+//! The form of the access tokens that the cluster issues itself.
+//!
+//! Each token is signed with its own random key, which nobody keeps. So the signature is the
+//! token's secret, and members recognise the token by its hash. The cluster has no signing key that
+//! a backup could leak, or that an operator would have to distribute.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
+use serde_json::json;
+
+/// The cluster's name as an issuer and as an audience.
+pub const ISSUER: &str = "quorate";
+
+/// The start of each token: `{"alg":"HS256","typ":"at+jwt","kid":"quorate"}` and a dot.
+const HEADER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6ImF0K2p3dCIsImtpZCI6InF1b3JhdGUifQ.";
+
+/// The content of a token.
+#[derive(Clone, Copy, Debug)]
+pub struct Claims<'a> {
+    /// Name of the service.
+    pub subject: &'a str,
+    /// Its scopes.
+    pub scopes: &'a [String],
+    /// The only entry of `coord`.
+    pub namespace: Option<&'a str>,
+    /// Its expiry in seconds since 1970.
+    pub expires_at: Option<u64>,
+}
+
+/// Returns a token with these claims. `key` must be random, and never be used again.
+#[must_use]
+pub fn issue(claims: Claims<'_>, key: &[u8; 32]) -> String {
+    let mut payload = json!({
+        "iss": ISSUER,
+        "aud": ISSUER,
+        "sub": claims.subject,
+        "scope": claims.scopes.join(" "),
+    });
+    if let Some(namespace) = claims.namespace {
+        payload["coord"] = json!([{ "ns": namespace }]);
+    }
+    if let Some(expires_at) = claims.expires_at {
+        payload["exp"] = json!(expires_at);
+    }
+    let message = format!("{HEADER}{}", URL_SAFE_NO_PAD.encode(payload.to_string()));
+    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message.as_bytes());
+    format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
+}
+
+/// Whether a token begins like a service token. This proves nothing about its validity.
+#[must_use]
+pub fn is_service_token(token: &str) -> bool {
+    token.starts_with(HEADER)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::{Algorithm, DecodingKey, Validation, decode};
+
+    #[test]
+    fn a_service_token_is_a_standard_access_token() {
+        let claims = Claims {
+            subject: "billing",
+            scopes: &["kv:read".to_owned(), "locks:acquire".to_owned()],
+            namespace: Some("payments"),
+            expires_at: Some(10_000_000_000),
+        };
+        let token = issue(claims, &[1; 32]);
+        assert!(is_service_token(&token));
+        assert_ne!(token, issue(claims, &[2; 32]));
+
+        let mut validation = Validation::new(Algorithm::HS256);
+        validation.set_audience(&[ISSUER]);
+        let key = DecodingKey::from_secret(&[1; 32]).unwrap();
+        let decoded = decode::<Value>(&token, &key, &validation).unwrap();
+        assert_eq!(decoded.header.typ.as_deref(), Some("at+jwt"));
+        assert_eq!(decoded.claims["scope"], "kv:read locks:acquire");
+        assert_eq!(decoded.claims["coord"], json!([{"ns": "payments"}]));
+    }
+}

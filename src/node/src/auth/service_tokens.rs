@@ -1,0 +1,102 @@
+//! Creates and revokes service tokens. The meaning of their scopes belongs to the crate `api`.
+
+use std::time::Duration;
+
+use jwt::service_token::{Claims, issue};
+use model::{AuthCommand, Identity, ServiceToken, ServiceTokenId};
+use state::Auth;
+
+use crate::auth::simple_tokens::digest;
+use crate::error::Error;
+use crate::sub_handles::AccessControl;
+
+/// A request for a service token. The fields are those of [`ServiceToken`].
+#[derive(Clone, Debug)]
+pub struct NewServiceToken {
+    /// Name of the service.
+    pub name: String,
+    /// The namespace of its scopes.
+    pub namespace: Option<String>,
+    /// Its scopes.
+    pub scopes: Vec<String>,
+    /// Time until it expires. `None`: it never expires.
+    pub lifetime: Option<Duration>,
+}
+
+impl AccessControl<'_> {
+    /// Creates a service token. Returns its record, and the only copy of the token.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::change`]. If the outcome is unknown, a record may exist whose token nobody has.
+    pub async fn create_service_token(
+        self,
+        identity: Identity,
+        new: NewServiceToken,
+    ) -> Result<(ServiceToken, String), Error> {
+        let created_at_ms = self.handle.wall_clock_ms();
+        let expires_at = new.lifetime.map(|lifetime| {
+            created_at_ms
+                .div_ceil(1000)
+                .saturating_add(lifetime.as_secs())
+        });
+        let claims = Claims {
+            subject: &new.name,
+            scopes: &new.scopes,
+            namespace: new.namespace.as_deref(),
+            expires_at,
+        };
+        let token = issue(claims, &rand::random());
+        let record = ServiceToken {
+            digest: digest(&token),
+            name: new.name,
+            namespace: new.namespace,
+            scopes: new.scopes,
+            created_at_ms,
+            expires_at_ms: expires_at.map(|seconds| seconds.saturating_mul(1000)),
+        };
+        let command = AuthCommand::ServiceTokenAdd(Box::new(record.clone()));
+        self.change(identity, command).await?;
+        Ok((record, token))
+    }
+
+    /// Revokes a service token. Returns false if no token has this id.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::change`].
+    pub async fn revoke_service_token(
+        self,
+        identity: Identity,
+        id: ServiceTokenId,
+    ) -> Result<bool, Error> {
+        if self.all(&identity).await?.service_token(id).is_none() {
+            return Ok(false);
+        }
+        self.change(identity, AuthCommand::ServiceTokenRevoke(id))
+            .await?;
+        Ok(true)
+    }
+}
+
+/// The text that a restore prints about the tokens of its backup, without a final newline. `None`
+/// if no token is valid at `now_ms`, in milliseconds since 1970.
+#[must_use]
+pub fn restored_tokens_notice(auth: &Auth, now_ms: u64) -> Option<String> {
+    let lines: Vec<_> = auth
+        .service_tokens()
+        .filter(|token| !token.has_expired(now_ms))
+        .map(|token| {
+            let namespace = token.namespace.as_deref().unwrap_or("all namespaces");
+            format!("  {}  {} ({namespace})\n", token.id(), token.name)
+        })
+        .collect();
+    (!lines.is_empty()).then(|| {
+        format!(
+            "These service tokens are valid in the restored cluster:\n{}\
+             Warning: revocations after the backup are lost. Repeat them with \
+             `quorate token revoke ID`.",
+            lines.concat()
+        )
+    })
+}

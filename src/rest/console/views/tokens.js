@@ -1,0 +1,139 @@
+// The tab of Access for service tokens: lists, creates and revokes them.
+import {
+  bind,
+  callApi,
+  close,
+  code,
+  confirm,
+  live,
+  open,
+  page,
+} from "../app.js";
+import {
+  button,
+  definitions,
+  field,
+  h,
+  listing,
+  matches,
+  named,
+  panel,
+  quiet,
+  risky,
+  tag,
+} from "../components.js";
+
+/** @typedef {Api["ServiceToken"]} Token */
+
+/** @param {Token} token */
+const namespaceOf = (token) => token.namespace ?? "all namespaces";
+
+/** @param {Token} token */
+const expiryOf = ({ expired, expires_at: end }) =>
+  expired ? tag("expired", "bad") : (end?.slice(0, 10) ?? "never");
+
+/** @type {Column<Token>[]} */
+const columns = [
+  named("Service", 1, (row) => row.name, namespaceOf),
+  { head: "Namespace", width: 1, from: 640, cell: namespaceOf },
+  { head: "Id", width: 1, from: 860, cell: (row) => quiet(row.id) },
+  { head: "Expires", width: 1, cell: expiryOf },
+];
+
+/**
+ * @param {string} title
+ * @param {Child} above
+ */
+export function showTokens(title, above) {
+  const source = live("v1/tokens", 15000);
+  /** @type {Token[]} */
+  const tokens = source.value?.items ?? [];
+  const chosen = tokens.find(({ id }) => id === page.parts[0]);
+  return [
+    listing({
+      title,
+      id: "Service tokens",
+      source,
+      rows: tokens.filter((row) => matches(row.name, row.id, namespaceOf(row))),
+      columns,
+      filter: "Name, id or namespace",
+      empty: "No service tokens yet.",
+      tools: source.value && button("Create a token…", create),
+      above,
+    }),
+    chosen && details(chosen),
+  ];
+}
+
+/** @param {Token} token */
+const details = (token) =>
+  panel(
+    h("h2", token.name),
+    definitions({
+      Id: h("code", token.id),
+      Namespace: namespaceOf(token),
+      Scopes: token.scopes.join(", "),
+      Created: token.created_at,
+      [token.expired ? "Expired" : "Expires"]: token.expires_at ?? "never",
+    }),
+    h(
+      "div.actions",
+      button("Revoke…", () => revoke(token), risky),
+    ),
+  );
+
+/** @param {Token} token */
+const revoke = ({ id, name }) =>
+  confirm({
+    title: `Revoke this token of ${name}?`,
+    text: "Its requests fail and its streams end. Its locks stay held until their sessions end.",
+    action: "Revoke",
+    danger: true,
+    request: () => ["DELETE", `v1/tokens/${id}`],
+    done: "Revoked the token.",
+  });
+
+const create = () =>
+  confirm({
+    title: "Create a service token",
+    text: "By default, a token can use all recipes in its namespace, and read configurations without their secrets.",
+    form: { namespace: page.ns, scopes: "default", expires_in: "90d" },
+    more: (form) => [
+      field(
+        "Service",
+        "input",
+        bind(form, "name", {
+          required: true,
+          autofocus: true,
+          autocomplete: "off",
+        }),
+      ),
+      field("Namespace", "input", bind(form, "namespace", { required: true })),
+      field("Scopes", "input", bind(form, "scopes", { required: true })),
+      field(
+        "Expires in (such as 12h, 30d or never)",
+        "input",
+        bind(form, "expires_in", { required: true }),
+      ),
+    ],
+    action: "Create",
+    run: async (form) => {
+      const body = { ...form, scopes: form.scopes.match(/[^\s,]+/g) ?? [] };
+      showOnce(await callApi("POST", "v1/tokens", { body }));
+    },
+  });
+
+/** @param {Token} created */
+const showOnce = ({ name, token }) =>
+  open(() =>
+    h(
+      "div.question",
+      h("h2", `The token of ${name}`),
+      h(
+        "p",
+        "Store it now: you cannot read it again. The SDKs take it from QUORATE_TOKEN.",
+      ),
+      code(token, "token"),
+      h("footer", button("Done", close, { class: "primary" })),
+    ),
+  );

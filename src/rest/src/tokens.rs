@@ -1,0 +1,271 @@
+//! Service tokens: access tokens that the cluster issues, lists and revokes.
+
+use std::time::Duration;
+
+use api::{allows_everything, service_scopes};
+use axum::extract::{FromRequestParts, State};
+use axum::http::StatusCode;
+use axum::http::header::CACHE_CONTROL;
+use axum::http::request::Parts;
+use axum::response::Response;
+use model::{ServiceToken, ServiceTokenId, go_duration};
+use node::NewServiceToken;
+use recipes::names::Namespace;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::problem::{Kind, Problem};
+use crate::request::body::Json;
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::request::path::Params;
+use crate::request::query::Query;
+use crate::request::reply::{no_content, reply};
+use crate::request::timestamp::Timestamp;
+use crate::state::Rest;
+
+const NAME_BYTES_MAX: usize = 128;
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const DEFAULT_LIFETIME: &str = "90d";
+const LIFETIME_DAYS_MAX: u32 = 3650;
+
+/// A request for a service token.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"name": "billing", "namespace": "payments"}))]
+pub(crate) struct ServiceTokenRequest {
+    /// Name of the service: 1 to 128 letters, digits, `.`, `_` or `-`. All tokens of one name are
+    /// one subject, and share their sessions and claims.
+    name: String,
+    /// The namespace of its scopes. Without it, the token is for `default`, or for the whole
+    /// cluster if it has the scope `cluster:admin`.
+    namespace: Option<String>,
+    /// Its scopes. The default is `config:read`, `elections:acquire`, `kv:write`, `locks:acquire`
+    /// and `sync:acquire`. The word `default` stands for these.
+    #[schema(examples(json!(["default", "config:secrets"])))]
+    scopes: Option<Vec<String>>,
+    /// Its lifetime from `1s` to `3650d`, such as `12h` or `30d`, or `never`. The default is `90d`.
+    #[schema(examples("30d"))]
+    expires_in: Option<String>,
+}
+
+/// A service token.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ServiceToken)]
+pub(crate) struct ServiceTokenDocument {
+    /// Its id: the first 16 hexadecimal digits of the token's SHA-256.
+    #[schema(examples("6f1c0a9be2d47c35"))]
+    id: String,
+    /// Name of the service.
+    #[schema(examples("billing"))]
+    name: String,
+    /// The namespace of its scopes; absent for an administrator of the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("payments"))]
+    namespace: Option<String>,
+    /// Its scopes.
+    #[schema(examples(json!(["config:read", "locks:acquire"])))]
+    scopes: Vec<String>,
+    /// Time of its creation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at: Option<Timestamp>,
+    /// Time at which it expires; absent if it never does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<Timestamp>,
+    /// Whether it has expired.
+    #[schema(examples(false))]
+    expired: bool,
+    /// The token itself, only in the response that creates it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("eyJhbGciOi…"))]
+    token: Option<String>,
+}
+
+/// All service tokens.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ServiceTokens {
+    /// The tokens by name, the oldest first.
+    items: Vec<ServiceTokenDocument>,
+}
+
+/// `/v1/tokens/{id}`.
+pub(crate) struct TokenPath(ServiceTokenId);
+
+/// Creates a service token. For administrators.
+///
+/// Only this response has the token: the cluster stores a hash. So the operation ignores an
+/// `Idempotency-Key`. After a lost response, create another token, and revoke the unused one.
+#[utoipa::path(
+    post,
+    path = "/tokens",
+    operation_id = "createServiceToken",
+    tag = "tokens",
+    request_body = ServiceTokenRequest,
+    responses(
+        (status = 201, description = "The new token", body = ServiceTokenDocument),
+        (status = 403, description = "`permission-denied`"),
+    )
+)]
+pub(crate) async fn create(
+    State(rest): State<Rest>,
+    caller: Caller,
+    query: Query,
+    Json(request): Json<ServiceTokenRequest>,
+) -> Result<Response, Problem> {
+    query.finish()?;
+    let (record, token) = rest
+        .handle
+        .auth()
+        .create_service_token(caller.identity(), request.checked()?)
+        .await
+        .map_err(Problem::of_write)?;
+    let document = ServiceTokenDocument {
+        token: Some(token),
+        ..ServiceTokenDocument::of(&rest, &record)
+    };
+    let headers = [(CACHE_CONTROL, "no-store".to_owned())];
+    Ok(reply(
+        StatusCode::CREATED,
+        rest.handle.revision(),
+        headers,
+        &document,
+    ))
+}
+
+/// Lists all service tokens that are not revoked. For administrators.
+#[utoipa::path(
+    get,
+    path = "/tokens",
+    operation_id = "listServiceTokens",
+    tag = "tokens",
+    responses(
+        (status = 200, description = "The tokens, without their secrets", body = ServiceTokens),
+        (status = 403, description = "`permission-denied`"),
+    )
+)]
+pub(crate) async fn list(
+    State(rest): State<Rest>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, Problem> {
+    query.finish()?;
+    let auth = rest
+        .handle
+        .auth()
+        .all(&caller)
+        .await
+        .map_err(Problem::of_read)?;
+    let mut records: Vec<_> = auth.service_tokens().collect();
+    records.sort_by_key(|&record| (&record.name, record.created_at_ms));
+    let items = records
+        .into_iter()
+        .map(|record| ServiceTokenDocument::of(&rest, record))
+        .collect();
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle.revision(),
+        [],
+        &ServiceTokens { items },
+    ))
+}
+
+/// Revokes a service token. For administrators.
+///
+/// Its streams and waiting requests end. Its sessions stay until they expire, so another token of
+/// the same name can continue them.
+#[utoipa::path(
+    delete,
+    path = "/tokens/{id}",
+    operation_id = "revokeServiceToken",
+    tag = "tokens",
+    params(("id" = String, Path, description = "Its id", example = "6f1c0a9be2d47c35")),
+    responses(
+        (status = 204, description = "The token is revoked"),
+        (status = 403, description = "`permission-denied`"),
+        (status = 404, description = "`not-found`"),
+    )
+)]
+pub(crate) async fn revoke(
+    State(rest): State<Rest>,
+    Call(caller, TokenPath(id)): Call<TokenPath>,
+) -> Result<Response, Problem> {
+    let revoked = rest
+        .handle
+        .auth()
+        .revoke_service_token(caller.identity(), id);
+    if revoked.await.map_err(Problem::of_write)? {
+        Ok(no_content(rest.handle.revision()))
+    } else {
+        Err(Problem::new(
+            Kind::NotFound,
+            format!("there is no token {id}"),
+        ))
+    }
+}
+
+impl ServiceTokenRequest {
+    /// Checks the request, and fills in the defaults.
+    fn checked(self) -> Result<NewServiceToken, Problem> {
+        let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) || !self.name.bytes().all(is_word) {
+            return Err(Problem::invalid(format!(
+                "a name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"
+            )));
+        }
+        let scopes = service_scopes(self.scopes.as_deref()).map_err(Problem::invalid)?;
+        let namespace = match self.namespace {
+            Some(name) => Some(Namespace::parse(&name)?),
+            None if allows_everything(&scopes) => None,
+            None => Some(Namespace::default()),
+        };
+        Ok(NewServiceToken {
+            name: self.name,
+            namespace: namespace.map(|namespace| namespace.as_str().to_owned()),
+            scopes,
+            lifetime: lifetime(self.expires_in.as_deref().unwrap_or(DEFAULT_LIFETIME))?,
+        })
+    }
+}
+
+/// Parses a lifetime. `None` for `never`.
+fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
+    if text == "never" {
+        return Ok(None);
+    }
+    let lifetime = match text.strip_suffix('d') {
+        Some(days) => days.parse().ok().and_then(|days| DAY.checked_mul(days)),
+        None => go_duration(text).ok(),
+    };
+    let allowed = Duration::from_secs(1)..=DAY * LIFETIME_DAYS_MAX;
+    match lifetime {
+        Some(lifetime) if allowed.contains(&lifetime) => Ok(Some(lifetime)),
+        _ => Err(Problem::invalid(format!(
+            "a token expires after 1s to {LIFETIME_DAYS_MAX}d, such as 12h or 30d, or never"
+        ))),
+    }
+}
+
+impl ServiceTokenDocument {
+    fn of(rest: &Rest, record: &ServiceToken) -> Self {
+        Self {
+            id: record.id().to_string(),
+            name: record.name.clone(),
+            namespace: record.namespace.clone(),
+            scopes: record.scopes.clone(),
+            created_at: Timestamp::of_ms(record.created_at_ms),
+            expires_at: record.expires_at_ms.and_then(Timestamp::of_ms),
+            expired: record.has_expired(rest.handle.wall_clock_ms()),
+            token: None,
+        }
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let id = Params::of(parts, state).await?.part("id").parse();
+        id.map(Self)
+            .map_err(|_| Problem::invalid("the id of a token has 16 hexadecimal digits"))
+    }
+}

@@ -1,0 +1,293 @@
+//! Tokens that the cluster issues, and subjects whose rights are in the settings of their issuer.
+
+use http::Method;
+use serde_json::{Value, json};
+use testkit::TIMEOUT;
+use tokio::time::timeout;
+
+use crate::access::call;
+use crate::operations::text_of;
+use crate::support::{Client, ISSUER, Issuer, RestMember, TestResponse, secured, until_written};
+
+/// A client with a token.
+struct Service {
+    client: Client,
+    id: String,
+    bearer: String,
+}
+
+impl Service {
+    /// Sends a request such as `PUT locks/a {…}`, whose path is below `/v1/`.
+    async fn send(&self, request: &str) -> TestResponse {
+        let mut parts = request.splitn(3, ' ');
+        let method = parts.next().expect("a method").parse().expect("a method");
+        let path = format!("/v1/{}", parts.next().expect("a path"));
+        call(
+            self.client,
+            &self.bearer,
+            method,
+            &path,
+            parts.next().unwrap_or_default(),
+        )
+        .await
+    }
+
+    async fn succeeds(&self, request: &str) {
+        let response = self.send(request).await;
+        assert!(response.status < 300, "{request}: {response:?}");
+    }
+
+    async fn create(&self, request: Value) -> Self {
+        let created = self
+            .send(&format!("POST tokens {request}"))
+            .await
+            .expect(201);
+        Self {
+            client: self.client,
+            id: text_of(&created["id"]),
+            bearer: format!("Bearer {}", text_of(&created["token"])),
+        }
+    }
+
+    /// Checks that the member refuses the token, and names this reason.
+    async fn is_refused(&self, reason: &str) {
+        let response = self.send("GET me").await;
+        let problem = response.problem(401, "unauthenticated");
+        assert!(text_of(&problem["detail"]).contains(reason), "{problem}");
+        assert!(response.header("www-authenticate").contains(reason));
+    }
+}
+
+fn external(member: &RestMember, bearer: String) -> Service {
+    Service {
+        client: member.client,
+        id: String::new(),
+        bearer,
+    }
+}
+
+/// A member with authentication, and an administrator who has a service token.
+async fn start() -> (RestMember, Service) {
+    let member = RestMember::start().await;
+    let request = json!({"name": "admin", "scopes": ["cluster:admin"], "expires_in": "never"});
+    let admin = external(&member, String::new()).create(request).await;
+    member.handle().auth().ensure_root("password").await;
+    (member, admin)
+}
+
+fn billing() -> Value {
+    json!({"name": "billing", "namespace": "pay"})
+}
+
+#[tokio::test]
+async fn the_default_scopes_allow_the_calls_of_the_sdks() {
+    let (member, admin) = start().await;
+    admin
+        .succeeds(r#"POST ns/pay/configs/shop/prod/releases {"changes":{"size":1}}"#)
+        .await;
+    let service = admin.create(billing()).await;
+    for request in [
+        r#"PUT sessions/a1 {"ttl":"5m"}"#,
+        "POST sessions/a1/keepalive",
+        "PUT locks/l/claims/a1",
+        "DELETE locks/l/claims/a1",
+        r#"PUT rw-locks/r/claims/a1 {"mode":"shared"}"#,
+        r#"PUT lock-sets/s/claims/a1 {"locks":["x","y"]}"#,
+        r#"PUT semaphores/s {"limit":2}"#,
+        "PUT semaphores/s/claims/a1",
+        r#"PUT elections/e/candidates/a1 {"value":"me"}"#,
+        r#"PUT groups/g/members/a1 {"value":"me"}"#,
+        "PUT barriers/b",
+        "DELETE barriers/b",
+        r#"PUT double-barriers/d/parties/a1 {"parties":1}"#,
+        "DELETE double-barriers/d/parties/a1",
+        r#"PUT cyclic-barriers/c/parties/a1 {"parties":1}"#,
+        r#"PUT latches/l {"count":1}"#,
+        "POST latches/l/count-downs",
+        "DELETE latches/l",
+        r#"PUT counters/c {"value":1}"#,
+        "POST counters/c/increments",
+        "POST queues/q/messages 1",
+        r#"POST queues/q/claims {"session":"a1","max_attempts":3}"#,
+        r#"PUT schedules/s {"cron":"0 3 * * *"}"#,
+        "DELETE schedules/s",
+        "GET configs/shop/prod",
+        r#"PUT configs/shop/prod/clients/me {"session":"a1","version":1,"status":"applied"}"#,
+        "PUT kv//pay/kv/color 1",
+        "GET kv?prefix=/pay/kv/",
+        "DELETE kv//pay/kv/color",
+        "DELETE sessions/a1",
+    ] {
+        service.succeeds(request).await;
+    }
+
+    admin
+        .succeeds(r#"PUT ns/pay/sessions/b2 {"ttl":"5m"}"#)
+        .await;
+    admin.succeeds("PUT ns/pay/locks/l/claims/b2").await;
+    for request in [
+        "DELETE locks/l/claims/b2?force=true",
+        "DELETE sessions/b2",
+        r#"POST configs/shop/prod/releases {"changes":{"size":2}}"#,
+        "GET ns/shop/locks/l",
+        "GET tokens",
+        r#"POST tokens {"name":"more"}"#,
+    ] {
+        assert_eq!(service.send(request).await.status, 403, "{request}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn secrets_need_their_own_scope() {
+    let (member, admin) = start().await;
+    admin
+        .succeeds("PUT configs/shop/prod/draft/pin?secret=true 1234")
+        .await;
+    admin.succeeds("POST configs/shop/prod/releases").await;
+    let service = admin.create(json!({"name": "a"})).await;
+    for path in ["", "/events", "/draft/pin"] {
+        let request = format!("GET configs/shop/prod{path}?secrets=reveal");
+        let problem = service
+            .send(&request)
+            .await
+            .problem(403, "permission-denied");
+        assert_eq!(problem["missing"]["scope"], "config:secrets");
+    }
+    let trusted = admin
+        .create(json!({"name": "b", "scopes": ["default", "config:secrets"]}))
+        .await;
+    let shown = trusted.send("GET configs/shop/prod?secrets=reveal").await;
+    assert_eq!(shown.expect(200)["values"]["pin"], 1234);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_revocation_ends_streams_and_waits_and_the_next_token_keeps_the_lock() {
+    let (member, admin) = start().await;
+    let old = admin.create(billing()).await;
+    let new = admin.create(billing()).await;
+    old.succeeds(r#"PUT sessions/a1 {"ttl":"5m","disconnect_grace":"0s"}"#)
+        .await;
+    old.succeeds("PUT locks/l/claims/a1").await;
+    let headers = [("authorization", old.bearer.as_str())];
+    let mut streams = Vec::new();
+    for path in [
+        "/v1/sessions/a1/events",
+        "/v1/watch?prefix=/pay/kv/",
+        "/v1/events?kind=locks",
+    ] {
+        streams.push(member.client.events(Method::GET, path, &headers).await);
+    }
+    let mut waiting = Box::pin(old.send(r#"POST locks/l/claims {"ttl":"5m","wait":"5m"}"#));
+    until_written(&member.handle(), "/pay/locks/l/", waiting.as_mut()).await;
+
+    let revoke = format!("DELETE tokens/{}", old.id);
+    admin.succeeds(&revoke).await;
+    waiting.await.problem(401, "unauthenticated");
+    for mut stream in streams {
+        while stream.next().await.name != "auth-expired" {}
+        assert!(stream.is_over().await);
+    }
+    old.is_refused("revoked").await;
+    admin.send(&revoke).await.problem(404, "not-found");
+
+    new.succeeds("POST sessions/a1/keepalive").await;
+    assert_eq!(
+        new.send("GET locks/l/claims/a1").await.expect(200)["state"],
+        "held"
+    );
+    new.succeeds("DELETE locks/l/claims/a1").await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_expires_and_the_list_shows_no_secret() {
+    let (member, admin) = start().await;
+    let brief = admin
+        .create(json!({"name": "brief", "expires_in": "1s"}))
+        .await;
+    let expiry = async {
+        while brief.send("GET me").await.status == 200 {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    timeout(TIMEOUT, expiry).await.expect("an expiry");
+    brief.is_refused("expired").await;
+
+    let items = admin.send("GET tokens").await.expect(200)["items"].take();
+    assert_eq!(items[0]["id"], admin.id);
+    assert!(items[0]["expires_at"].is_null() && items[0]["token"].is_null());
+    assert_eq!([&items[0]["expired"], &items[1]["expired"]], [false, true]);
+
+    let handle = member.handle();
+    let notice = node::restored_tokens_notice(&handle.auth().current(), handle.wall_clock_ms())
+        .expect("a valid token");
+    assert!(notice.contains(&admin.id) && !notice.contains(&brief.id));
+
+    // The record has all claims, but not the signature.
+    let (claims, _) = admin.bearer.rsplit_once('.').expect("a signature");
+    external(&member, format!("{claims}."))
+        .is_refused("did not issue")
+        .await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_invalid_request_creates_no_token() {
+    let member = RestMember::start().await;
+    for request in [
+        json!({"name": ""}),
+        json!({"name": "a#b"}),
+        json!({"name": "a", "namespace": "a/b"}),
+        json!({"name": "a", "scopes": []}),
+        json!({"name": "a", "scopes": ["locks:write"]}),
+        json!({"name": "a", "expires_in": "0d"}),
+        json!({"name": "a", "expires_in": "90"}),
+        json!({"name": "a", "expires_in": "4294967295d"}),
+    ] {
+        let response = member.client.post("/v1/tokens", &request.to_string()).await;
+        assert_eq!(response.status, 400, "{request}");
+    }
+    assert_eq!(
+        member.client.get("/v1/tokens").await.expect(200)["items"],
+        json!([])
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
+    const BILLING: &str = "system:serviceaccount:prod:billing";
+    let issuer = Issuer::of("shop")
+        .with("plain_jwt", json!(true))
+        .with("subjects", json!({BILLING: {"namespace": "pay"}}));
+    let member = secured(issuer.access_tokens()).await;
+    let account = |changes: Value| {
+        let mut claims = json!({
+            "iss": ISSUER,
+            "aud": ["quorate"],
+            "sub": BILLING,
+            "exp": jwt::get_current_timestamp() + 3600,
+            "kubernetes.io": {"namespace": "prod"},
+        });
+        for (name, value) in changes.as_object().expect("claims") {
+            claims[name] = value.clone();
+        }
+        external(&member, issuer.plain_token(&claims))
+    };
+    account(json!({}))
+        .succeeds(r#"POST ns/pay/locks/l/claims {"ttl":"5m"}"#)
+        .await;
+    let boastful = account(json!({"scope": "cluster:admin", "coord": [{"ns": "shop"}]}));
+    assert_eq!(boastful.send("GET ns/shop/locks/l").await.status, 403);
+    for (changes, reason) in [
+        (json!({"sub": "system:serviceaccount:prod:web"}), "subject"),
+        (json!({"aud": "kubernetes"}), "audience"),
+        (json!({"iss": "another"}), "issuer is not trusted"),
+        (json!({"exp": 10_000_000_000_u64}), "lifetime is too long"),
+    ] {
+        account(changes).is_refused(reason).await;
+    }
+    member.stop().await;
+}

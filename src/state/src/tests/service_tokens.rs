@@ -1,0 +1,74 @@
+//! The first user root, and the records of service tokens.
+
+use std::sync::Arc;
+
+use model::{AuthCommand, Command, Grant, Identity, ROOT, Rejection, ServiceToken, TokenDigest};
+
+use super::harness::{Harness, bytes, put};
+
+fn change(harness: &mut Harness, command: AuthCommand) -> Result<(), Rejection> {
+    let reply = harness.reply_to(Identity::cluster(), Command::Auth(command));
+    reply.result.map(drop)
+}
+
+fn initialize(password: &str) -> AuthCommand {
+    AuthCommand::Initialize {
+        password: bytes(password),
+    }
+}
+
+/// Adds a token of the service `billing`. Returns its record and the identity of its requests.
+fn add_token(harness: &mut Harness, number: u8) -> (ServiceToken, Identity) {
+    let token = ServiceToken {
+        digest: TokenDigest([number; 32]),
+        name: "billing".to_owned(),
+        namespace: Some("payments".to_owned()),
+        scopes: vec!["kv:write".to_owned()],
+        created_at_ms: 1,
+        expires_at_ms: Some(2),
+    };
+    change(harness, AuthCommand::ServiceTokenAdd(token.clone().into())).unwrap();
+    let identity = Identity {
+        auth_revision: harness.reader().auth().service_token(token.id()).unwrap().0,
+        ..Identity::of_subject("quorate#billing".to_owned(), Arc::new(Grant::everything()))
+    };
+    (token, identity)
+}
+
+#[test]
+fn only_the_first_initialization_has_an_effect() {
+    let mut harness = Harness::in_memory();
+    change(&mut harness, initialize("first")).unwrap();
+    assert_eq!(harness.refused(put("a", "1")), Rejection::UserNameEmpty);
+
+    change(&mut harness, AuthCommand::Disable).unwrap();
+    assert_eq!(
+        change(&mut harness, initialize("second")),
+        Err(Rejection::UserExists)
+    );
+    let auth = harness.reader().auth();
+    let root = auth.user(ROOT).unwrap();
+    assert!(!auth.is_enabled() && root.has_role(ROOT));
+    assert_eq!(root.password(), Some(&bytes("first")));
+}
+
+#[test]
+fn the_log_refuses_the_writes_of_a_revoked_token_also_after_a_restart() {
+    let mut harness = Harness::on_disk();
+    change(&mut harness, initialize("hash")).unwrap();
+    let (old, with_old) = add_token(&mut harness, 1);
+    let (new, with_new) = add_token(&mut harness, 2);
+    harness.flush();
+    change(&mut harness, AuthCommand::ServiceTokenRevoke(old.id())).unwrap();
+    for _ in 0..2 {
+        let refused = harness.reply_to(with_old.clone(), put("a", "1"));
+        assert_eq!(refused.result, Err(Rejection::InvalidAuthToken));
+        harness
+            .reply_to(with_new.clone(), put("a", "1"))
+            .result
+            .unwrap();
+        assert!(harness.reader().auth().service_tokens().eq([&new]));
+        harness.flush();
+        harness.restart();
+    }
+}
