@@ -5,16 +5,15 @@ use model::Rejection;
 use node::{Error, MembersError, TransferError, Unavailable};
 use tonic::{Code, Status};
 
-/// The status for `error`.
+use crate::connection::account::report_refusal;
+
+/// The status for `error`. Reports a refusal by a limit.
 pub(crate) fn status(error: impl Into<Error>) -> Status {
     let error = error.into();
-    Status::new(code(&error), error.to_string())
-}
-
-/// The status for a client that sends too many requests, with the text and the code that etcd
-/// declares for it.
-pub(crate) fn too_many_requests() -> Status {
-    Status::resource_exhausted(Unavailable::TooManyRequests.to_string())
+    match error.limit() {
+        Some(limit) => report_refusal(limit).status(code(&error), error.to_string()),
+        None => Status::new(code(&error), error.to_string()),
+    }
 }
 
 /// The status for a refused change of the membership.
@@ -54,7 +53,8 @@ pub(crate) fn code(error: &Error) -> Code {
         Error::Invalid(_) | Error::KeyReused => Code::InvalidArgument,
         // etcd returns the error of a library here, without a code.
         Error::PasswordTooLong | Error::VerifyOnly => Code::Unknown,
-        Error::LimitReached(_) => Code::ResourceExhausted,
+        Error::LimitReached(limit) if limit.is_temporary() => Code::ResourceExhausted,
+        Error::LimitReached(_) => Code::InvalidArgument,
         Error::Unavailable(unavailable) => code_of_unavailable(*unavailable),
         Error::Fault => Code::Unavailable,
     }
@@ -75,6 +75,8 @@ const fn code_of_rejection(rejection: Rejection) -> Code {
         | Rejection::PermissionNotGiven
         | Rejection::InvalidAuthManagement
         | Rejection::AuthOldRevision
+        | Rejection::OverBudget
+        | Rejection::TooLarge(_)
         | Rejection::RequestTooLarge => Code::InvalidArgument,
         Rejection::Compacted
         | Rejection::FutureRevision
@@ -82,8 +84,7 @@ const fn code_of_rejection(rejection: Rejection) -> Code {
         // The quota of a namespace is not among etcd's errors; the quota of the store is.
         Rejection::NoSpace
         | Rejection::QuotaExceeded { .. }
-        | Rejection::TooManyLeases
-        | Rejection::NeedsTurn => Code::ResourceExhausted,
+        | Rejection::TooManyLeases => Code::ResourceExhausted,
         Rejection::Corrupt => Code::DataLoss,
         Rejection::LeaseNotFound => Code::NotFound,
         Rejection::LeaseExists

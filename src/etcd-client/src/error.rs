@@ -21,6 +21,8 @@ pub enum Error {
         code: Code,
         /// Error text. It is part of etcd's API.
         message: String,
+        /// The limit that has refused the request, with its value and flag. etcd sends none.
+        limit: Option<String>,
     },
     /// The connection was lost after a write was sent.
     #[error("the connection was lost, and the request may have taken effect: {0}")]
@@ -124,7 +126,9 @@ impl Error {
     }
 
     pub(crate) fn from_status(status: &Status) -> Self {
+        let limit = status.metadata().get("quorate-limit-detail");
         Self::Status {
+            limit: limit.and_then(|detail| Some(detail.to_str().ok()?.to_owned())),
             code: status.code(),
             message: status.message().to_owned(),
         }

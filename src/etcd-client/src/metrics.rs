@@ -73,6 +73,7 @@ async fn fetch(dial: Dial) -> Result<String, Error> {
 /// Makes the gRPC error for an unavailable member.
 fn unavailable(reason: impl ToString) -> Error {
     Error::Status {
+        limit: None,
         code: Code::Unavailable,
         message: reason.to_string(),
     }

@@ -120,7 +120,7 @@ impl TxnRequest {
     pub fn check(&self, limits: Limits) -> Result<(), Rejection> {
         self.check_sizes(limits.txn_ops_max)?;
         if self.wide_ranges() > WIDE_RANGES_MAX {
-            return Err(Rejection::RequestTooLarge);
+            return Err(Rejection::TooLarge(crate::FixedBound::TxnRanges));
         }
         Writes::of_branch(&self.success)?;
         Writes::of_branch(&self.failure)?;

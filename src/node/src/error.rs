@@ -1,6 +1,7 @@
 //! Errors of requests, in three kinds that are never mixed: rejected, unavailable, fault.
 
-use model::Rejection;
+use admission::Limit;
+use model::{FixedBound, Rejection};
 use recipes::Invalid;
 use state::ReadError;
 use thiserror::Error;
@@ -17,10 +18,10 @@ pub enum Error {
     /// The name of a request was given to another one before. Choose a new name for each request.
     #[error("the key was used for another request")]
     KeyReused,
-    /// The client has reached the limit of this resource. Nothing happened. End another request or
-    /// stream that uses the resource first.
-    #[error("{0} limit reached")]
-    LimitReached(&'static str),
+    /// This member has refused the request by a limit. Nothing happened. Retry only if the limit
+    /// [is temporary](Limit::is_temporary).
+    #[error("{}", .0.etcd_text())]
+    LimitReached(Limit),
     /// A password that bcrypt would cut off. Choose a shorter one.
     #[error("bcrypt: password length exceeds 72 bytes")]
     PasswordTooLong,
@@ -34,6 +35,37 @@ pub enum Error {
     /// The member cannot continue (disk error, corruption), and is about to stop.
     #[error("etcdserver: server stopped")]
     Fault,
+}
+
+impl Error {
+    /// The limit that has refused the request, at this member or in the state machine.
+    #[must_use]
+    pub const fn limit(&self) -> Option<Limit> {
+        Some(match self {
+            Self::LimitReached(limit) => *limit,
+            Self::Unavailable(Unavailable::TooManyRequests) => Limit::Backlog,
+            Self::Rejected(rejection) => match rejection {
+                Rejection::OverBudget => Limit::WriteWork,
+                Rejection::TooManyOps => Limit::TxnOps,
+                Rejection::TooManyLeases => Limit::Leases,
+                Rejection::RequestTooLarge | Rejection::TooLarge(FixedBound::KeySize) => {
+                    Limit::KeySize
+                }
+                Rejection::TooLarge(FixedBound::ResponseSize) => Limit::ResponseSize,
+                Rejection::TooLarge(FixedBound::WaitQueueSize) => Limit::WaitQueueSize,
+                Rejection::TooLarge(FixedBound::LeaseKeys) => Limit::LeaseKeys,
+                Rejection::TooLarge(FixedBound::TxnRanges) => Limit::TxnRanges,
+                _ => return None,
+            },
+            _ => return None,
+        })
+    }
+}
+
+impl From<Limit> for Error {
+    fn from(limit: Limit) -> Self {
+        Self::LimitReached(limit)
+    }
 }
 
 impl From<ReadError> for Error {

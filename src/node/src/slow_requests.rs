@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use admission::LogThrottle;
 use model::KeyRange;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Minimum time between two lines about one cause. A stall delays thousands of requests.
@@ -38,14 +38,14 @@ impl Cause {
 pub(crate) struct SlowRequests {
     threshold: Duration,
     /// One for each [`Cause`].
-    throttles: [Mutex<Throttle>; 3],
+    throttles: [LogThrottle; 3],
 }
 
 impl SlowRequests {
     pub(crate) fn new(threshold: Duration) -> Self {
         Self {
             threshold,
-            throttles: Default::default(),
+            throttles: std::array::from_fn(|_| LogThrottle::new(INTERVAL)),
         }
     }
 
@@ -75,30 +75,12 @@ impl<D: Fn() -> String> Drop for Phase<'_, D> {
         if took < self.log.threshold {
             return;
         }
-        let Some(suppressed) = self.log.throttles[self.cause as usize].lock().admit() else {
+        let Some(suppressed) = self.log.throttles[self.cause as usize].admit() else {
             return;
         };
         let cause = self.cause.text();
         let request = (self.describe)();
         tracing::warn!(?took, cause, request, suppressed, "slow request");
-    }
-}
-
-#[derive(Debug, Default)]
-struct Throttle {
-    logged_at: Option<Instant>,
-    suppressed: u64,
-}
-
-impl Throttle {
-    /// If a line is due, returns the number of lines that were suppressed since the last one.
-    fn admit(&mut self) -> Option<u64> {
-        if self.logged_at.is_some_and(|at| at.elapsed() < INTERVAL) {
-            self.suppressed += 1;
-            return None;
-        }
-        self.logged_at = Some(Instant::now());
-        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -113,19 +95,5 @@ pub(crate) fn describe_range(range: &KeyRange) -> String {
         KeyRange::Single(key) => show(key),
         KeyRange::From(start) => format!("[{}, end)", show(start)),
         KeyRange::Span { start, end } => format!("[{}, {})", show(start), show(end)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_next_line_counts_the_suppressed_ones() {
-        let mut throttle = Throttle::default();
-        assert_eq!(throttle.admit(), Some(0));
-        assert_eq!([throttle.admit(), throttle.admit()], [None, None]);
-        tokio::time::advance(INTERVAL).await;
-        assert_eq!(throttle.admit(), Some(2));
     }
 }

@@ -35,7 +35,6 @@ use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::queue::StreamQueue;
 use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
 use crate::scan_queue::ScanQueue;
-use crate::scanned_memory::{ScannedMemory, ScanningStream};
 use crate::serve_queue::ServeQueue;
 use crate::watcher::{Position, Stream, Watcher};
 
@@ -86,7 +85,6 @@ pub(crate) struct Engine {
     served: ServeQueue,
     /// Watchers that wait for a scan of the history.
     remote: ScanQueue,
-    scanned_memory: ScannedMemory,
     /// Streams that requested progress.
     requesting: Vec<StreamKey>,
     matches: Matches<WatcherKey>,
@@ -114,7 +112,6 @@ impl Engine {
             to_visit: VecDeque::new(),
             served: ServeQueue::default(),
             remote: ScanQueue::default(),
-            scanned_memory: ScannedMemory::default(),
             requesting: Vec::new(),
             matches: Matches::new(),
         }

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, OnceLock};
 
+use admission::{MemoryAccount, MemoryWaiter, Purpose};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -21,7 +22,6 @@ use crate::keys::StreamKey;
 use crate::message::WatchMessage;
 use crate::reader_id::ReaderId;
 use crate::request::Request;
-use crate::scanned_memory::ScanningStream;
 
 /// Maximum number of requests of one stream that wait for the hub.
 pub(crate) const REQUESTS_MAX: usize = 16;
@@ -45,7 +45,7 @@ pub(crate) struct StreamQueue {
 #[derive(Debug, Default)]
 struct State {
     /// The reader for which events from the history count.
-    reader: Option<ReaderId>,
+    reader: Option<(ReaderId, MemoryAccount)>,
     requests: VecDeque<Request>,
     messages: VecDeque<Queued>,
     bytes: usize,
@@ -88,8 +88,8 @@ impl StreamQueue {
         })
     }
 
-    pub(crate) fn set_reader(&self, reader: ReaderId) {
-        self.state.lock().reader = Some(reader);
+    pub(crate) fn set_reader(&self, reader: ReaderId, account: MemoryAccount) {
+        self.state.lock().reader = Some((reader, account));
     }
 
     /// Wakes the hub for this stream.
@@ -171,18 +171,28 @@ impl StreamQueue {
     }
 }
 
-impl ScanningStream for StreamQueue {
-    fn reader(&self) -> Option<ReaderId> {
-        self.state.lock().reader.clone()
-    }
-
-    fn resume(self: Arc<Self>) {
+impl MemoryWaiter for StreamQueue {
+    fn wake(self: Arc<Self>) {
         self.wake_hub();
     }
 }
 
 /// Methods for the hub.
 impl StreamQueue {
+    pub(crate) fn reader(&self) -> Option<ReaderId> {
+        self.reader_and_account().map(|(reader, _)| reader)
+    }
+
+    pub(crate) fn reader_and_account(&self) -> Option<(ReaderId, MemoryAccount)> {
+        self.state.lock().reader.clone()
+    }
+
+    /// Whether the stream has memory for events from the history. If not, it wakes the hub later.
+    pub(crate) fn has_memory_for_history(self: &Arc<Self>) -> bool {
+        self.reader_and_account()
+            .is_none_or(|(_, account)| account.has_capacity_or_wakes(Purpose::History, self))
+    }
+
     /// Notes that the hub took the stream from its list. From now on, the stream may wake the hub
     /// again.
     pub(crate) fn mark_unlisted(&self) {

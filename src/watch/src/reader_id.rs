@@ -1,12 +1,13 @@
-//! The name by which the hub shares its scans and their memory between clients.
+//! The name by which the hub shares its scans between clients.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The client that reads a stream.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReaderId {
     user: Arc<str>,
-    address: Option<u64>,
+    address: Option<IpAddr>,
 }
 
 impl ReaderId {
@@ -19,11 +20,11 @@ impl ReaderId {
         }
     }
 
-    /// The same user at one address. The caller numbers the addresses.
+    /// The same user at one address.
     #[must_use]
-    pub fn at_address(self, number: u64) -> Self {
+    pub fn at_address(self, address: IpAddr) -> Self {
         Self {
-            address: Some(number),
+            address: Some(address),
             ..self
         }
     }

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use admission::MemoryAccount;
+
 use crate::counters::Counters;
 use crate::message::WatchMessage;
 use crate::queue::StreamQueue;
@@ -27,11 +29,10 @@ impl WatchStream {
         Self { queue, counters }
     }
 
-    /// Names the client. Readers are served round-robin in the scans of the history. The streams of
-    /// a reader share a limit of memory for unsent events from the history. At the limit, their
-    /// watchers that need the history wait. A stream without a reader has no such limit.
-    pub fn set_reader(&self, reader: ReaderId) {
-        self.queue.set_reader(reader);
+    /// Names the client. Readers are served round-robin in the scans of the history. Unsent events
+    /// from the history count in `account`. While it is full, watchers that need the history wait.
+    pub fn set_reader(&self, reader: ReaderId, account: MemoryAccount) {
+        self.queue.set_reader(reader, account);
     }
 
     /// Requests a watcher: [`WatchMessage::Created`] or [`WatchMessage::CreateRefused`] follows.

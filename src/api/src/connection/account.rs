@@ -1,352 +1,326 @@
-//! The pools of memory in which a request counts. With authentication, each user has its own pools
-//! at each address. So no other client can fill them, even on the same connection.
+//! The memory of one request, in the account of its client at its address.
 //!
 //! A request counts for a user from its head on, if this member knows its credentials or checks
-//! them first. Other requests count in the anonymous pools of the address, and move when a handler
-//! identifies their user. Anonymous clients can fill these pools. So each connection has a few
-//! passes: a small request with a pass is served even then.
+//! them first. Other requests count as anonymous, and move when a handler identifies their user.
+//!
+//! Other clients can fill an account. So keepalives and releases have a reserve, and each
+//! connection has a few passes, with which a small request is served even then.
 
-use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use node::{MemoryBudget, MemoryReservation};
+use admission::{Limit, MemoryAccount, MemoryReservation, Purpose};
+use model::Identity;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connection::activity::Activity;
-use crate::connection::request_memory::RequestMemory;
-use crate::connection::response_memory::{ResponseMemory, Sending};
+use crate::connection::stalled_readers::StalledReaders;
+use crate::refusals::{Refusal, Refusals};
 
-/// Number of bytes that a pass allows for a request, and again for its response.
-const PASS_BYTES: usize = 16 * 1024;
+/// Bytes that a request occupies until its response is sent.
+const REQUEST_BYTES: usize = 8 * 1024;
 
-/// Maximum number of bytes in the anonymous pools of all addresses. A client can have very many
-/// addresses.
-pub(crate) const ANONYMOUS_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// The same for a stream of events, with its queue and its tasks.
+const STREAM_BYTES: usize = 16 * 1024;
 
-/// Number of users whose pools an address keeps although they are unused.
-const IDLE_USERS_MAX: usize = 16;
+/// Bytes of a body or a response that these numbers include. So most requests reserve only once.
+pub(super) const INCLUDED_BYTES: usize = 1024;
 
-/// The memory for incoming requests and for responses.
+tokio::task_local! {
+    /// The request that the task is polling. An extension would cost each request two allocations,
+    /// and would not reach the code that builds errors and events.
+    static CURRENT: Account;
+}
+
+/// What all requests of a server share.
 #[derive(Debug, Default)]
-struct Pools {
-    requests: RequestMemory,
-    responses: ResponseMemory,
+pub(crate) struct Accounts {
+    pub(crate) member: MemoryAccount,
+    pub(crate) refusals: Refusals,
+    pub(crate) stalled_readers: Arc<StalledReaders>,
 }
 
-/// The pools of one address. Cheap to clone; all clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AddressMemory(Arc<Address>);
-
-#[derive(Debug, Default)]
-struct Address {
-    without_authentication: Arc<Pools>,
-    anonymous: Arc<Pools>,
-    users: Mutex<Users>,
-}
-
-#[derive(Debug, Default)]
-struct Users {
-    pools: HashMap<String, Arc<Pools>>,
-    /// Number of users at which the unused pools are removed.
-    sweep_at: usize,
-}
-
-/// The pools of one request. It is in the extensions of watches, and of requests whose user is not
-/// known yet.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Account {
-    at_head: Arc<Pools>,
-    anonymous: Option<Arc<Anonymous>>,
-}
-
-/// The state of a request that began in the anonymous pools.
+/// The accounts that the requests of one connection use.
 #[derive(Debug)]
-pub(crate) struct Anonymous {
-    address: AddressMemory,
-    user: OnceLock<Arc<Pools>>,
-    pass: Mutex<Option<OwnedSemaphorePermit>>,
+pub(crate) struct ConnectionAccounts {
+    pub(crate) server: Arc<Accounts>,
+    pub(crate) address: IpAddr,
+    pub(super) activity: Activity,
+    /// The client of the last request. Most connections have only one.
+    last_client: Mutex<Option<Arc<Client>>>,
 }
 
-/// The memory of a request, which counts until its response has ended.
+/// A client at the address of a connection. Its names are empty without authentication.
 #[derive(Debug)]
-pub(crate) struct Charge {
-    part: MemoryReservation,
-    /// `None` if `part` is not in the anonymous pool.
-    anonymous: Option<Arc<Anonymous>>,
-    /// Number of bytes that the response has added to a full pool.
-    excess_bytes: usize,
+struct Client {
+    tenant: String,
+    name: String,
+    memory: MemoryAccount,
 }
 
-impl AddressMemory {
-    /// The pools of an address. Its anonymous pools also count in `anonymous_total`.
-    pub(crate) fn new(anonymous_total: &MemoryBudget) -> Self {
-        let requests = RequestMemory::within(anonymous_total);
-        let responses = ResponseMemory::within(anonymous_total);
-        let anonymous = Arc::new(Pools {
-            requests,
-            responses,
-        });
-        Self(Arc::new(Address {
-            without_authentication: Arc::default(),
-            anonymous,
-            users: Mutex::default(),
+/// The memory of one request. It counts until all clones are dropped.
+#[derive(Clone, Debug)]
+pub(crate) struct Account(pub(super) Arc<RequestState>);
+
+#[derive(Debug)]
+pub(super) struct RequestState {
+    pub(super) connection: Arc<ConnectionAccounts>,
+    /// The purpose under which its body counts.
+    pub(super) purpose: Purpose,
+    pub(super) unsent: Unsent,
+    /// Empty while the request is anonymous.
+    client: OnceLock<Arc<Client>>,
+    admission: Mutex<Admission>,
+}
+
+/// A refused request has neither memory nor a pass.
+#[derive(Debug)]
+struct Admission {
+    memory: Option<MemoryReservation>,
+    /// Passes do not count in an account. The limit of connections bounds them.
+    pass: Option<OwnedSemaphorePermit>,
+}
+
+/// The unsent part of a response.
+#[derive(Debug, Default)]
+pub(super) struct Unsent {
+    pub(super) bytes: AtomicUsize,
+    /// Whether the connection has sent bytes since the last check for stalled readers.
+    pub(super) has_advanced: AtomicBool,
+    /// Whether that check knows the request.
+    pub(super) is_listed: AtomicBool,
+    /// The memory for the next frame.
+    pub(super) permit: Mutex<Option<MemoryReservation>>,
+}
+
+/// Counts and logs that a limit has refused the request that this task is polling.
+#[must_use]
+pub fn report_refusal(limit: Limit) -> Refusal {
+    let account = Account::current();
+    account
+        .connection()
+        .server
+        .refusals
+        .report(limit, account.user())
+}
+
+impl Default for ConnectionAccounts {
+    fn default() -> Self {
+        Self::new(
+            Arc::default(),
+            Ipv4Addr::LOCALHOST.into(),
+            Activity::default(),
+        )
+    }
+}
+
+impl ConnectionAccounts {
+    pub(crate) const fn new(server: Arc<Accounts>, address: IpAddr, activity: Activity) -> Self {
+        Self {
+            server,
+            address,
+            activity,
+            last_client: Mutex::new(None),
+        }
+    }
+
+    /// Counts a new request. `identity` is `None` for an anonymous one, and empty without
+    /// authentication. Refuse the request unless it [is admitted](Account::is_admitted).
+    pub(crate) fn open(self: &Arc<Self>, identity: Option<&Identity>, purpose: Purpose) -> Account {
+        let client = identity.map(|identity| self.client(identity));
+        let memory = match &client {
+            Some(client) => reserve(&client.memory, purpose),
+            None => reserve(&self.anonymous(), purpose),
+        };
+        // A stream returns its pass only by moving to its user.
+        let may_pass = purpose != Purpose::Streams || client.is_none();
+        let pass = (memory.is_none() && may_pass)
+            .then(|| self.activity.pass())
+            .flatten();
+        Account(Arc::new(RequestState {
+            connection: Arc::clone(self),
+            purpose,
+            unsent: Unsent::default(),
+            client: client.map_or_else(OnceLock::new, OnceLock::from),
+            admission: Mutex::new(Admission { memory, pass }),
         }))
     }
 
-    /// The account of a request while authentication is off.
-    pub(crate) fn without_authentication(&self) -> Account {
-        Account {
-            at_head: Arc::clone(&self.0.without_authentication),
-            anonymous: None,
-        }
+    fn client(&self, identity: &Identity) -> Arc<Client> {
+        let tenant = identity.tenant();
+        let name = identity.client();
+        let mut last = self.last_client.lock();
+        last.take_if(|client| client.tenant != tenant || client.name != name);
+        Arc::clone(last.get_or_insert_with(|| {
+            Arc::new(Client {
+                memory: self
+                    .server
+                    .member
+                    .tenant(tenant)
+                    .client(&name, self.address),
+                tenant: tenant.to_owned(),
+                name: name.into_owned(),
+            })
+        }))
     }
 
-    /// The account of a request of this user.
-    pub(crate) fn of_user(&self, user: &str) -> Account {
-        Account {
-            at_head: self.pools_of(user),
-            anonymous: None,
-        }
+    fn anonymous(&self) -> MemoryAccount {
+        self.server.member.anonymous().client("", self.address)
     }
+}
 
-    /// The account of a request whose user is not known. It takes a pass of the connection, if one
-    /// is free.
-    pub(crate) fn anonymous(&self, connection: &Activity) -> Account {
-        let anonymous = Anonymous {
-            address: self.clone(),
-            user: OnceLock::new(),
-            pass: Mutex::new(connection.pass()),
-        };
-        Account {
-            at_head: Arc::clone(&self.0.anonymous),
-            anonymous: Some(Arc::new(anonymous)),
-        }
-    }
-
-    fn pools_of(&self, user: &str) -> Arc<Pools> {
-        let Users { pools, sweep_at } = &mut *self.0.users.lock();
-        if let Some(of_user) = pools.get(user) {
-            return Arc::clone(of_user);
-        }
-        if pools.len() >= *sweep_at {
-            // Unsent bytes can outlive the account of their request.
-            pools.retain(|_, of| {
-                Arc::strong_count(of) > 1 || of.requests.is_in_use() || of.responses.is_in_use()
-            });
-            *sweep_at = 2 * pools.len() + IDLE_USERS_MAX;
-        }
-        Arc::clone(pools.entry(user.to_owned()).or_default())
+/// A request without limits.
+impl Default for Account {
+    fn default() -> Self {
+        Arc::<ConnectionAccounts>::default().open(Some(&Identity::default()), Purpose::Requests)
     }
 }
 
 impl Account {
-    /// An account with this limit for responses.
-    #[cfg(test)]
-    pub(crate) fn with_limit(bytes_max: usize) -> Self {
-        let pools = Pools {
-            requests: RequestMemory::default(),
-            responses: ResponseMemory::new(bytes_max),
-        };
-        Self {
-            at_head: Arc::new(pools),
-            anonymous: None,
+    /// The request that this task is polling. Outside of a request, it has no limits.
+    pub(crate) fn current() -> Self {
+        CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    /// The request that this task is polling, if it is anonymous.
+    pub(crate) fn current_if_anonymous() -> Option<Self> {
+        let if_anonymous =
+            |account: &Self| account.0.client.get().is_none().then(|| account.clone());
+        CURRENT.try_with(if_anonymous).ok()?
+    }
+
+    /// Runs `work` with this request as the [current](Self::current) one.
+    pub(crate) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
+        CURRENT.sync_scope(self.clone(), work)
+    }
+
+    /// Whether the request has got memory or a pass.
+    pub(crate) fn is_admitted(&self) -> bool {
+        let admission = self.0.admission.lock();
+        admission.memory.is_some() || admission.pass.is_some()
+    }
+
+    pub(crate) fn connection(&self) -> &ConnectionAccounts {
+        &self.0.connection
+    }
+
+    /// The tenant; empty for an anonymous request, and without authentication.
+    pub(crate) fn tenant(&self) -> &str {
+        self.0.client.get().map_or("", |client| &client.tenant)
+    }
+
+    /// The user or subject for the log; empty as the tenant is.
+    pub(super) fn user(&self) -> &str {
+        self.0
+            .client
+            .get()
+            .map_or("", |client| Identity::name_in(&client.name))
+    }
+
+    /// The account of the request's client.
+    pub(crate) fn memory(&self) -> MemoryAccount {
+        match self.0.client.get() {
+            Some(client) => client.memory.clone(),
+            None => self.connection().anonymous(),
         }
     }
 
-    /// Whether the request began in the anonymous pools.
-    pub(crate) fn began_anonymous(&self) -> bool {
-        self.anonymous.is_some()
-    }
-
-    /// Moves a request from the anonymous pools to those of its user.
-    pub(crate) fn move_to(&self, user: &str) {
-        if let Some(anonymous) = &self.anonymous {
-            anonymous
-                .user
-                .get_or_init(|| anonymous.address.pools_of(user));
-        }
-    }
-
-    /// The memory for the body of the request.
-    pub(crate) fn requests(&self) -> RequestMemory {
-        self.at_head.requests.of_request(self.anonymous.clone())
-    }
-
-    /// The memory for the responses and watchers of the request.
-    pub(crate) fn responses(&self) -> &ResponseMemory {
-        &self
-            .anonymous
-            .as_ref()
-            .and_then(|anonymous| anonymous.user.get())
-            .unwrap_or(&self.at_head)
-            .responses
-    }
-
-    /// Counts the request. Returns `None` if its pool is full and it has no pass.
-    pub(crate) fn charge(&self, needs_authentication: bool) -> Option<Charge> {
-        let responses = &self.at_head.responses;
-        let part = match responses.of_request(needs_authentication) {
-            Ok(part) => part,
-            Err(_) if self.anonymous.as_ref()?.has_pass_for(0) => responses.part(),
-            Err(_) => return None,
-        };
-        Some(Charge {
-            part,
-            anonymous: self.anonymous.clone(),
-            excess_bytes: 0,
-        })
-    }
-}
-
-impl Anonymous {
-    /// Whether the request may add so many bytes to a full pool.
-    pub(crate) fn has_pass_for(&self, bytes: usize) -> bool {
-        bytes <= PASS_BYTES && self.pass.lock().is_some()
-    }
-
-    /// The memory for the requests of the user, if a handler has identified it.
-    pub(crate) fn requests_of_user(&self) -> Option<RequestMemory> {
-        Some(self.user.get()?.requests.clone())
-    }
-}
-
-impl Charge {
-    /// Moves the request to the pool of its user, if a handler has identified it and the pool has
-    /// capacity. Frees its pass.
-    pub(crate) fn settle(&mut self) {
-        if let Some(anonymous) = &self.anonymous
-            && let Some(user) = anonymous.user.get()
-            && let Ok(part) = user.responses.of_request(true)
+    /// Moves an anonymous request to the account of its user. If that is full, only further memory
+    /// of the request counts there.
+    pub(crate) fn move_to(&self, identity: &Identity) {
+        let connection = self.connection();
+        if self.0.client.set(connection.client(identity)).is_ok()
+            && let Some(memory) = reserve(&self.memory(), self.0.purpose)
         {
-            *anonymous.pass.lock() = None;
-            (self.part, self.anonymous) = (part, None);
+            *self.0.admission.lock() = Admission {
+                memory: Some(memory),
+                pass: None,
+            };
         }
     }
+}
 
-    /// Counts bytes of the response. Returns `None` if the pool is full and no pass allows them.
-    pub(crate) fn sending(&mut self, bytes: Bytes) -> Option<Sending> {
-        let mut part = self.part.another();
-        if part.grow(bytes.len()).is_ok() {
-            return Some(Sending::counted(bytes, part, None));
-        }
-        self.excess_bytes += bytes.len();
-        let with_pass = self
-            .anonymous
-            .clone()
-            .filter(|anonymous| anonymous.has_pass_for(self.excess_bytes))?;
-        Some(Sending::counted(bytes, part, Some(with_pass)))
-    }
+/// Reserves the memory for a new request.
+fn reserve(account: &MemoryAccount, purpose: Purpose) -> Option<MemoryReservation> {
+    let request = || account.reserve(Purpose::Requests, REQUEST_BYTES);
+    let reserved = match purpose {
+        Purpose::Streams => account.reserve(purpose, STREAM_BYTES),
+        Purpose::Keepalives => request().or_else(|_| account.reserve(purpose, REQUEST_BYTES)),
+        _ => request(),
+    };
+    reserved.ok()
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    /// Fills both pools of an account, until the result is dropped.
-    fn fill(account: &Account) -> impl Sized + use<> {
-        let mut share = account.requests().share();
-        let mut part = account.responses().part();
-        assert!(!share.resize(1 << 30));
-        part.grow(1 << 30).expect("one reservation of any size");
-        (share, part)
+    /// A server at which an address has 1 MiB for requests, and as much for responses.
+    pub(crate) fn server() -> Arc<Accounts> {
+        Arc::new(Accounts {
+            member: MemoryAccount::of_member(8 << 20),
+            ..Accounts::default()
+        })
     }
 
-    fn is_served(account: &Account) -> bool {
-        let response = account
-            .charge(true)
-            .and_then(|mut charge| charge.sending("answer".into()));
-        response.is_some() && account.requests().of_call().is_some()
+    pub(crate) fn connect(server: &Arc<Accounts>) -> Arc<ConnectionAccounts> {
+        Arc::new(ConnectionAccounts {
+            server: Arc::clone(server),
+            ..ConnectionAccounts::default()
+        })
     }
 
-    #[test]
-    fn a_user_fills_only_its_own_pools() {
-        let address = AddressMemory::default();
-        let _full = (
-            fill(&address.of_user("a")),
-            fill(&address.anonymous(&Activity::default())),
-        );
-        for number in 0..100 {
-            assert!(is_served(&address.of_user(&number.to_string())));
+    /// A request on a new connection, without authentication.
+    pub(crate) fn request(server: &Arc<Accounts>, purpose: Purpose) -> Account {
+        connect(server).open(Some(&Identity::default()), purpose)
+    }
+
+    fn user(name: &str) -> Identity {
+        Identity {
+            user: name.to_owned(),
+            ..Identity::default()
         }
-        assert!(!is_served(&address.of_user("a")), "pools in use stay");
-        assert!(address.0.users.lock().pools.len() <= 2 + IDLE_USERS_MAX);
+    }
+
+    /// All requests that are admitted.
+    fn flood(
+        connection: &Arc<ConnectionAccounts>,
+        identity: Option<&Identity>,
+        purpose: Purpose,
+    ) -> Vec<Account> {
+        std::iter::repeat_with(|| connection.open(identity, purpose))
+            .take_while(Account::is_admitted)
+            .collect()
     }
 
     #[test]
-    fn the_anonymous_pools_of_all_addresses_have_one_limit() {
-        let total = MemoryBudget::new(1 << 20);
-        let anonymous = || AddressMemory::new(&total).anonymous(&Activity::default());
-        let has_capacity = || {
-            (
-                anonymous().requests().share().resize(1 << 19),
-                anonymous().responses().part().grow(1).is_ok(),
-            )
-        };
-        let mut body = anonymous().requests().share();
-        let mut response = anonymous().responses().part();
-        assert!(body.resize(1 << 20) && response.grow(1).is_ok());
-        assert_eq!(has_capacity(), (false, false));
-        assert!(is_served(&anonymous()), "with a pass");
-        assert!(
-            AddressMemory::new(&total)
-                .of_user("a")
-                .requests()
-                .share()
-                .resize(1 << 20)
+    fn a_flood_leaves_memory_for_keepalives_other_users_and_other_connections() {
+        let server = server();
+        let connection = connect(&server);
+        let a = user("a");
+        let _streams = flood(&connection, Some(&a), Purpose::Streams);
+        let requests = flood(&connection, Some(&a), Purpose::Requests);
+        assert_eq!(requests.len(), 65 + 2);
+        assert_eq!(flood(&connection, Some(&a), Purpose::Keepalives).len(), 17);
+        assert_eq!(
+            flood(&connection, Some(&user("b")), Purpose::Requests).len(),
+            65
         );
-        drop(body);
-        assert_eq!(has_capacity(), (true, true));
+        assert_eq!(
+            flood(&connect(&server), Some(&a), Purpose::Requests).len(),
+            2
+        );
     }
 
     #[test]
-    fn a_pass_is_for_few_bytes_and_lasts_until_they_are_sent() {
-        let address = AddressMemory::default();
-        let connection = Activity::default();
-        let _full = fill(&address.anonymous(&Activity::default()));
-        let response = |bytes| {
-            address
-                .anonymous(&connection)
-                .charge(true)?
-                .sending(vec![7; bytes].into())
-        };
-        assert!(response(PASS_BYTES + 1).is_none());
-        assert!(
-            !address
-                .anonymous(&connection)
-                .requests()
-                .share()
-                .resize(PASS_BYTES + 1)
-        );
-        let unread: Vec<Sending> = std::iter::from_fn(|| response(PASS_BYTES))
-            .take(10)
-            .collect();
-        assert_eq!(unread.len(), 2);
-        assert!(
-            is_served(&address.anonymous(&Activity::default())),
-            "another connection"
-        );
-        drop(unread);
-        assert!(is_served(&address.anonymous(&connection)));
-    }
-
-    #[test]
-    fn an_identified_request_leaves_the_anonymous_pools_and_frees_its_pass() {
-        let address = AddressMemory::default();
-        let connection = Activity::default();
-        let _full = fill(&address.anonymous(&Activity::default()));
-        let stream = address.anonymous(&connection);
-        let _other = address.anonymous(&connection);
-        let mut charge = stream.charge(true).expect("a pass");
-        let mut share = stream.requests().share();
-        assert!(share.resize(1) && connection.pass().is_none());
-        stream.move_to("a");
-        charge.settle();
-        assert!(
-            share.resize(2 * PASS_BYTES)
-                && charge.sending(vec![7; 2 * PASS_BYTES].into()).is_some()
-        );
-        assert!(stream.responses().part().grow(1).is_ok() && connection.pass().is_some());
+    fn an_identified_request_moves_to_its_user_and_frees_its_pass() {
+        let connection = connect(&server());
+        let requests = flood(&connection, None, Purpose::Requests);
+        let with_pass = requests.last().unwrap();
+        with_pass.move_to(&user("a"));
+        assert_eq!(with_pass.memory().used(Purpose::Requests), REQUEST_BYTES);
+        assert_eq!(flood(&connection, None, Purpose::Requests).len(), 1);
     }
 }

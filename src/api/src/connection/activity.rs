@@ -32,6 +32,8 @@ struct Inner {
     requests: AtomicUsize,
     /// Number of requests so far.
     begun: AtomicU64,
+    /// Number of writes of responses so far.
+    writes: AtomicU64,
     /// Time of the last response or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
@@ -48,7 +50,7 @@ struct Inner {
     /// After a refusal, its holder has the next token checked.
     token_permit: Semaphore,
     passes: Arc<Semaphore>,
-    /// Its holder checks the token of a request before the request counts in a pool.
+    /// Its holder checks the token of a request before the request counts in an account.
     early_check: Arc<Semaphore>,
     task: OnceLock<AbortHandle>,
 }
@@ -82,6 +84,7 @@ impl Activity {
         Self(Arc::new(Inner {
             requests: AtomicUsize::new(0),
             begun: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
             is_known: AtomicBool::new(false),
             owner: Mutex::new(None),
@@ -105,15 +108,25 @@ impl Activity {
         }
     }
 
-    /// A free pass, with which a small request is served although the anonymous pools are full.
+    /// A free pass, with which a small request is served although its account is full.
     pub(crate) fn pass(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0.passes).try_acquire_owned().ok()
     }
 
-    /// The right to check the token of a request before the request counts in a pool. `None`:
+    /// The right to check the token of a request before the request counts in an account. `None`:
     /// another request has it.
     pub(crate) fn early_check(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0.early_check).try_acquire_owned().ok()
+    }
+
+    /// Records that the connection has sent bytes of a response.
+    pub(crate) fn count_write(&self) {
+        self.0.writes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Number of such writes so far.
+    pub(crate) fn writes(&self) -> u64 {
+        self.0.writes.load(Ordering::Relaxed)
     }
 
     /// Whether requests are in progress.

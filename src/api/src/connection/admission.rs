@@ -21,13 +21,12 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
-use node::MemoryBudget;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::connection::account::{ANONYMOUS_BYTES_MAX, AddressMemory};
 use crate::connection::activity::Activity;
-use crate::connection::shares::{Connections, Shares, may_warn};
+use crate::connection::purpose::NEVER_REFUSED;
+use crate::connection::shares::{Connections, Shares, WARNINGS};
 
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
@@ -51,8 +50,6 @@ pub(crate) struct Admission {
 struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
-    /// The memory of the anonymous requests of all addresses.
-    anonymous_total: MemoryBudget,
     rates: Option<DefaultKeyedRateLimiter<IpAddr>>,
 }
 
@@ -68,19 +65,13 @@ impl fmt::Debug for Addresses {
 #[derive(Default)]
 struct Open {
     /// The connections of each address. Every address here has at least one.
-    of: HashMap<IpAddr, AddressConnections>,
+    of: HashMap<IpAddr, Connections>,
     /// The addresses by the number of their connections.
     by_count: BTreeSet<(usize, IpAddr)>,
     /// It has its own lock, which requests take without the lock of `Open`.
     shares: Arc<Mutex<Shares>>,
     /// The number of the next connection.
     next: u64,
-}
-
-/// The connections of one address.
-struct AddressConnections {
-    connections: Connections,
-    memory: AddressMemory,
 }
 
 /// The limit that refused a connection.
@@ -99,8 +90,6 @@ pub(crate) struct Admitted {
     network: IpAddr,
     number: u64,
     pub(crate) activity: Activity,
-    /// The memory limits of all requests of the address.
-    pub(crate) memory: AddressMemory,
     slot: Option<OwnedSemaphorePermit>,
 }
 
@@ -127,7 +116,6 @@ impl Admission {
                 ..Open::default()
             }),
             connections_max: per_address_max,
-            anonymous_total: MemoryBudget::new(ANONYMOUS_BYTES_MAX),
             rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
         };
         Self {
@@ -169,7 +157,7 @@ impl Admission {
             None
         };
         if let Some((full, has_closed_one)) = full {
-            if may_warn() {
+            if WARNINGS.is_due() {
                 let done = if has_closed_one {
                     "closed another one for a new one"
                 } else {
@@ -185,14 +173,13 @@ impl Admission {
                 return Err(full);
             }
         }
-        let (number, activity, memory) = open.add(network, &self.addresses.anonymous_total);
+        let (number, activity) = open.add(network);
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         Ok(Admitted {
             addresses: Arc::clone(&self.addresses),
             network,
             number,
             activity,
-            memory,
             slot,
         })
     }
@@ -200,31 +187,19 @@ impl Admission {
 
 impl Open {
     fn count(&self, address: IpAddr) -> usize {
-        self.of
-            .get(&address)
-            .map_or(0, |of| of.connections.by_number.len())
+        self.of.get(&address).map_or(0, |of| of.by_number.len())
     }
 
-    /// Adds a connection. Returns its number, its activity, and the memory limits of its address.
-    fn add(
-        &mut self,
-        address: IpAddr,
-        anonymous_total: &MemoryBudget,
-    ) -> (u64, Activity, AddressMemory) {
+    /// Adds a connection. Returns its number and its activity.
+    fn add(&mut self, address: IpAddr) -> (u64, Activity) {
         let number = self.next;
         let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
-        let new = || AddressConnections {
-            connections: Connections::default(),
-            memory: AddressMemory::new(anonymous_total),
-        };
-        let of = self.of.entry(address).or_insert_with(new);
-        self.by_count
-            .remove(&(of.connections.by_number.len(), address));
-        of.connections.by_number.insert(number, activity.clone());
-        self.by_count
-            .insert((of.connections.by_number.len(), address));
-        (number, activity, of.memory.clone())
+        let of = self.of.entry(address).or_default();
+        self.by_count.remove(&(of.by_number.len(), address));
+        of.by_number.insert(number, activity.clone());
+        self.by_count.insert((of.by_number.len(), address));
+        (number, activity)
     }
 
     /// Removes a connection. One that was closed for another is gone already.
@@ -232,8 +207,8 @@ impl Open {
         let Some(of) = self.of.get_mut(&address) else {
             return;
         };
-        let count = of.connections.by_number.len();
-        let Some(activity) = of.connections.by_number.remove(&number) else {
+        let count = of.by_number.len();
+        let Some(activity) = of.by_number.remove(&number) else {
             return;
         };
         activity.unlist();
@@ -264,7 +239,7 @@ impl Open {
 
     /// Closes a connection of this address. Returns whether it closed one.
     fn close_one_of(&mut self, address: IpAddr) -> bool {
-        let Some(connections) = self.of.get_mut(&address).map(|of| &mut of.connections) else {
+        let Some(connections) = self.of.get_mut(&address) else {
             return false;
         };
         let Some(number) = connections.least() else {
@@ -305,15 +280,6 @@ impl Allowance {
             .is_none_or(|rates| rates.check_key(&self.network).is_ok())
     }
 }
-
-/// Methods that are exempt from the rate limit. They keep or release resources for which other
-/// clients wait.
-const NEVER_REFUSED: [&str; 4] = [
-    "/etcdserverpb.Lease/LeaseKeepAlive",
-    "/etcdserverpb.Lease/LeaseRevoke",
-    "/v3lockpb.Lock/Unlock",
-    "/v3electionpb.Election/Resign",
-];
 
 /// Marks a call that is exempt from the rate limit, in its extensions.
 #[derive(Clone, Copy, Debug)]

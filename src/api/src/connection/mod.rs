@@ -12,10 +12,12 @@ mod frame_limit;
 pub(crate) mod head_deadline;
 pub(crate) mod listener;
 pub(crate) mod protocol_sniff;
+pub(crate) mod purpose;
 pub(crate) mod read_ahead;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 mod shares;
+mod stalled_readers;
 pub(crate) mod unread_body;
 
 use std::io;
@@ -68,10 +70,6 @@ const RESTING_BYTES: usize = 8 * 1024;
 /// occupies memory before its client is authenticated.
 const STREAMS_MAX: u32 = 65_536;
 
-/// The same while authentication is on, if the options have no limit. All streams of a connection
-/// end together, and other tenants wait meanwhile.
-const TENANT_STREAMS_MAX: u32 = 8192;
-
 /// Maximum number of streams that a client may open and reset before they are served (rapid reset,
 /// CVE-2023-44487).
 const RESET_STREAMS_MAX: usize = 20;
@@ -88,8 +86,6 @@ pub(crate) struct Connections {
     router: RequestRouter,
     draining: Draining,
     head_deadline: Duration,
-    /// Whether the options limit the streams of a connection.
-    has_stream_limit: bool,
     tls: Option<Acceptor>,
     handshake_warnings: HandshakeWarnings,
     audit: Option<Audit>,
@@ -125,7 +121,6 @@ impl Connections {
             router,
             draining,
             head_deadline,
-            has_stream_limit: options.max_concurrent_streams != u32::MAX,
             tls: None,
             handshake_warnings: HandshakeWarnings::default(),
             audit,
@@ -149,7 +144,9 @@ impl Connections {
             certificate: None,
             allowance: admitted.allowance(),
             activity: admitted.activity.clone(),
-            memory: admitted.memory.clone(),
+            accounts: self
+                .router
+                .accounts_of(admission::network(address.ip()), &admitted.activity),
             audit: self.audit.take().map(|audit| (audit, address)),
         };
         match (stream, self.tls.clone()) {
@@ -231,11 +228,6 @@ impl Connections {
         mut self,
         opened: protocol_sniff::Opened<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        if !self.has_stream_limit && self.router.needs_authentication() {
-            self.builder
-                .http2()
-                .max_concurrent_streams(TENANT_STREAMS_MAX);
-        }
         let (stream, cork) = cork(opened, RESTING_BYTES);
         let mut connection = pin!(
             self.builder

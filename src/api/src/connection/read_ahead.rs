@@ -2,13 +2,14 @@
 //!
 //! A stream handles no requests while its client reads no responses. Each unread frame then keeps a
 //! whole buffer of the HTTP/2 library, and flow control counts only its payload. So the task copies
-//! all frames at once, into memory that counts in the pool of the request.
+//! all frames at once, into memory that counts in the account of the request.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use admission::Limit;
 use axum::BoxError;
 use bytes::Bytes;
 use http_body::{Body, Frame};
@@ -19,7 +20,6 @@ use tokio::task::coop::consume_budget;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::request_memory::MemoryShare;
-use crate::error::too_many_requests;
 
 /// Maximum number of bytes that wait in one stream. Beyond it, the stream fails.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -90,7 +90,10 @@ impl Received {
                     .extend(frame.data_ref().map_or(&[][..], Bytes::as_ref));
                 if self.bytes.len() > BYTES_MAX || !self.share.resize(self.bytes.capacity()) {
                     self.clear();
-                    (self.is_over, self.error) = (true, Some(too_many_requests().into()));
+                    (self.is_over, self.error) = (
+                        true,
+                        Some(self.share.account().refuse(Limit::ClientMemory).into()),
+                    );
                 }
             }
             end => (self.is_over, self.error) = (true, end.and_then(Result::err)),
@@ -143,7 +146,7 @@ mod tests {
     use http_body_util::StreamBody;
 
     use super::*;
-    use crate::connection::request_memory::RequestMemory;
+    use crate::connection::account::Account;
 
     /// Reads the frames ahead. Returns when the task has dropped their source.
     async fn read_ahead(frames: Vec<Bytes>) -> ReadAhead {
@@ -152,7 +155,7 @@ mod tests {
             let _kept = &in_source;
             Ok::<_, Infallible>(Frame::data(data))
         });
-        let body = ReadAhead::new(StreamBody::new(frames), RequestMemory::default().share());
+        let body = ReadAhead::new(StreamBody::new(frames), Account::default().share());
         dropped.await.expect_err("no message");
         body
     }

@@ -1,201 +1,166 @@
-//! Limit of the memory that responses occupy in one pool (`account.rs`). A client can read its
-//! responses slowly or never, and keep idle streams and watchers open.
+//! The memory of responses, from before they are built until the connection has sent them.
 //!
-//! Large messages of streams get half of the limit, and wait for it. So they end no stream, and
-//! cause no refusal.
+//! Large reads and large events wait for their memory. Other responses take it when they are ready,
+//! and a full account refuses them unless they are small.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
+use admission::{Limit, MemoryReservation, Purpose};
 use bytes::{Buf, Bytes};
-use node::{Exceeded, MemoryBudget, MemoryReservation, ReaderId};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use model::{KeyValue, OpResponse, RangeResponse, TxnResponse};
+use node::in_own_task;
+use tokio::time::timeout;
 
-use crate::connection::account::Anonymous;
+use crate::connection::account::{Account, INCLUDED_BYTES};
 
-/// Maximum number of bytes of one pool. Beyond that, its requests are refused.
-const BYTES_MAX: usize = 512 * 1024 * 1024;
+/// Unsent bytes that a request may have although its account is full. They never wait.
+const SMALL_BYTES_MAX: usize = 16 * 1024;
 
-/// Bytes that a request occupies until its response has ended.
-const REQUEST_BYTES: usize = 8 * 1024;
+/// Memory of a key in a response, beside its name and value.
+const KEY_BYTES: usize = 128;
 
-/// The same while authentication is on: the size of a REST watch, with its credentials and its
-/// checks.
-const TENANT_REQUEST_BYTES: usize = 20 * 1024;
+/// Longest wait of a read whose client has no deadline. etcd does not time reads out, so this is
+/// far above the request timeout.
+const READ_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The error for a pool that has reached the limit.
-pub(crate) const LIMIT_REACHED: &str = "memory limit reached: this user or address has too many \
-    requests, or does not read its responses";
-
-/// The memory for the responses of one pool.
+/// Memory for a message that the current request is about to build.
 #[derive(Debug)]
-pub(crate) struct ResponseMemory {
-    /// The number of the pool. No other pool has it.
-    number: u64,
-    budget: MemoryBudget,
-    large: LargeShare,
-}
-
-/// The share of large messages of streams.
-#[derive(Debug)]
-struct LargeShare {
-    permits: Semaphore,
-    /// A permit for each free byte.
-    free: Arc<Semaphore>,
-    bytes_max: u32,
-}
-
-/// The right to encode a large message. A share has one, so at most one message is beyond it.
-#[derive(Debug)]
-pub(crate) struct LargeResponsePermit<'a> {
-    share: &'a LargeShare,
-    _permit: SemaphorePermit<'a>,
-}
-
-/// A large message with its part of the share.
-struct Admitted {
-    encoded: Bytes,
-    _part: OwnedSemaphorePermit,
-}
+#[must_use]
+pub struct ResponsePermit(Option<MemoryReservation>);
 
 /// Bytes for a client. They count until the connection has sent them.
 #[derive(Debug)]
 pub(crate) struct Sending {
     bytes: Bytes,
-    _part: Option<MemoryReservation>,
-    /// The request whose pass has allowed the bytes. It keeps the pass as long as they count.
-    _with_pass: Option<Arc<Anonymous>>,
+    /// Their number before the connection has sent any.
+    length: usize,
+    account: Account,
+    _memory: Option<MemoryReservation>,
 }
 
-impl Default for ResponseMemory {
-    fn default() -> Self {
-        Self::new(BYTES_MAX)
-    }
-}
-
-impl ResponseMemory {
-    /// A pool with this limit.
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
-        let large = LargeShare::new(bytes_max / 2);
-        Self {
-            number,
-            budget: MemoryBudget::new(bytes_max),
-            large,
+/// Runs a read whose result becomes the response to the current request. It first waits for
+/// `estimate` bytes. If the result is much larger and there is no memory for it, this function
+/// drops it, waits, and reads again.
+///
+/// # Errors
+///
+/// The error of the read, or [`Limit::ClientMemory`] after a long wait.
+pub async fn read_with_memory<T, F: Future<Output = Result<T, node::Error>>>(
+    estimate: usize,
+    mut read: impl FnMut() -> F,
+    bytes_of: fn(&T) -> usize,
+) -> Result<T, node::Error> {
+    let mut wanted = estimate;
+    loop {
+        let mut permit = ResponsePermit(None);
+        if wanted > SMALL_BYTES_MAX {
+            // On the heap, because each read has this future.
+            let waiting = Box::pin(timeout(READ_WAIT_MAX, ResponsePermit::wait(wanted)));
+            permit = waiting.await.map_err(|_elapsed| Limit::ClientMemory)?;
         }
-    }
-
-    /// A pool that also counts in `total`.
-    pub(crate) fn within(total: &MemoryBudget) -> Self {
-        Self {
-            budget: MemoryBudget::new(BYTES_MAX).within(total),
-            ..Self::default()
-        }
-    }
-
-    /// Whether anything counts in the pool.
-    pub(crate) fn is_in_use(&self) -> bool {
-        self.budget.is_in_use()
-    }
-
-    /// Waits until the earlier large messages of the pool are admitted.
-    pub(crate) async fn large_response_permit(&self) -> LargeResponsePermit<'_> {
-        let share = &self.large;
-        LargeResponsePermit {
-            share,
-            _permit: share
-                .permits
-                .acquire()
-                .await
-                .expect("the semaphore is never closed"),
-        }
-    }
-
-    /// A user at this address, as a reader of watches.
-    pub(crate) fn reader(&self, user: &str) -> ReaderId {
-        ReaderId::of_user(user).at_address(self.number)
-    }
-
-    /// An empty part.
-    pub(crate) fn part(&self) -> MemoryReservation {
-        self.budget.reservation()
-    }
-
-    /// The part for a request.
-    ///
-    /// # Errors
-    ///
-    /// The pool has reached its limit.
-    pub(crate) fn of_request(
-        &self,
-        needs_authentication: bool,
-    ) -> Result<MemoryReservation, Exceeded> {
-        let mut part = self.part();
-        part.grow(if needs_authentication {
-            TENANT_REQUEST_BYTES
-        } else {
-            REQUEST_BYTES
-        })
-        .map(|()| part)
-    }
-}
-
-impl LargeShare {
-    fn new(bytes: usize) -> Self {
-        let bytes_max = u32::try_from(bytes).expect("a limit of a few GiB at most");
-        Self {
-            permits: Semaphore::new(1),
-            free: Arc::new(Semaphore::new(bytes)),
-            bytes_max,
+        let response = read().await?;
+        wanted = bytes_of(&response);
+        if permit.resize(wanted) {
+            permit.attach();
+            return Ok(response);
         }
     }
 }
 
-impl LargeResponsePermit<'_> {
-    /// Waits until the share has room for a message, or is empty. The returned bytes count until
-    /// they are dropped.
-    pub(crate) async fn admit(self, encoded: Bytes) -> Bytes {
-        let bytes = u32::try_from(encoded.len())
-            .unwrap_or(u32::MAX)
-            .min(self.share.bytes_max);
-        let part = Arc::clone(&self.share.free)
-            .acquire_many_owned(bytes)
-            .await
-            .expect("the semaphore is never closed");
-        Bytes::from_owner(Admitted {
-            encoded,
-            _part: part,
-        })
+/// The memory of the response to a range, in bytes.
+#[must_use]
+pub fn range_bytes(response: &RangeResponse) -> usize {
+    let bytes = |kv: &KeyValue| KEY_BYTES + kv.key.len() + kv.value.len();
+    response.kvs.iter().map(bytes).sum()
+}
+
+/// The same for the ranges of a transaction.
+pub(crate) fn txn_bytes(response: &TxnResponse) -> usize {
+    let bytes = |response: &OpResponse| match response {
+        OpResponse::Range(range) => range_bytes(range),
+        OpResponse::Txn(txn) => txn_bytes(txn),
+        OpResponse::Put(_) | OpResponse::Delete(_) => 0,
+    };
+    response.responses.iter().map(bytes).sum()
+}
+
+impl ResponsePermit {
+    /// Waits until the client of the current request has memory for about `bytes` bytes.
+    pub async fn wait(bytes: usize) -> Self {
+        if bytes <= SMALL_BYTES_MAX {
+            return Self(None);
+        }
+        let account = Account::current();
+        // Requests that held memory while they waited for more could wait for each other.
+        *account.0.unsent.permit.lock() = None;
+        let memory = account.memory();
+        if let Some(reserved) = memory.try_wait(Purpose::Responses, bytes) {
+            return Self(Some(reserved));
+        }
+        // The stream of a client that does not read is not polled, and would block the queue.
+        let waiting = async move { memory.wait(Purpose::Responses, bytes).await };
+        Self(Some(Box::pin(in_own_task(waiting)).await))
+    }
+
+    /// Passes the memory to the next frame of the current request's response.
+    pub fn attach(self) {
+        if self.0.is_some() {
+            *Account::current().0.unsent.permit.lock() = self.0;
+        }
+    }
+
+    /// Corrects the estimate without a wait. Returns whether the permit now covers `bytes`.
+    fn resize(&mut self, bytes: usize) -> bool {
+        match &mut self.0 {
+            Some(memory) if bytes <= 2 * memory.bytes() => memory.set(bytes),
+            Some(memory) => return memory.grow(bytes - memory.bytes()).is_ok(),
+            None if bytes <= SMALL_BYTES_MAX => {}
+            None => {
+                self.0 = Account::current()
+                    .memory()
+                    .try_wait(Purpose::Responses, bytes);
+                return self.0.is_some();
+            }
+        }
+        true
     }
 }
 
-impl AsRef<[u8]> for Admitted {
-    fn as_ref(&self) -> &[u8] {
-        &self.encoded
+impl Account {
+    /// Counts a frame of the response. Returns `None` if there is no memory for it.
+    pub(crate) fn sending(&self, bytes: Bytes) -> Option<Sending> {
+        let unsent = self.0.unsent.bytes.load(SeqCst) + bytes.len();
+        let mut memory = self.0.unsent.permit.lock().take();
+        if let Some(permit) = &mut memory {
+            permit.set(bytes.len());
+        } else if unsent > INCLUDED_BYTES {
+            // A burst of large reads keeps the part for responses full.
+            let account = self.memory();
+            memory = [Purpose::Responses, self.0.purpose]
+                .into_iter()
+                .find_map(|purpose| account.reserve(purpose, bytes.len()).ok());
+            if memory.is_none() && unsent > SMALL_BYTES_MAX {
+                return None;
+            }
+        }
+        Some(Sending::new(self, bytes, memory))
     }
 }
 
 impl Sending {
-    /// Bytes that do not count.
-    pub(crate) fn free(bytes: Bytes) -> Self {
-        Self {
-            bytes,
-            _part: None,
-            _with_pass: None,
+    /// Bytes of a request's response, which count as `memory`.
+    pub(crate) fn new(account: &Account, bytes: Bytes, memory: Option<MemoryReservation>) -> Self {
+        account.0.unsent.bytes.fetch_add(bytes.len(), SeqCst);
+        // Behind a small frame, a stream can hold events from the history.
+        if memory.is_some() || account.0.purpose == Purpose::Streams {
+            account.connection().server.stalled_readers.observe(account);
         }
-    }
-
-    /// Bytes that count as `part`.
-    pub(crate) fn counted(
-        bytes: Bytes,
-        part: MemoryReservation,
-        with_pass: Option<Arc<Anonymous>>,
-    ) -> Self {
         Self {
+            length: bytes.len(),
             bytes,
-            _part: Some(part),
-            _with_pass: with_pass,
+            account: account.clone(),
+            _memory: memory,
         }
     }
 }
@@ -211,21 +176,42 @@ impl Buf for Sending {
 
     fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
+        self.account.0.unsent.has_advanced.store(true, SeqCst);
+        self.account.connection().activity.count_write();
+    }
+}
+
+impl Drop for Sending {
+    fn drop(&mut self) {
+        self.account.0.unsent.bytes.fetch_sub(self.length, SeqCst);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::future::{poll_fn, ready};
+    use std::pin::pin;
+    use std::sync::atomic::AtomicUsize;
 
-    #[test]
-    fn an_address_has_capacity_for_fewer_requests_with_authentication() {
-        let memory = ResponseMemory::default();
-        let capacity = |is_on| {
-            std::iter::from_fn(|| memory.of_request(is_on).ok())
-                .collect::<Vec<_>>()
-                .len()
-        };
-        assert_eq!((capacity(false), capacity(true)), (65_537, 26_215));
+    use super::*;
+    use crate::connection::account::tests::{request, server};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_read_holds_no_result_while_it_waits() {
+        const BYTES: usize = 2 << 20;
+        for (estimate, early_reads) in [(BYTES, 0), (0, 1)] {
+            let account = request(&server(), Purpose::Requests);
+            let full = account.memory().count(Purpose::Responses, BYTES);
+            let reads = AtomicUsize::new(0);
+            let read = || ready(Ok(reads.fetch_add(1, SeqCst)));
+            let mut reading = pin!(read_with_memory(estimate, read, |_| BYTES));
+            let mut reading = poll_fn(|cx| account.scope(|| reading.as_mut().poll(cx)));
+            assert!(timeout(READ_WAIT_MAX / 2, &mut reading).await.is_err());
+            assert_eq!(reads.load(SeqCst), early_reads);
+            drop(full);
+            assert_eq!(reading.await, Ok(early_reads));
+            let _frame = account.sending(vec![7; BYTES + 1].into()).unwrap();
+            assert_eq!(account.memory().used(Purpose::Responses), BYTES + 1);
+        }
     }
 }

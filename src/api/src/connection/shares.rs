@@ -10,10 +10,10 @@
 //! longer belong to the tenant.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use admission::LogThrottle;
 use model::Identity;
 use tokio::time::Instant;
 
@@ -30,17 +30,8 @@ const GUARANTEED_PARTS: usize = 32;
 /// Shortest time between two searches for expired connections. A search visits all connections.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Shortest time between two warnings, so that a client that keeps opening connections does not
-/// fill the log.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Whether the member may log another warning about a limit of connections.
-pub(crate) fn may_warn() -> bool {
-    static WARNINGS: LazyLock<DefaultDirectRateLimiter> = LazyLock::new(|| {
-        RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time"))
-    });
-    WARNINGS.check().is_ok()
-}
+/// A client that keeps opening connections must not fill the log.
+pub(crate) static WARNINGS: LogThrottle = LogThrottle::new(Duration::from_secs(10));
 
 /// The client to which a connection belongs.
 #[derive(Clone, Debug)]
@@ -154,7 +145,7 @@ impl Shares {
             self.waiting.insert(number, owner.clone());
             return;
         };
-        if may_warn() {
+        if WARNINGS.is_due() {
             tracing::warn!(
                 user = Identity::name_in(&user),
                 "connection limit reached: closed a connection of this user"

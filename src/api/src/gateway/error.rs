@@ -9,6 +9,8 @@ use node::Unavailable;
 use serde::Serialize;
 use tonic::{Code, Status};
 
+use crate::refusals::{DETAIL_HEADER, LIMIT_HEADER};
+
 /// The body of an error.
 #[derive(Debug, Serialize)]
 struct Refusal<'a> {
@@ -36,7 +38,14 @@ struct StreamError<'a> {
 
 /// The response for a failed call.
 pub(crate) fn refusal(status: &Status) -> Response {
-    respond(http_status_of(status), status.code(), status.message())
+    let mut response = respond(http_status_of(status), status.code(), status.message());
+    let metadata = status.metadata().clone().into_headers();
+    for name in [LIMIT_HEADER, DETAIL_HEADER] {
+        if let Some(value) = metadata.get(name) {
+            response.headers_mut().insert(name, value.clone());
+        }
+    }
+    response
 }
 
 /// The response for a request without a method: the text of `http`, and its gRPC code.

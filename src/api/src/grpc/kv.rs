@@ -6,6 +6,7 @@ use proto::etcdserverpb as pb;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
+use crate::connection::response_memory::{range_bytes, read_with_memory, txn_bytes};
 use crate::convert;
 use crate::error::status;
 use crate::grpc::range_stream::{RangeResponses, streamable};
@@ -37,12 +38,15 @@ impl Kv {
             .caller(Method::Range, request.metadata(), request.extensions())
             .await?;
         let range = convert::range(request.into_inner()).map_err(status)?;
-        let response = self
-            .context
-            .handle()
-            .range(&caller, range)
-            .await
-            .map_err(status)?;
+        let handle = self.context.handle();
+        let estimate = handle.estimate_response(&caller, &range);
+        let response = read_with_memory(
+            estimate,
+            || handle.range(&caller, range.clone()),
+            range_bytes,
+        )
+        .await
+        .map_err(status)?;
         Ok(convert::range_response(
             self.context.header(response.revision),
             response,
@@ -127,12 +131,13 @@ impl pb::kv_server::Kv for Kv {
             .context
             .respond(Method::Txn, request, async |caller, request| {
                 let txn = convert::txn(request, self.context.handle().limits()).map_err(status)?;
-                let response = self
-                    .context
-                    .handle()
-                    .txn(caller, txn)
-                    .await
-                    .map_err(status)?;
+                let handle = self.context.handle();
+                let response = if txn.is_read_only() {
+                    read_with_memory(0, || handle.txn(caller.clone(), txn.clone()), txn_bytes).await
+                } else {
+                    handle.txn(caller, txn).await
+                };
+                let response = response.map_err(status)?;
                 Ok(convert::txn_response(
                     self.context.header(response.revision),
                     response,

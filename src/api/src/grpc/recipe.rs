@@ -64,6 +64,6 @@ pub(crate) fn status(error: impl Into<Error>) -> Status {
     let status = error::status(error);
     match status.code() {
         Code::Unavailable | Code::PermissionDenied | Code::Unauthenticated => status,
-        _ => Status::unknown(status.message()),
+        _ => Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone()),
     }
 }

@@ -10,6 +10,7 @@ mod client_versions;
 mod coordination;
 pub(crate) mod encode;
 mod format;
+mod limits;
 mod member;
 mod raft;
 mod requests;
@@ -30,10 +31,12 @@ use self::certificates::Certificates;
 pub(crate) use self::client_versions::ClientVersions;
 use self::coordination::CoordinationCollector;
 pub(crate) use self::format::Format;
+use self::limits::LimitsCollector;
 use self::member::MemberCollector;
 use self::raft::RaftCollector;
 pub use self::requests::{OTHER as OTHER_ROUTE, OpenStream, RequestRecord, Requests};
 use crate::calls::Calls;
+use crate::connection::account::Accounts;
 use crate::options::Options;
 use crate::traffic::Traffic;
 
@@ -53,13 +56,16 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new(handle: Handle, options: &Options) -> Self {
+    pub(crate) fn new(handle: Handle, accounts: Arc<Accounts>, options: &Options) -> Self {
         let mut metrics = Self::without_member(handle.traffic());
         metrics.registry.register(
             "quorate_log_lost_lines",
             "Log lines that were dropped because the output was blocked",
             options.lost_log_lines.clone(),
         );
+        metrics
+            .registry
+            .register_collector(Box::new(LimitsCollector(accounts)));
         metrics.certificates = Certificates::register(&options.certificates, &mut metrics.registry);
         if let Some(audit) = &options.audit {
             metrics.registry.register(

@@ -294,7 +294,7 @@ async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
             .await
             .range(with(Some(&reader), large()))
             .await
-            .expect("the pool of another user");
+            .expect("the account of another user");
         for path in ["/health", "/livez", "/readyz"] {
             let response = member.http(&format!("GET {path} HTTP/1.1")).await;
             assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
@@ -320,10 +320,10 @@ async fn unfinished_anonymous_requests_do_not_block_the_first_request_with_a_sig
         .await
         .range(with(Some(&log_in(&member, "root").await), large))
         .await
-        .expect("the pool of its user");
-    let keepalives = r#"{"ID":1}"#.repeat(3000);
+        .expect("the account of its user");
+    let anonymous = format!(r#"{{"key":"{}"}}"#, "A".repeat(24_000));
     let refused = read_until(
-        &mut send(&member, "/v3/lease/keepalive", "", &keepalives).await,
+        &mut send(&member, "/v3/kv/range", "", &anonymous).await,
         "\r\n",
     )
     .await;
@@ -365,7 +365,7 @@ async fn unfinished_requests_of_a_deleted_user_do_not_block_a_new_user_with_its_
         .await
         .range(with(Some(&log_in(&member, "writer").await), large))
         .await
-        .expect("a new pool");
+        .expect("a new account");
     member.stop().await;
 }
 
@@ -373,7 +373,7 @@ async fn unfinished_requests_of_a_deleted_user_do_not_block_a_new_user_with_its_
 async fn a_connection_may_have_so_many_streams() {
     for (is_secured, max_concurrent_streams, expected) in [
         (false, u32::MAX, 65_536_u32),
-        (true, u32::MAX, 8192),
+        (true, u32::MAX, 65_536),
         (true, 20_000, 20_000),
     ] {
         let options = Options {

@@ -12,6 +12,7 @@ mod gateway;
 mod kv;
 mod large_messages;
 mod lease;
+mod limits;
 mod lock;
 mod maintenance;
 mod monitoring;

@@ -1,6 +1,7 @@
 //! The Watch service: order of responses, ids, refusals, progress, compaction, fragments, and the
 //! end of a stream.
 
+use admission::Purpose;
 use api::Options;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -488,8 +489,12 @@ async fn compacted_watchers_count_in_the_memory_until_they_are_cancelled() {
     };
     let mut stream = Stream::open(&member).await;
     let mut compacted = 0;
-    // At the limit, the member refuses the watcher, or has no memory for the response and ends the
-    // stream.
+    // The rest is enough for ten of these watchers.
+    let memory = member.handle().memory().clone();
+    let _others = memory.count(
+        Purpose::Streams,
+        memory.bytes_max(Purpose::Streams) - 1_200_000,
+    );
     'filling: loop {
         stream
             .send_request(RequestUnion::CreateRequest(too_early.clone()))
@@ -509,9 +514,9 @@ async fn compacted_watchers_count_in_the_memory_until_they_are_cancelled() {
             }
         }
         compacted += 1;
-        assert!(compacted < 5_000, "more than the memory of an address");
+        assert!(compacted <= 10, "more than the memory");
     }
-    assert!(compacted > 4_000, "refused after {compacted}");
+    assert!(compacted >= 8, "refused after {compacted}");
     drop(stream);
     member.stop().await;
 }

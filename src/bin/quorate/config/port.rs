@@ -13,8 +13,7 @@ const REQUEST_OVERHEAD_BYTES: usize = 512 * 1024;
 /// Flags of the port for clients.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PortFlags {
-    /// Maximum number of HTTP/2 streams per connection, at most 65536. The default means 8192 while
-    /// authentication is on
+    /// Maximum number of HTTP/2 streams per connection, at most 65536
     #[arg(long, env = "ETCD_MAX_CONCURRENT_STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
     /// Maximum number of client connections; the process's limit of open files applies too

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use admission::LogThrottle;
 use model::ClusterId;
 use proto::quoratepb as pb;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -15,7 +16,6 @@ use transport::ProbeResponse;
 use crate::Error;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
-use crate::log_throttle::LogThrottle;
 use crate::membership::probe::{
     PROBE_TIMEOUT, is_waiting, leader_of, non_member_header, probe_all,
 };

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use admission::LogThrottle;
 use parking_lot::Mutex;
 use proto::quoratepb::read_index_response::Outcome;
 use proto::quoratepb::{ReadIndexRequest, Refusal};
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 use transport::{CallError, Dialer, Header, Peer};
 
 use crate::log::owner::Owner;
-use crate::log_throttle::LogThrottle;
 use crate::membership::roster::Roster;
 use crate::peers::counted_peer::CountedPeer;
 use crate::peers::metrics::Metrics;
@@ -50,7 +50,7 @@ struct Connection {
     urls: Vec<String>,
     peer: Arc<dyn Peer>,
     /// Limits the warnings that a member refuses this one.
-    refused: LogThrottle,
+    refused: Arc<LogThrottle>,
 }
 
 impl Peers {
@@ -94,7 +94,7 @@ impl Peers {
         let connection = Connection {
             urls: urls.to_vec(),
             peer: peer.clone(),
-            refused: LogThrottle::default(),
+            refused: Arc::default(),
         };
         connections.insert(member, connection);
         peer

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::LogThrottle;
 use model::{ClusterId, LogId, Succession, Wire};
 use state::Machine;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use transport::{Absent, Dialer, ProbeResponse};
 use super::{Starting, dial_all, origin, responses_of, successions};
 use crate::fault::FaultReport;
 use crate::format::decode_stored_membership;
-use crate::log_throttle::LogThrottle;
 use crate::membership::probe::confirmed_leader;
 use crate::membership::removal::is_left_alone;
 use crate::membership::roster::members_of;

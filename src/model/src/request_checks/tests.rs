@@ -171,6 +171,6 @@ fn a_transaction_has_so_many_ranges_in_all_branches_together() {
     assert_eq!(of(WIDE_RANGES_MAX / 200), Ok(()));
     assert_eq!(
         of(WIDE_RANGES_MAX / 200 + 1),
-        Err(Rejection::RequestTooLarge)
+        Err(Rejection::TooLarge(crate::FixedBound::TxnRanges))
     );
 }

@@ -1,10 +1,13 @@
 //! Bound on the number of contenders that one request reads. A member that follows a resource for
 //! the first time reads all of its keys, and writes wait meanwhile.
 
+use admission::Limit;
 use bytes::Bytes;
 use consensus::block_in_place;
-use model::{KeyRange, RangeRequest, Rejection};
-use state::{DataSize, ReadError, Reader};
+use model::{KeyRange, RangeRequest};
+use state::{DataSize, Reader};
+
+use crate::error::Error;
 
 /// Maximum number of keys in all wait queues of a request: reading them takes a third of a second.
 /// It is twice the number of claims that may wait for a lock over HTTP, so that waiting clients can
@@ -27,7 +30,7 @@ const REPEATED_GARBAGE_MAX: i64 = 200_000;
 pub(crate) fn check_wait_queues<'l>(
     reader: &Reader,
     wait_queues: impl Iterator<Item = &'l Bytes>,
-) -> Result<(), ReadError> {
+) -> Result<(), Error> {
     let wait_queues: Vec<KeyRange> = wait_queues
         .map(|wait_queue| KeyRange::prefix(wait_queue.clone()))
         .collect();
@@ -47,8 +50,11 @@ pub(crate) fn check_wait_queues<'l>(
         };
         garbage().sum::<i64>() - garbage().max().unwrap_or_default() > REPEATED_GARBAGE_MAX
     };
-    if wait_queues.iter().any(is_nested) || (wait_queues.len() > 1 && repeats_garbage()) {
-        return Err(Rejection::RequestTooLarge.into());
+    if wait_queues.iter().any(is_nested) {
+        return Err(Limit::NameDepth.into());
+    }
+    if wait_queues.len() > 1 && repeats_garbage() {
+        return Err(Limit::WaitQueueSize.into());
     }
     let fits = |size: DataSize| size.keys <= WAIT_QUEUE_KEYS_MAX && size.kib <= WAIT_QUEUE_KIB_MAX;
     // Nearly all wait queues are far below the limit, and need no count.
@@ -70,7 +76,7 @@ pub(crate) fn check_wait_queues<'l>(
         // The edges of the wait queue can have much garbage.
         size.keys += block_in_place(|| reader.range(&count))?.count;
         if !fits(size) {
-            return Err(Rejection::RequestTooLarge.into());
+            return Err(Limit::WaitQueueSize.into());
         }
     }
     Ok(())

@@ -9,11 +9,11 @@
 //! Each prefix ends with a slash, and has few slashes (`contender_limit`). So a key is in few
 //! wait queues, and the search for them is short.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use admission::{MemoryAccount, MemoryReservation};
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
@@ -21,16 +21,19 @@ use recipes::{ClaimTarget, Queue, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
 use crate::claims::contender_limit::check_wait_queues;
-use crate::followed_keys::namespace_or_folder;
+use crate::error::Error;
+use crate::followed_keys::{followed_memory, namespace_or_folder};
 use crate::request_size::has_few_keys;
 
-/// Maximum [weight](DataSize::weight) of all wait queues that are followed for one user. It bounds
-/// their memory, the work for one change, and the time to read them again.
-pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 250_000 };
+/// Memory that counts for each unit of [weight](DataSize::weight). A small key takes less, but its
+/// wait queue also costs time for each change.
+const WEIGHT_BYTES: usize = 1024;
 
-/// Minimum growth of the wait queues between two checks of that limit, because a check visits all
-/// wait queues.
-const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
+/// Weight up to which a full account ends no wait, because such a wait queue has not filled it.
+const SHORT_WEIGHT: i64 = 100;
+
+/// The prefixes of the wait queues that each tenant has to give up.
+type Excess = BTreeMap<String, BTreeSet<Bytes>>;
 
 /// A claim that is followed for a user. Clients can rewrite a record, or read it as another kind of
 /// claim. So the record is no part of this, but all that decides about the state is. Claims are
@@ -55,10 +58,18 @@ pub(crate) struct Contenders {
     weight: i64,
     /// Claims that wait here.
     pub(crate) waiting: BTreeSet<Arc<FollowedClaim>>,
-    /// Number of followed claims that need these contenders, by user.
-    watchers: BTreeMap<String, usize>,
+    /// The tenants that need these contenders.
+    watchers: BTreeMap<String, Watcher>,
     /// Whether positions have changed since all waiting clients were notified.
     pub(crate) moved: bool,
+}
+
+/// A tenant that follows a wait queue.
+#[derive(Debug)]
+struct Watcher {
+    /// Number of its followed claims there.
+    claims: usize,
+    memory: MemoryReservation,
 }
 
 /// The limit of a semaphore.
@@ -76,8 +87,9 @@ pub(crate) struct LocalContenders {
     limits: BTreeMap<Bytes, LimitAt>,
     /// Revision of the last batch followed.
     seen: Revision,
-    /// Weight that the wait queues may gain before the next check of [`USER_WEIGHT_MAX`].
-    capacity: i64,
+    /// The member's memory account.
+    pub(crate) memory: MemoryAccount,
+    pub(crate) excess: Excess,
     /// Empty queue, for prefixes that are not followed.
     nobody: Queue,
 }
@@ -98,6 +110,13 @@ impl recipes::Contenders for LocalContenders {
 }
 
 impl LocalContenders {
+    pub(crate) fn new(memory: MemoryAccount) -> Self {
+        Self {
+            memory,
+            ..Self::default()
+        }
+    }
+
     /// Whether contenders or a limit are older than `seen_at`: the changes since then are about to
     /// arrive.
     pub(crate) fn is_behind(&self, targets: &[ClaimTarget], seen_at: Revision) -> bool {
@@ -120,11 +139,7 @@ impl LocalContenders {
     /// Follows the contenders for a claim from here on. Known contenders are not read again,
     /// because each of their changes has to reach the waiting clients. If there are too many
     /// others, it follows none.
-    pub(crate) fn watch(
-        &mut self,
-        claim: &FollowedClaim,
-        reader: &Reader,
-    ) -> Result<(), ReadError> {
+    pub(crate) fn watch(&mut self, claim: &FollowedClaim, reader: &Reader) -> Result<(), Error> {
         let FollowedClaim { targets, user, .. } = claim;
         let is_new = |target: &&ClaimTarget| {
             target
@@ -149,13 +164,16 @@ impl LocalContenders {
             }
         }
         for prefix in targets.iter().flat_map(ClaimTarget::wait_queues) {
-            let wait_queue = self.by_prefix.entry(prefix).or_default();
-            if let Some(claims) = wait_queue.watchers.get_mut(user) {
-                *claims += 1;
-            } else {
-                wait_queue.watchers.insert(user.clone(), 1);
-                self.capacity -= wait_queue.weight;
-            }
+            let wait_queue = self.by_prefix.entry(prefix.clone()).or_default();
+            let watcher = wait_queue
+                .watchers
+                .entry(user.clone())
+                .or_insert_with(|| Watcher {
+                    claims: 0,
+                    memory: followed_memory(&self.memory, user, namespace_or_folder(&prefix)),
+                });
+            watcher.claims += 1;
+            wait_queue.count_memory(&prefix, &mut self.excess);
         }
         Ok(())
     }
@@ -163,7 +181,7 @@ impl LocalContenders {
     /// Stops following the contenders on behalf of one claim.
     pub(crate) fn unwatch(&mut self, claim: &FollowedClaim) {
         for prefix in claim.targets.iter().flat_map(ClaimTarget::wait_queues) {
-            if let Some(claims) = self
+            if let Some(Watcher { claims, .. }) = self
                 .by_prefix
                 .get_mut(&prefix)
                 .and_then(|wait_queue| wait_queue.watchers.get_mut(&claim.user))
@@ -176,70 +194,11 @@ impl LocalContenders {
     /// Removes the contenders that no claim needs.
     pub(crate) fn remove_unwatched(&mut self) {
         self.by_prefix.retain(|_, wait_queue| {
-            wait_queue.watchers.retain(|_, claims| *claims > 0);
+            wait_queue.watchers.retain(|_, watcher| watcher.claims > 0);
             !wait_queue.watchers.is_empty()
         });
         self.limits
             .retain(|_, at| self.by_prefix.contains_key(&at.wait_queue));
-    }
-
-    /// Whether a user may be above [`USER_WEIGHT_MAX`].
-    pub(crate) const fn needs_check(&self) -> bool {
-        self.capacity < 0
-    }
-
-    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]. Each
-    /// is that of the heaviest wait queue in the heaviest namespace, so the writers of a shared
-    /// namespace end the waits there first.
-    pub(crate) fn take_excess(&mut self) -> BTreeMap<String, BTreeSet<Bytes>> {
-        let mut by_user = BTreeMap::<&String, Vec<(i64, &Bytes)>>::new();
-        for (prefix, wait_queue) in &self.by_prefix {
-            for (user, _) in wait_queue
-                .watchers
-                .iter()
-                .filter(|(_, claims)| **claims > 0)
-            {
-                by_user
-                    .entry(user)
-                    .or_default()
-                    .push((wait_queue.weight, prefix));
-            }
-        }
-        let mut excess = BTreeMap::<String, BTreeSet<Bytes>>::new();
-        let mut heaviest = 0;
-        for (user, mut wait_queues) in by_user {
-            let mut total: i64 = wait_queues.iter().map(|(weight, _)| weight).sum();
-            // Nested wait queues can have the same estimate. The outer one then counts as heavier.
-            wait_queues.sort_unstable_by_key(|&(weight, prefix)| (weight, Reverse(prefix)));
-            // The rank of a wait queue is the weight of its namespace without the heavier wait
-            // queues.
-            let mut by_namespace = BTreeMap::<&[u8], i64>::new();
-            let ranked = wait_queues.into_iter().map(|(weight, prefix)| {
-                let rank = by_namespace.entry(namespace_or_folder(prefix)).or_default();
-                *rank += weight;
-                (Reverse(*rank), weight, prefix)
-            });
-            let mut ranked: Vec<_> = ranked.collect();
-            ranked.sort_unstable();
-            for (_, weight, prefix) in ranked {
-                if total <= USER_WEIGHT_MAX {
-                    break;
-                }
-                total -= weight;
-                excess
-                    .entry(user.clone())
-                    .or_default()
-                    .insert(prefix.clone());
-            }
-            heaviest = heaviest.max(total);
-        }
-        // The claims in these wait queues leave in steps, and the wait queues can grow meanwhile.
-        self.capacity = if excess.is_empty() {
-            (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER)
-        } else {
-            CHECKED_AFTER
-        };
-        excess
     }
 
     /// Estimates the weights of all wait queues without reading them, because changes were missed.
@@ -250,8 +209,8 @@ impl LocalContenders {
                     .size_within(&KeyRange::prefix(prefix.clone()))
                     .weight(),
             );
+            wait_queue.count_memory(prefix, &mut self.excess);
         }
-        self.capacity = -1;
     }
 
     /// Reads everything again.
@@ -296,7 +255,7 @@ impl LocalContenders {
                 wait_queue.moved,
             ) = (queue, ended, read.revision, true);
             wait_queue.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
-            self.capacity -= wait_queue.weight;
+            wait_queue.count_memory(prefix, &mut self.excess);
             Ok(())
         };
         if is_short {
@@ -348,9 +307,8 @@ impl LocalContenders {
         }
         let follow = |prefix: &Bytes, wait_queue: &mut Contenders| {
             if revision > wait_queue.as_of {
-                let growth = DataSize::step(event).weight();
-                wait_queue.weight += growth;
-                self.capacity -= growth.max(0);
+                wait_queue.weight += DataSize::step(event).weight();
+                wait_queue.count_memory(prefix, &mut self.excess);
                 if wait_queue.follow(event) || key.starts_with(&sharers(prefix)) {
                     touched.insert(prefix.clone());
                 }
@@ -364,6 +322,23 @@ impl Contenders {
     /// Whether the claim with this token exists and its session has not ended.
     pub(crate) fn has(&self, token: Revision, key: &Bytes) -> bool {
         self.queue.contains(token, key) && !self.ended.contains(key)
+    }
+
+    /// Counts the present weight for each tenant. Lists those whose account it fills in `excess`.
+    fn count_memory(&mut self, prefix: &Bytes, excess: &mut Excess) {
+        let bytes = usize::try_from(self.weight).unwrap_or_default() * WEIGHT_BYTES;
+        for (tenant, Watcher { memory, .. }) in &mut self.watchers {
+            let has_grown = bytes > memory.bytes();
+            memory.set(bytes);
+            if has_grown && self.weight > SHORT_WEIGHT && memory.grow(0).is_err() {
+                // The other wait queues of the tenant may grow at once.
+                memory.set(0);
+                excess
+                    .entry(tenant.clone())
+                    .or_default()
+                    .insert(prefix.clone());
+            }
+        }
     }
 
     /// Follows one event under the prefix. Returns whether a position has changed.

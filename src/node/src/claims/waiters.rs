@@ -10,8 +10,8 @@
 //! Invariants: a claim is in the `waiting` of each of its resources while its last notification was
 //! that it waits; a claim that was notified of its loss is no longer followed.
 //!
-//! The wait queues of one user have a limit. Beyond it, the task closes the channels of the user's
-//! claims in the heaviest wait queues.
+//! Wait queues count as followed keys of their tenants. If one grows beyond that limit, the task
+//! closes the channels of the tenant's claims in it.
 //!
 //! One change can decide or end a hundred thousand claims. The task handles the first ones at once,
 //! and leaves the others to its sweep.
@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admission::{Limit, MemoryAccount};
 use bytes::Bytes;
 use consensus::{block_in_place, in_own_task, send_to_shared};
 use futures::FutureExt;
@@ -69,7 +70,7 @@ const NOTIFIED_AT_ONCE: usize = 16;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Error of a wait that the task has ended, because its user follows too many contenders.
-pub(crate) const TOO_MANY_CONTENDERS: Error = Error::LimitReached("followed claims");
+pub(crate) const TOO_MANY_CONTENDERS: Error = Error::LimitReached(Limit::FollowedKeys);
 
 /// Status of a claim. `None`: the claim was released or is broken, or its session ended. No status
 /// follows.
@@ -223,12 +224,14 @@ pub(crate) struct Waiters {
 /// Spawns the task, which follows `apply_events`.
 pub(crate) fn spawn(
     context: &Context,
+    memory: MemoryAccount,
     apply_events: ApplyEventReceiver,
     tasks: &mut Tasks,
 ) -> WaitersHandle {
     let (handle, waiters) = waiters(
         context.reader.clone(),
         Arc::clone(&context.metrics),
+        memory,
         apply_events,
     );
     tasks.spawn("recipe waiters", waiters.run());
@@ -239,6 +242,7 @@ pub(crate) fn spawn(
 fn waiters(
     reader: Reader,
     metrics: Arc<Metrics>,
+    memory: MemoryAccount,
     apply_events: ApplyEventReceiver,
 ) -> (WaitersHandle, Waiters) {
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
@@ -249,7 +253,7 @@ fn waiters(
         reader: reader.clone(),
     };
     let waiters = Waiters {
-        contenders: LocalContenders::default(),
+        contenders: LocalContenders::new(memory),
         waiters: BTreeMap::new(),
         by_key: BTreeMap::new(),
         moved: BTreeSet::new(),
@@ -400,13 +404,13 @@ impl Waiters {
         }
     }
 
-    /// Stops following the claims in the heaviest wait queues of each user who is above the limit.
+    /// Stops following the claims in the wait queues for which their tenant has no memory.
     fn keep_limit(&mut self) {
-        if !self.contenders.needs_check() {
+        let excess = std::mem::take(&mut self.contenders.excess);
+        if excess.is_empty() {
             return;
         }
         block_in_place(|| {
-            let excess = self.contenders.take_excess();
             let is_excess = |claim: &&Arc<FollowedClaim>| {
                 let mut wait_queues = claim.targets.iter().flat_map(ClaimTarget::wait_queues);
                 excess.get(&claim.user).is_some_and(|excess| {
@@ -614,8 +618,11 @@ impl Waiters {
                 ?error,
                 "cannot read the claims on a lock; waiting clients must repeat their requests"
             );
-            (self.contenders, self.waiters, self.by_key) =
-                (LocalContenders::default(), BTreeMap::new(), BTreeMap::new());
+            (self.contenders, self.waiters, self.by_key) = (
+                LocalContenders::new(self.contenders.memory.clone()),
+                BTreeMap::new(),
+                BTreeMap::new(),
+            );
         }
         let claims: Vec<_> = self.waiters.keys().cloned().collect();
         for claim in claims {

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use admission::MemoryReservation;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{
@@ -22,9 +23,8 @@ use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 use crate::coordination::client_wait::wait_for_clients;
 use crate::coordination::large_values::SHARED_BYTES_MIN;
 use crate::error::{Error, Unavailable};
-use crate::followed_keys::{KEY_BYTES, namespace_or_folder};
+use crate::followed_keys::{KEY_BYTES, followed_memory, namespace_or_folder};
 use crate::handle::{Handle, KEYS_AT_ONCE};
-use crate::memory_budget::{Exceeded, MemoryReservation};
 use crate::permission_watch::PermissionWatch;
 
 /// Maximum number of messages from the hub that wait for the follower. Beyond it, the stream
@@ -275,13 +275,13 @@ impl Handle {
         } else {
             None
         };
-        let mut memory = followed.reservation(
+        let mut memory = followed_memory(
+            self.memory(),
             caller.tenant(),
-            &caller.client(),
             namespace_or_folder(range.start()),
         );
         // A user above the limit is refused before the work of the read.
-        memory.grow(bytes_of_range(&range)).map_err(too_many_keys)?;
+        memory.grow(bytes_of_range(&range))?;
         let mut keys = self
             .read_keys(
                 caller,
@@ -289,7 +289,7 @@ impl Handle {
             )
             .await?;
         keys.revision = since.unwrap_or(keys.revision);
-        memory.grow(keys.bytes).map_err(too_many_keys)?;
+        memory.grow(keys.bytes)?;
         let stream = Some(self.watch_from(caller, &range, keys.revision).await);
         let handle = self.clone();
         let permission = self.auth().watch_permission(caller);
@@ -305,8 +305,7 @@ impl Handle {
     }
 
     async fn watch_from(&self, caller: &Identity, range: &KeyRange, seen: Revision) -> WatchStream {
-        let stream = self.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(caller.tenant()));
+        let stream = self.watch_for(caller, QUEUED_MESSAGES);
         stream
             .create(WatchRequest::new(range.clone()).starting_at(seen.next()))
             .await;
@@ -331,16 +330,14 @@ impl KeyFollower {
             Some((namespace, _)) => format!("/{}/", String::from_utf8_lossy(namespace)),
             None => format!("//{tenant}"),
         };
-        let mut memory = self.handle.inner().followed_keys.reservation(
-            &account,
-            &account,
-            namespace_or_folder(start),
-        );
-        memory
-            .grow(bytes_of_range(&self.range) + self.keys.bytes)
-            .map_err(too_many_keys)?;
+        let mut memory =
+            followed_memory(self.handle.memory(), &account, namespace_or_folder(start));
+        memory.grow(bytes_of_range(&self.range) + self.keys.bytes)?;
         if let Some(stream) = &self.stream {
-            stream.set_reader(ReaderId::of_user(&account));
+            stream.set_reader(
+                ReaderId::of_user(&account),
+                self.handle.memory().tenant(&account),
+            );
         }
         let permission = self.handle.auth().watch_permission(&Identity::cluster());
         Ok(Self {
@@ -448,11 +445,7 @@ fn account(memory: &mut MemoryReservation, before: usize, now: usize) -> Result<
         memory.shrink(before - now);
         return Ok(());
     }
-    memory.grow(now - before).map_err(too_many_keys)
-}
-
-const fn too_many_keys(_: Exceeded) -> Error {
-    Error::LimitReached("followed keys")
+    Ok(memory.grow(now - before)?)
 }
 
 #[cfg(test)]

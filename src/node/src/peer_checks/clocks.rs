@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use consensus::LogThrottle;
+use admission::LogThrottle;
 use model::MemberId;
 use parking_lot::Mutex;
 use tokio::time::Instant;

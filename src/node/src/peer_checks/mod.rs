@@ -13,7 +13,8 @@ mod verdict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use consensus::{LogThrottle, Member, ReportScope};
+use admission::LogThrottle;
+use consensus::{Member, ReportScope};
 use futures::future::join_all;
 use model::{AlarmKind, MemberId};
 use state::Reader;

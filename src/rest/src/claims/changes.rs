@@ -6,7 +6,7 @@ use std::iter::once;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::{KeyRange, RangeRequest, Rejection, Revision};
+use model::{KeyRange, RangeRequest, Revision};
 use node::Claim;
 use recipes::names::SessionId;
 use recipes::{
@@ -146,7 +146,7 @@ async fn find(
         .claim_of(caller, &resource.claimable(), session.lease())
         .await;
     found
-        .map_err(Problem::of_claims)?
+        .map_err(Problem::of_read)?
         .ok_or_else(|| not_found(resource, session))
 }
 
@@ -196,7 +196,7 @@ pub(crate) async fn force(
         .await
     {
         // The session may be full. That must not protect its claim.
-        Err(node::Error::Rejected(Rejection::RequestTooLarge)) => {
+        Err(error) if error.limit().is_some_and(|limit| !limit.is_temporary()) => {
             Box::pin(
                 rest.handle
                     .run(caller.identity(), give_up(GiveUpExtent::Whole)),
@@ -250,7 +250,7 @@ async fn break_unlisted(
             .handle
             .range(caller, read)
             .await
-            .map_err(Problem::of_claims)?
+            .map_err(Problem::of_read)?
             .kvs;
         left.extend(kvs.into_iter().filter(|kv| kv.create_revision <= seen));
     }

@@ -264,7 +264,7 @@ pub(crate) async fn poll(
         .await?
     };
     Ok(found
-        .map_err(Problem::of_claims)?
+        .map_err(Problem::of_read)?
         .filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use configuration::layers::{Pointers, Selection};
 use model::{Identity, Revision};
-use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
+use node::{WatchMessage, WatchRequest, WatchStream};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -113,8 +113,7 @@ impl Changes {
         seen: Revision,
         pointers: Pointers,
     ) -> Self {
-        let stream = rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(caller.tenant()));
+        let stream = rest.handle.watch_for(caller, QUEUED_MESSAGES);
         for layer in 0..selection.layers.len() {
             stream
                 .create(WatchRequest::new(selection.range_of(layer)).starting_at(seen.next()))

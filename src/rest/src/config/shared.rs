@@ -7,7 +7,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use node::{MemoryReservation, WeakMap};
+use admission::WeakMap;
+use node::MemoryReservation;
 use tokio::sync::OnceCell;
 
 use crate::problem::Problem;
@@ -70,17 +71,17 @@ impl<K: Ord + Clone, T> SharedValues<K, T> {
 
 #[cfg(test)]
 mod tests {
+    use admission::{MemoryAccount, Purpose};
     use futures::future::join;
-    use node::MemoryBudget;
 
     use super::*;
 
     #[tokio::test]
     async fn a_value_is_made_once_and_counts_until_its_last_holder_drops_it() {
         let values = SharedValues::default();
-        let budget = MemoryBudget::new(0);
+        let account = MemoryAccount::of_member(0);
         let get = |value: u8| {
-            let mut memory = budget.reservation();
+            let mut memory = account.count(Purpose::Streams, 0);
             values.get_or_create("a", async move {
                 tokio::task::yield_now().await;
                 memory.grow(1).expect("no other value counts");
@@ -92,9 +93,12 @@ mod tests {
         let second = second.unwrap();
         let later = get(3).await.unwrap();
         assert_eq!((*first, *second, *later), (1, 1, 1));
-        assert!(first.is_findable() && !Shared::alone((1, budget.reservation())).is_findable());
+        assert!(
+            first.is_findable()
+                && !Shared::alone((1, account.count(Purpose::Streams, 0))).is_findable()
+        );
         drop((first, second));
-        assert!(budget.reservation().grow(0).is_err());
+        assert!(account.count(Purpose::Streams, 0).grow(0).is_err());
         drop(later);
         assert_eq!(*get(4).await.unwrap(), 4);
     }

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use model::{Identity, KeyRange, PutRequest, RangeRequest, Rejection, Revision};
+use model::{Identity, KeyRange, PutRequest, RangeRequest, Revision};
 use node::MESSAGES_MAX;
 use recipes::names::{Namespace, SessionId};
 use recipes::sync::{
@@ -344,12 +344,7 @@ pub(crate) async fn send(
     let delay = query.span("delay")?;
     query.finish()?;
     let delay = delay_lease(&rest, delay)?;
-    let value = body::read(
-        body,
-        rest.handle.config().request_bytes_max,
-        Kind::ValueTooLarge,
-    )
-    .await?;
+    let value = body::read_value(&rest, body).await?;
     let Parts {
         messages, holds, ..
     } = Parts::of(&queue);
@@ -454,15 +449,15 @@ pub(crate) async fn take(
     let taken = rest
         .unless_stopping(rest.handle.queues().take(caller.0, take, wait))
         .await?;
-    let (revision, outcome) = taken.map_err(|error| match error {
-        node::Error::Rejected(Rejection::RequestTooLarge) => {
+    let (revision, outcome) = taken.map_err(|error| match error.limit() {
+        Some(limit @ (node::Limit::WaitQueueSize | node::Limit::WriteWork)) => {
             let detail = format!(
                 "{}: the queue has too many messages to take one; delete some of its keys",
                 queue.name
             );
-            Problem::new(Kind::QueueFull, detail)
+            Problem::new(Kind::QueueFull, detail).by_limit(limit)
         }
-        error => Problem::of_write(error),
+        _ => Problem::of_write(error),
     })?;
     match outcome {
         TakeOutcome::Taken {

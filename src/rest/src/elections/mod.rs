@@ -269,12 +269,7 @@ pub(crate) async fn proclaim(
     let media_type = body::media_type(&headers)
         .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let media_type = media_type.map(check_content_type).transpose()?;
-    let value = body::read(
-        body,
-        rest.handle.config().request_bytes_max,
-        Kind::ValueTooLarge,
-    )
-    .await?;
+    let value = body::read_value(&rest, body).await?;
     let prefix = election.prefix();
     rest.check_wait_queues(&caller, once(&prefix))?;
     let proclaim = Proclaim {

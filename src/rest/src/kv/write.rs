@@ -16,7 +16,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::locks::if_lock::{Guarded, IfLock};
-use crate::problem::{Kind, Problem};
+use crate::problem::Problem;
 use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
@@ -119,12 +119,7 @@ pub(crate) async fn put(
         ));
     }
     let conditions = conditions(&headers, &key)?;
-    let value = body::read(
-        body,
-        rest.handle.config().request_bytes_max,
-        Kind::ValueTooLarge,
-    )
-    .await?;
+    let value = body::read_value(&rest, body).await?;
     let (revision, created, ttl) = if let Some(ttl) = ttl {
         put_expiring(&rest, caller, (key.clone(), value), ttl, &headers).await?
     } else {

@@ -95,7 +95,7 @@ pub(crate) async fn show(
             .locks()
             .known_claim_of(&caller, &resource.claimable(), kv.lease)
             .await;
-        match claim.map_err(Problem::of_claims)? {
+        match claim.map_err(Problem::of_read)? {
             Some(claim) if claim.is_held() => {
                 holders.push(size.count(Holder::of(&rest, &caller, &resource, kv).await))
             }

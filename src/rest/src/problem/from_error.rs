@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use model::{Rejection, Revision};
-use node::{Error, Unavailable, WAIT_QUEUE_KEYS_MAX};
+use node::{Error, Limit, Unavailable};
 
 use crate::problem::{Kind, Problem, ProblemExtensions};
 
@@ -21,18 +21,6 @@ impl Problem {
     /// The problem of a read that failed.
     pub(crate) fn of_read(error: impl Into<Error>) -> Self {
         Self::of_error(&error.into())
-    }
-
-    /// The problem of a read of claims that failed.
-    pub(crate) fn of_claims(error: Error) -> Self {
-        if error != Error::Rejected(Rejection::RequestTooLarge) {
-            return Self::of_read(error);
-        }
-        let detail = format!(
-            "the request needs queues with more than {WAIT_QUEUE_KEYS_MAX} keys or 256 MiB, or \
-             names with too many slashes"
-        );
-        Self::new(Kind::QueueFull, detail)
     }
 
     /// The problem of a write that failed. It shows whether the write may have happened.
@@ -59,7 +47,20 @@ impl Problem {
         }
     }
 
+    fn of_limit(limit: Limit, error: &Error) -> Self {
+        let problem = |kind| Self::new(kind, error.to_string()).by_limit(limit);
+        match limit {
+            Limit::TxnOps | Limit::NestedTxnOps | Limit::NameDepth => problem(Kind::InvalidRequest),
+            Limit::WaitQueueSize => problem(Kind::QueueFull),
+            _ if limit.is_temporary() => problem(Kind::TooManyRequests).retry_after(RETRY_DELAY),
+            _ => problem(Kind::ValueTooLarge),
+        }
+    }
+
     fn of_error(error: &Error) -> Self {
+        if let Some(limit) = error.limit() {
+            return Self::of_limit(limit, error);
+        }
         match error {
             Error::Rejected(Rejection::ClaimNotHeld { guard, current }) => {
                 let extensions = ProblemExtensions {
@@ -70,12 +71,6 @@ impl Problem {
                 problem.0.broken_guard = Some(usize::from(*guard));
                 problem.with(extensions)
             }
-            Error::Rejected(Rejection::RequestTooLarge) => Self::new(
-                Kind::ValueTooLarge,
-                "the request reads or writes too much at once; split it. A write must fit into \
-                 --max-request-bytes (1.5 MiB by default), and a release is one write with all \
-                 its items and its changes to the draft",
-            ),
             Error::Rejected(Rejection::QuotaExceeded { resource, .. }) => {
                 let detail =
                     format!("{error}; delete some, or ask an administrator for a higher quota");
@@ -90,18 +85,13 @@ impl Problem {
                     Kind::Unauthenticated,
                     format!("{error}; {HOW_TO_AUTHENTICATE}"),
                 ),
-                Kind::TooManyRequests => {
-                    Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY)
-                }
                 kind => Self::new(kind, error.to_string()),
             },
             Error::Invalid(_) | Error::PasswordTooLong | Error::VerifyOnly => {
                 Self::invalid(error.to_string())
             }
             Error::KeyReused => Self::new(Kind::IdempotencyKeyReused, error.to_string()),
-            Error::LimitReached(_) => {
-                Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY)
-            }
+            Error::LimitReached(limit) => Self::of_limit(*limit, error),
             Error::Unavailable(unavailable) => {
                 Self::new(kind_of_unavailable(*unavailable), error.to_string())
                     .retry_after(RETRY_DELAY)
@@ -140,7 +130,9 @@ const fn kind_of_rejection(rejection: Rejection) -> Kind {
         | Rejection::AuthOldRevision => Kind::Unauthenticated,
         Rejection::PermissionDenied => Kind::PermissionDenied,
         Rejection::KeyNotFound => Kind::KeyNotFound,
-        Rejection::RequestTooLarge => Kind::ValueTooLarge,
+        Rejection::RequestTooLarge
+        | Rejection::TooLarge(_)
+        | Rejection::OverBudget => Kind::ValueTooLarge,
         Rejection::Compacted => Kind::RevisionCompacted,
         Rejection::FutureRevision => Kind::RevisionInFuture,
         Rejection::NoSpace => Kind::StorageFull,
@@ -149,7 +141,7 @@ const fn kind_of_rejection(rejection: Rejection) -> Kind {
         Rejection::LeaseExists => Kind::SessionConflict,
         Rejection::ClaimNotHeld { .. } => Kind::FencingTokenStale,
         Rejection::QuotaExceeded { .. } => Kind::QuotaExceeded,
-        Rejection::TooManyLeases | Rejection::NeedsTurn => Kind::TooManyRequests,
+        Rejection::TooManyLeases => Kind::TooManyRequests,
     }
 }
 
@@ -174,7 +166,7 @@ mod tests {
     fn every_error_has_its_kind() {
         let table: [(Error, &str, u16, bool); 25] = [
             (
-                Error::LimitReached("memory"),
+                Error::LimitReached(Limit::ClientMemory),
                 "too-many-requests",
                 429,
                 false,
@@ -284,8 +276,8 @@ mod tests {
                 outcome_unknown,
                 "{error}"
             );
-            if error == Rejection::RequestTooLarge.into() {
-                assert!(of_write.detail.contains("--max-request-bytes"));
+            if let Some(limit) = error.limit() {
+                assert_eq!(of_write.extensions.limit, Some(limit.info().name));
             } else {
                 assert_eq!(of_write.detail, error.to_string());
             }
@@ -301,12 +293,12 @@ mod tests {
     #[test]
     fn a_long_queue_is_not_a_large_value() {
         assert_eq!(
-            Problem::of_claims(Rejection::RequestTooLarge.into()).kind(),
+            Problem::of_read(Limit::WaitQueueSize).kind(),
             Kind::QueueFull
         );
         assert_eq!(
-            Problem::of_claims(Rejection::PermissionDenied.into()).kind(),
-            Kind::PermissionDenied
+            Problem::of_read(Limit::NameDepth).kind(),
+            Kind::InvalidRequest
         );
     }
 

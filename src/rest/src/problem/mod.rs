@@ -54,6 +54,10 @@ pub(crate) struct ProblemExtensions {
     /// Holder of the lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) holder: Option<Holder>,
+    /// Name of the limit that has refused the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("write-work"))]
+    pub(crate) limit: Option<&'static str>,
     /// Cause of a full storage: `quota` or `disk`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<&'static str>,
@@ -155,6 +159,14 @@ impl Problem {
     /// The same with a delay before the next try.
     pub(crate) fn retry_after(mut self, delay: Duration) -> Self {
         self.0.retry_after = Some(delay);
+        self
+    }
+
+    /// The same as a refusal by a limit, which it reports and names.
+    pub(crate) fn by_limit(mut self, limit: node::Limit) -> Self {
+        let refusal = api::report_refusal(limit);
+        self.0.detail = format!("{}; {refusal}", self.0.detail);
+        self.0.extensions.limit = Some(refusal.name);
         self
     }
 

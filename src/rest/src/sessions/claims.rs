@@ -75,10 +75,7 @@ impl SessionClaim {
 /// Whether a limit has stopped the read of a claim. Other writers of its queue can cause this, so
 /// it must not hide the session's other claims.
 pub(crate) const fn is_limit(error: &node::Error) -> bool {
-    matches!(
-        error,
-        node::Error::Rejected(Rejection::RequestTooLarge) | node::Error::LimitReached(_)
-    )
+    !matches!(error.limit(), None | Some(node::Limit::Backlog))
 }
 
 /// The claims of a session, without claims that the caller may not read.

@@ -287,7 +287,11 @@ async fn releases_and_events_count_as_followed_keys() {
     events.expect("snapshot").await;
     let all = member
         .handle()
-        .reserve_followed(&model::Identity::default(), b"default", 1 << 30)
+        .reserve_followed(
+            &model::Identity::default(),
+            b"default",
+            admission::FOLLOWED_BYTES_MAX + 1,
+        )
         .expect("the user is below its limit");
     client.get(SET).await.expect(200);
     client.get(&format!("{SET}/events")).await.expect(429);

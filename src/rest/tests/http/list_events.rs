@@ -192,7 +192,11 @@ async fn many_unsent_names_count_for_the_user() {
     let mut events = follow(member.client, "kind=locks").await;
     events.expect("snapshot").await;
     let _all = handle
-        .reserve_followed(&Identity::default(), b"default", 1 << 30)
+        .reserve_followed(
+            &Identity::default(),
+            b"default",
+            admission::FOLLOWED_BYTES_MAX + 1,
+        )
         .expect("the first reservation");
     let take = async |count: usize| {
         let key = |number| format!("/default/locks/{number:01000}/7").into();

@@ -33,7 +33,11 @@ async fn many_known_claims_count_for_the_user() {
     let session = member.client.session().await;
     let all = member
         .handle()
-        .reserve_followed(&Identity::default(), b"default", 1 << 30)
+        .reserve_followed(
+            &Identity::default(),
+            b"default",
+            admission::FOLLOWED_BYTES_MAX + 1,
+        )
         .expect("the first reservation");
     let mut events = follow(client, &session).await;
     events.expect("session").await;

@@ -287,7 +287,11 @@ async fn a_large_snapshot_counts_for_the_user() {
     let watch = |key| format!("/v1/watch?prefix=/a/{key}");
     let all = member
         .handle()
-        .reserve_followed(&Identity::default(), b"a", 1 << 30)
+        .reserve_followed(
+            &Identity::default(),
+            b"a",
+            admission::FOLLOWED_BYTES_MAX + 1,
+        )
         .expect("the first reservation");
     member
         .client

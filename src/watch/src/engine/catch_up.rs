@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admission::MemoryAccount;
 use model::Revision;
 
 use super::{BYTES_PER_VISIT, Engine, RANGE_BYTES_MAX, VISITS_MAX};
@@ -16,7 +17,7 @@ use crate::keys::{StreamKey, WatcherKey};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::reader_id::ReaderId;
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
-use crate::scanned_memory::{Charge, ScanningStream};
+use crate::scanned_memory::Charge;
 use crate::watcher::Position;
 
 /// Maximum number of watchers that one scan serves.
@@ -70,8 +71,10 @@ impl Engine {
         let starts_too_early = next == watcher.start && next <= self.history.compact_revision();
         if next < self.recent.start() || starts_too_early {
             if !self
-                .scanned_memory
-                .has_capacity_for(&self.streams.get(watcher.stream)?.queue)
+                .streams
+                .get(watcher.stream)?
+                .queue
+                .has_memory_for_history()
             {
                 return None;
             }
@@ -194,7 +197,9 @@ impl Engine {
                     self.set_position(key, next.max(scanned_next));
                 }
                 Finding::Events { selections, bytes } => {
-                    let charge = self.reader_of(key).and_then(|reader| charges.get(&reader));
+                    let charge = self
+                        .reader_of(key)
+                        .and_then(|(reader, _)| charges.get(&reader));
                     let is_refused = bytes > 0 && charge.is_some_and(Option::is_none);
                     if !is_refused
                         && self.deliver_missed(
@@ -217,30 +222,26 @@ impl Engine {
 
     /// Counts the findings of a scan for their readers. `None` for a reader that is at its limit.
     fn charges(&self, scanned: &Scanned) -> BTreeMap<ReaderId, Option<Arc<Charge>>> {
-        let mut found = BTreeMap::<ReaderId, usize>::new();
+        let mut found = BTreeMap::<ReaderId, (MemoryAccount, usize)>::new();
         for (key, finding) in &scanned.findings {
             if let Finding::Events {
                 bytes: bytes @ 1.., ..
             } = finding
-                && let Some(reader) = self.reader_of(*key)
+                && let Some((reader, account)) = self.reader_of(*key)
             {
-                *found.entry(reader).or_default() += bytes;
+                found.entry(reader).or_insert((account, 0)).1 += bytes;
             }
         }
-        let charge = |(reader, bytes): (ReaderId, usize)| {
-            let charge = self
-                .scanned_memory
-                .charge(&reader, bytes.min(scanned.bytes));
-            (reader, charge)
-        };
+        let charge =
+            |(reader, (account, bytes))| (reader, Charge::new(&account, scanned.bytes.min(bytes)));
         found.into_iter().map(charge).collect()
     }
 
-    fn reader_of(&self, key: WatcherKey) -> Option<ReaderId> {
+    fn reader_of(&self, key: WatcherKey) -> Option<(ReaderId, MemoryAccount)> {
         self.streams
             .get(self.watchers.get(key)?.stream)?
             .queue
-            .reader()
+            .reader_and_account()
     }
 
     /// Ends a watcher whose next revision was compacted.

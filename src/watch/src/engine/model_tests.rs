@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use admission::MemoryAccount;
 use bytes::Bytes;
 use model::{Event, KeyRange, Revision};
 use testkit::Rng;
@@ -400,7 +401,10 @@ impl World {
                 .harness
                 .handle
                 .open_stream(self.rng.pick(&[1, 2, 5, 50]));
-            stream.set_reader(ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]));
+            stream.set_reader(
+                ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]),
+                MemoryAccount::of_member(1_600_000),
+            );
             let pending = VecDeque::new();
             let watchers = BTreeMap::new();
             self.clients.push(Client {

@@ -1,5 +1,6 @@
 //! Rules of a watch stream, as tables.
 
+use admission::MemoryAccount;
 use bytes::Bytes;
 use model::KeyRange;
 
@@ -749,7 +750,7 @@ fn readers_take_turns_in_the_history() {
     let mut harness = Harness::new(&store, 100);
     let [greedy, other] = ["greedy", "other"].map(|user| {
         let stream = harness.handle.open_stream(100);
-        stream.set_reader(ReaderId::of_user(user));
+        stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
         stream
     });
     now(other.create(all().starting_at(revision(5)))).unwrap();
@@ -767,7 +768,7 @@ fn readers_take_turns_in_the_recent_changes() {
     let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
     let streams = ["greedy", "greedy", "greedy", "other"].map(|user| {
         let stream = harness.handle.open_stream(100);
-        stream.set_reader(ReaderId::of_user(user));
+        stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
         harness.create(&stream, all());
         stream
     });
@@ -791,7 +792,7 @@ fn no_reader_waits_for_the_previous_versions_of_another() {
         let mut harness = restarted(0);
         let streams = [("a", previous[0]), ("b", previous[1])].map(|(user, prev_kv)| {
             let stream = harness.handle.open_stream(100);
-            stream.set_reader(ReaderId::of_user(user));
+            stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
             now(stream.create(WatchRequest {
                 prev_kv,
                 ..all().starting_at(revision(5))

@@ -220,12 +220,13 @@ async fn a_hand_over_wakes_the_next_alone() {
 /// one.
 #[tokio::test]
 async fn a_claim_on_too_many_contenders_is_refused() {
+    const DEPTH: usize = 20;
     let (mut harness, handle) = start();
-    let wait_queues: Vec<Bytes> = (0..TARGETS_MAX)
+    let wait_queues: Vec<Bytes> = (0..DEPTH)
         .map(|depth| [WAIT_QUEUE, &vec![b'/'; depth]].concat().into())
         .collect();
-    for lease in 0..=WAIT_QUEUE_KEYS_MAX / TARGETS_MAX as i64 {
-        let key = contender_key(&wait_queues[TARGETS_MAX - 1], LeaseId::new(lease));
+    for lease in 0..=WAIT_QUEUE_KEYS_MAX / DEPTH as i64 {
+        let key = contender_key(&wait_queues[DEPTH - 1], LeaseId::new(lease));
         harness.apply(Command::Put(PutRequest {
             key,
             ..PutRequest::default()

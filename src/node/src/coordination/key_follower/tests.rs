@@ -153,10 +153,18 @@ async fn what_is_true_already_is_found_without_waiting_and_what_never_is_ends_wi
     node.stop().await.unwrap();
 }
 
+fn leave_one_mib(handle: &Handle) -> MemoryReservation {
+    let bytes = admission::FOLLOWED_BYTES_MAX - (1 << 20);
+    handle
+        .reserve_followed(&Identity::default(), b"ns", bytes)
+        .unwrap()
+}
+
 #[tokio::test]
 async fn a_user_follows_so_many_keys_at_a_time() {
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
+    let _others = leave_one_mib(&handle);
     for key in ["/ns/a", "/ns/b"] {
         let put = PutRequest {
             key: key.into(),
@@ -177,7 +185,7 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     let before = reads();
     assert_eq!(
         follow().await.unwrap_err(),
-        Error::LimitReached("followed keys")
+        Error::LimitReached(admission::Limit::FollowedKeys)
     );
     assert_eq!(reads(), before, "the refusal needs no read");
     drop(first);
@@ -193,6 +201,7 @@ async fn a_user_follows_so_many_keys_at_a_time() {
 async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
     let folder = tempfile::tempdir().unwrap();
     let (node, handle) = started(folder.path()).await;
+    let _others = leave_one_mib(&handle);
     for key in ["/ns/a", "/ns/b"] {
         let put = PutRequest {
             key: key.into(),

@@ -1,0 +1,453 @@
+//! Memory accounts: a tree of member, tenant, and client at an address. A reservation counts in its
+//! account and in all accounts above it.
+//!
+//! Each [`Purpose`] has a fixed part of each account. So unread responses refuse no request, and
+//! idle streams refuse no keepalive. A part below its limit may exceed the limit once, because one
+//! response can be larger than the whole part.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+
+use crate::{Limit, WeakMap};
+
+/// Maximum size in bytes of the keys that a tenant follows in one namespace. Other tenants may
+/// write these keys, so one namespace must not use up the tenant's account.
+pub const FOLLOWED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// What memory is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Requests in progress, with their bodies.
+    Requests,
+    /// The reserve for keepalives and releases.
+    Keepalives,
+    /// Responses and events, until the connection has sent them.
+    Responses,
+    /// Open streams, watchers and followed keys.
+    Streams,
+    /// Events that were read from the history, until their streams take them.
+    History,
+}
+
+/// One account of the tree. Cheap to clone. It exists as long as a clone or a reservation does.
+#[derive(Clone, Debug)]
+pub struct MemoryAccount(Arc<Node>);
+
+/// Reserved memory. Dropping it releases the memory.
+#[derive(Debug)]
+pub struct MemoryReservation {
+    account: MemoryAccount,
+    purpose: Purpose,
+    bytes: usize,
+}
+
+/// Waits for memory without a task of its own.
+pub trait MemoryWaiter: Debug + Send + Sync {
+    /// Signals that an account is no longer full.
+    fn wake(self: Arc<Self>);
+}
+
+#[derive(Debug)]
+struct Node {
+    parent: Option<MemoryAccount>,
+    children: WeakMap<Owner, Node>,
+    /// The name of this account's refusals.
+    limit: Limit,
+    parts: [Part; Purpose::ALL.len()],
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Owner {
+    Anonymous,
+    Tenant(String),
+    Client(String, IpAddr),
+    Namespace(Vec<u8>),
+}
+
+/// The part of an account for one purpose.
+#[derive(Debug)]
+struct Part {
+    bytes_max: usize,
+    used: AtomicUsize,
+    /// Whether somebody has asked for memory in vain since the part became full.
+    is_wanted: AtomicBool,
+    /// Keeps the calls of [`MemoryAccount::wait`] in order.
+    queue: Semaphore,
+    /// The waiters, by their address in memory.
+    waiters: Mutex<BTreeMap<usize, NumberedWaiter>>,
+    /// Numbers the waiters, so that their order does not depend on the allocator.
+    arrivals: AtomicUsize,
+}
+
+type NumberedWaiter = (usize, Weak<dyn MemoryWaiter>);
+
+impl Purpose {
+    /// All purposes.
+    pub const ALL: [Self; 5] = [
+        Self::Requests,
+        Self::Keepalives,
+        Self::Responses,
+        Self::Streams,
+        Self::History,
+    ];
+
+    /// The label in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::Keepalives => "keepalives",
+            Self::Responses => "responses",
+            Self::Streams => "streams",
+            Self::History => "history",
+        }
+    }
+
+    /// Its part of an account.
+    #[must_use]
+    pub const fn sixteenths(self) -> usize {
+        match self {
+            Self::Keepalives | Self::History => 1,
+            Self::Requests | Self::Responses => 4,
+            Self::Streams => 6,
+        }
+    }
+}
+
+/// An account without a limit.
+impl Default for MemoryAccount {
+    fn default() -> Self {
+        Self::of_member(usize::MAX)
+    }
+}
+
+impl MemoryAccount {
+    /// The root of a tree, for `bytes_max` bytes in total.
+    #[must_use]
+    pub fn of_member(bytes_max: usize) -> Self {
+        let part = |purpose: Purpose| bytes_max / 16 * purpose.sixteenths();
+        Self(Node::new(None, Limit::ClientMemory, part))
+    }
+
+    /// The account of a tenant, with half of this one. Without authentication the name is empty,
+    /// and the result is this account itself.
+    #[must_use]
+    pub fn tenant(&self, name: &str) -> Self {
+        if name.is_empty() {
+            return self.clone();
+        }
+        self.fraction(&Owner::Tenant(name.to_owned()), 2)
+    }
+
+    /// The account of all clients that have not logged in. It has an eighth of this one, so that
+    /// they cannot fill it together with one tenant.
+    #[must_use]
+    pub fn anonymous(&self) -> Self {
+        self.fraction(&Owner::Anonymous, 8)
+    }
+
+    /// The account of a client at an address, with half of this one.
+    #[must_use]
+    pub fn client(&self, name: &str, address: IpAddr) -> Self {
+        self.fraction(&Owner::Client(name.to_owned(), address), 2)
+    }
+
+    /// The account for the followed keys of a namespace.
+    #[must_use]
+    pub fn followed_keys(&self, namespace: &[u8]) -> Self {
+        let create = || Node::new(Some(self), Limit::FollowedKeys, |_| FOLLOWED_BYTES_MAX);
+        let owner = Owner::Namespace(namespace.to_vec());
+        Self(self.0.children.get_or_create(&owner, create))
+    }
+
+    fn fraction(&self, owner: &Owner, divisor: usize) -> Self {
+        let part = |purpose| self.bytes_max(purpose) / divisor;
+        let create = || Node::new(Some(self), Limit::ClientMemory, part);
+        Self(self.0.children.get_or_create(owner, create))
+    }
+
+    /// Bytes in use for a purpose, with those of the accounts below.
+    #[must_use]
+    pub fn used(&self, purpose: Purpose) -> usize {
+        self.0.part(purpose).used.load(SeqCst)
+    }
+
+    /// The limit for a purpose in bytes.
+    #[must_use]
+    pub fn bytes_max(&self, purpose: Purpose) -> usize {
+        self.0.part(purpose).bytes_max
+    }
+
+    /// Whether this account or one above it is full, and has refused or delayed somebody.
+    #[must_use]
+    pub fn is_contended(&self) -> bool {
+        self.path()
+            .flat_map(|node| &node.parts)
+            .any(|part| part.is_wanted.load(SeqCst) && part.is_full())
+    }
+
+    /// Reserves memory at once.
+    ///
+    /// # Errors
+    ///
+    /// The limit of a full account. Refuse the request with it.
+    pub fn reserve(&self, purpose: Purpose, bytes: usize) -> Result<MemoryReservation, Limit> {
+        self.check(purpose)?;
+        Ok(self.count(purpose, bytes))
+    }
+
+    /// Counts memory, even if the account is full.
+    #[must_use]
+    pub fn count(&self, purpose: Purpose, bytes: usize) -> MemoryReservation {
+        let mut reservation = MemoryReservation {
+            account: self.clone(),
+            purpose,
+            bytes: 0,
+        };
+        reservation.set(bytes);
+        reservation
+    }
+
+    /// Waits for memory, behind earlier calls. At each account, the accounts below alternate.
+    /// Poll the future until it is ready or dropped, because later calls wait for it.
+    pub async fn wait(&self, purpose: Purpose, bytes: usize) -> MemoryReservation {
+        let released = Arc::new(Notify::new());
+        let mut first_in = Vec::new();
+        let parts: Vec<&Part> = self.path().map(|node| node.part(purpose)).collect();
+        for part in parts {
+            first_in.push(part.queue.acquire().await);
+            while !part.has_capacity_or_wakes(&released) {
+                released.notified().await;
+            }
+        }
+        self.count(purpose, bytes)
+    }
+
+    /// Reserves memory if [`Self::wait`] would not wait.
+    #[must_use]
+    pub fn try_wait(&self, purpose: Purpose, bytes: usize) -> Option<MemoryReservation> {
+        let is_first = |node: &Node| node.part(purpose).queue.try_acquire().is_ok();
+        if !self.path().all(is_first) {
+            return None;
+        }
+        self.reserve(purpose, bytes).ok()
+    }
+
+    /// Whether a reservation would succeed. If not, the account wakes `waiter` later.
+    pub fn has_capacity_or_wakes(
+        &self,
+        purpose: Purpose,
+        waiter: &Arc<impl MemoryWaiter + 'static>,
+    ) -> bool {
+        self.path()
+            .all(|node| node.part(purpose).has_capacity_or_wakes(waiter))
+    }
+
+    fn check(&self, purpose: Purpose) -> Result<(), Limit> {
+        let Some(full) = self.path().find(|node| node.part(purpose).is_full()) else {
+            return Ok(());
+        };
+        full.part(purpose).is_wanted.store(true, SeqCst);
+        Err(full.limit)
+    }
+
+    /// This account and those above it.
+    fn path(&self) -> impl Iterator<Item = &Node> {
+        std::iter::successors(Some(&*self.0), |node| Some(&*node.parent.as_ref()?.0))
+    }
+}
+
+impl MemoryReservation {
+    /// Its size.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Its account.
+    #[must_use]
+    pub const fn account(&self) -> &MemoryAccount {
+        &self.account
+    }
+
+    /// Reserves more bytes.
+    ///
+    /// # Errors
+    ///
+    /// The limit of a full account. The reservation is unchanged.
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Limit> {
+        self.account.check(self.purpose)?;
+        self.set(self.bytes + bytes);
+        Ok(())
+    }
+
+    /// Releases bytes.
+    pub fn shrink(&mut self, bytes: usize) {
+        self.set(self.bytes.saturating_sub(bytes));
+    }
+
+    /// Changes the size, even if the account is full.
+    pub fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        for node in self.account.path() {
+            let part = node.part(self.purpose);
+            if bytes < before {
+                part.release(before - bytes);
+            } else {
+                part.used.fetch_add(bytes - before, SeqCst);
+            }
+        }
+    }
+}
+
+impl Drop for MemoryReservation {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+impl MemoryWaiter for Notify {
+    fn wake(self: Arc<Self>) {
+        self.notify_one();
+    }
+}
+
+impl Node {
+    fn new(
+        parent: Option<&MemoryAccount>,
+        limit: Limit,
+        bytes_max: impl Fn(Purpose) -> usize,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            parent: parent.cloned(),
+            children: WeakMap::default(),
+            limit,
+            parts: Purpose::ALL.map(|purpose| Part {
+                bytes_max: bytes_max(purpose),
+                used: AtomicUsize::new(0),
+                is_wanted: AtomicBool::new(false),
+                queue: Semaphore::new(1),
+                waiters: Mutex::default(),
+                arrivals: AtomicUsize::new(0),
+            }),
+        })
+    }
+
+    const fn part(&self, purpose: Purpose) -> &Part {
+        &self.parts[purpose as usize]
+    }
+}
+
+impl Part {
+    fn is_full(&self) -> bool {
+        self.used.load(SeqCst) > self.bytes_max
+    }
+
+    fn has_capacity_or_wakes(&self, waiter: &Arc<impl MemoryWaiter + 'static>) -> bool {
+        if !self.is_full() {
+            return true;
+        }
+        let mut waiters = self.waiters.lock();
+        let weak = Arc::downgrade(waiter);
+        let arrival = self.arrivals.fetch_add(1, SeqCst);
+        let earlier = waiters.insert(Arc::as_ptr(waiter).addr(), (arrival, weak));
+        if earlier.is_none() && waiters.len().is_power_of_two() {
+            waiters.retain(|_, (_, waiter)| waiter.strong_count() > 0);
+        }
+        self.is_wanted.store(true, SeqCst);
+        // A release before the line above has woken nobody.
+        !self.is_full()
+    }
+
+    fn release(&self, bytes: usize) {
+        let used = self.used.fetch_sub(bytes, SeqCst) - bytes;
+        if used > self.bytes_max || !self.is_wanted.load(SeqCst) {
+            return;
+        }
+        self.is_wanted.store(false, SeqCst);
+        let waiters = std::mem::take(&mut *self.waiters.lock());
+        let by_arrival: BTreeMap<_, _> = waiters.into_values().collect();
+        for waiter in by_arrival.values().filter_map(Weak::upgrade) {
+            waiter.wake();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::pin::pin;
+
+    use futures::FutureExt;
+
+    use super::Purpose::{Requests, Responses, Streams};
+    use super::*;
+
+    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    /// Takes all memory that the account grants, byte by byte.
+    fn fill(account: &MemoryAccount, purpose: Purpose) -> MemoryReservation {
+        let mut reservation = account.count(purpose, 0);
+        while reservation.grow(1).is_ok() {}
+        reservation
+    }
+
+    #[test]
+    fn each_account_exceeds_its_share_at_most_once() {
+        let member = MemoryAccount::of_member(1600);
+        let clients = [("a", "1"), ("a", "1"), ("a", "2"), ("a", "3"), ("b", "1")];
+        let taken = clients
+            .map(|(tenant, client)| fill(&member.tenant(tenant).client(client, ADDRESS), Requests));
+        let sizes = taken.each_ref().map(MemoryReservation::bytes);
+        assert_eq!(sizes, [101, 0, 100, 0, 101]);
+        assert_eq!(fill(&member.anonymous(), Requests).bytes(), 51);
+        assert_eq!(fill(&member.tenant("c"), Requests).bytes(), 99);
+        drop(taken);
+        assert_eq!(member.used(Requests), 0);
+    }
+
+    #[test]
+    fn purposes_divide_an_account_and_do_not_affect_each_other() {
+        let member = MemoryAccount::of_member(1600);
+        let parts = Purpose::ALL.map(|purpose| member.bytes_max(purpose));
+        assert_eq!(parts.iter().sum::<usize>(), 1600);
+        let _large = Purpose::ALL.map(|purpose| member.reserve(purpose, 1 << 20).unwrap());
+        assert!(!member.is_contended());
+        assert_eq!(member.reserve(Streams, 1).err(), Some(Limit::ClientMemory));
+        assert!(member.tenant("a").is_contended());
+    }
+
+    #[test]
+    fn a_full_namespace_leaves_memory_for_the_others() {
+        let tenant = MemoryAccount::default().tenant("a");
+        let reserve = |namespace, bytes| tenant.followed_keys(namespace).reserve(Streams, bytes);
+        let _full = reserve(b"x", FOLLOWED_BYTES_MAX + 1).unwrap();
+        assert_eq!(reserve(b"x", 1).err(), Some(Limit::FollowedKeys));
+        assert!(reserve(b"y", 1).is_ok());
+    }
+
+    #[test]
+    fn waiters_get_memory_in_order_and_delay_no_other_tenant() {
+        let member = MemoryAccount::of_member(1600);
+        let tenant = member.tenant("a");
+        let full = fill(&tenant, Responses);
+        let mut first = pin!(tenant.wait(Responses, 300));
+        let mut second = pin!(tenant.wait(Responses, 1));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(member.tenant("b").try_wait(Responses, 1).is_some());
+        drop(full);
+        assert!(tenant.try_wait(Responses, 1).is_none(), "nobody overtakes");
+        let first = first.now_or_never().unwrap();
+        assert!(second.as_mut().now_or_never().is_none());
+        drop(first);
+        assert!(second.now_or_never().is_some());
+    }
+}

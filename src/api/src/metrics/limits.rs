@@ -1,0 +1,65 @@
+//! Metrics of the memory for clients, and of refusals by limits.
+
+use std::fmt;
+use std::sync::Arc;
+
+use admission::{Limit, MemoryAccount, Purpose};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
+
+use super::encode::{counter, counter_sample, family, gauge_sample};
+use crate::connection::account::Accounts;
+
+#[derive(Debug)]
+pub(super) struct LimitsCollector(pub(super) Arc<Accounts>);
+
+impl Collector for LimitsCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let Accounts {
+            member,
+            refusals,
+            stalled_readers,
+        } = &*self.0;
+        let by_purpose = |bytes: fn(&MemoryAccount, Purpose) -> usize| {
+            Purpose::ALL
+                .map(|purpose| ([("purpose", purpose.name())], bytes(member, purpose) as u64))
+        };
+        family(
+            &mut encoder,
+            (
+                "quorate_client_memory_bytes",
+                "Memory that clients use.",
+                MetricType::Gauge,
+            ),
+            by_purpose(MemoryAccount::used),
+            gauge_sample,
+        )?;
+        family(
+            &mut encoder,
+            (
+                "quorate_client_memory_limit_bytes",
+                "Memory that all clients together may use.",
+                MetricType::Gauge,
+            ),
+            by_purpose(MemoryAccount::bytes_max),
+            gauge_sample,
+        )?;
+        family(
+            &mut encoder,
+            (
+                "quorate_limit_refusals",
+                "Requests that a limit has refused.",
+                MetricType::Counter,
+            ),
+            Limit::ALL.map(|limit| ([("limit", limit.info().name)], refusals.count(limit))),
+            counter_sample,
+        )?;
+        counter(
+            &mut encoder,
+            "quorate_stalled_responses_ended",
+            "Unread responses and streams that were ended to free their memory.",
+            stalled_readers.ended.get(),
+        )
+    }
+}

@@ -1,0 +1,108 @@
+//! Names the limit behind a refusal: to the client, in the metrics and in the log.
+
+use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use admission::{Limit, LogThrottle};
+use http::{HeaderMap, HeaderValue};
+use thiserror::Error;
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+
+/// The headers with the [name](Refusal::name) and the [detail](Refusal::detail) of a refusal.
+pub(crate) const LIMIT_HEADER: &str = "quorate-limit";
+pub(crate) const DETAIL_HEADER: &str = "quorate-limit-detail";
+
+/// A refusal by a limit.
+#[derive(Clone, Debug, Error)]
+#[error("{detail}")]
+pub struct Refusal {
+    /// The stable name of the limit.
+    pub name: &'static str,
+    /// Its name, value and flag, and advice, for people.
+    pub detail: String,
+}
+
+/// The refusals of a server.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals([OfLimit; Limit::ALL.len()]);
+
+#[derive(Debug, Default)]
+struct OfLimit {
+    /// The value of the limit's flag at this member.
+    setting: Option<usize>,
+    count: AtomicU64,
+    warning: LogThrottle,
+}
+
+impl Refusal {
+    /// The HTTP headers or gRPC metadata.
+    pub(crate) fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.insert(LIMIT_HEADER, HeaderValue::from_static(self.name));
+        if let Ok(detail) = HeaderValue::from_str(&self.detail) {
+            headers.insert(DETAIL_HEADER, detail);
+        }
+        headers
+    }
+
+    /// A status with etcd's code and text. Only its metadata name the limit.
+    pub(crate) fn status(&self, code: Code, text: String) -> Status {
+        Status::with_metadata(code, text, MetadataMap::from_headers(self.headers()))
+    }
+}
+
+impl Refusals {
+    pub(crate) fn new(
+        config: &node::Config,
+        address_rate: Option<NonZeroU32>,
+        user_rate: Option<NonZeroU32>,
+    ) -> Self {
+        let rate = |rate: NonZeroU32| rate.get() as usize;
+        Self(Limit::ALL.map(|limit| {
+            OfLimit {
+                setting: match limit {
+                    Limit::RequestSize => Some(config.request_bytes_max),
+                    Limit::TxnOps | Limit::NestedTxnOps => Some(config.limits.txn_ops_max),
+                    Limit::WriteWork => Some(config.write_work_max as usize),
+                    Limit::ClientMemory => Some(config.client_memory_max),
+                    Limit::AddressRate => address_rate.map(rate),
+                    Limit::UserRate => user_rate.map(rate),
+                    Limit::StoredResponses => config
+                        .maintenance
+                        .quota_bytes
+                        .and_then(|bytes| bytes.try_into().ok()),
+                    _ => None,
+                },
+                ..OfLimit::default()
+            }
+        }))
+    }
+
+    /// Counts and logs a refusal.
+    pub(crate) fn report(&self, limit: Limit, user: &str) -> Refusal {
+        let of_limit = &self.0[limit as usize];
+        let info = limit.info();
+        let value = match info.flag.zip(of_limit.setting) {
+            Some((flag, setting)) => format!("{flag}={setting}"),
+            None => info.value.to_owned(),
+        };
+        let detail = format!(
+            "limit {}: {} ({value}). {}",
+            info.name, info.subject, info.advice
+        );
+        of_limit.count.fetch_add(1, Ordering::Relaxed);
+        if let Some(suppressed) = of_limit.warning.admit() {
+            tracing::warn!(user, suppressed, "refused a request by {detail}");
+        }
+        Refusal {
+            name: info.name,
+            detail,
+        }
+    }
+
+    /// Number of refusals by a limit.
+    pub(crate) fn count(&self, limit: Limit) -> u64 {
+        self.0[limit as usize].count.load(Ordering::Relaxed)
+    }
+}
