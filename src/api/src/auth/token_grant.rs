@@ -40,8 +40,8 @@ impl TokenGrant {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Subject`]: the settings list other subjects. [`Refusal::Claims`]: the token has an
-    /// invalid namespace, or so many key scopes that they would slow down every command.
+    /// [`Refusal::Subject`]: the settings list other subjects. [`Refusal::Claims`]: the token has
+    /// an invalid namespace, or so many key scopes that they would slow down every command.
     pub(crate) fn of(mut token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
         if let Some(subjects) = &settings.subjects {
             let rights = subjects.get(&token.subject).ok_or(Refusal::Subject)?;

@@ -417,7 +417,8 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
     let response = range("").await;
     assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
 
-    // With a password or a token, that user is the caller, and has none of the certificate's rights.
+    // With a password or a token, that user is the caller, and has none of the certificate's
+    // rights.
     let login = post("auth/authenticate", "", r#"{"name":"ann","password":"p"}"#).await;
     let (_, token) = login.split_once(r#""token":""#).expect("a token");
     let (token, _) = token.split_once('"').expect("its end");
