@@ -383,14 +383,7 @@ impl SessionEvents {
                 self.has_retry = false;
                 self.read_claims(|_, known| known.is_unfollowed).await;
             }
-            Trigger::Event(Some(SessionEvent::Changed(change))) => {
-                self.handle_change(&change).await
-            }
-            Trigger::Event(Some(SessionEvent::Shortened { remaining })) => {
-                self.renew_once(remaining).await
-            }
-            Trigger::Event(Some(SessionEvent::TtlChanged { .. })) => self.set_interval(),
-            Trigger::Event(Some(SessionEvent::Ended)) => self.end(),
+            Trigger::Event(Some(first)) => self.handle_events(first).await,
             Trigger::Event(None) => self.resume().await,
         }
         // After a refusal, the client gets the reason when it connects again.
@@ -488,7 +481,35 @@ impl SessionEvents {
         ));
     }
 
-    async fn handle_change(&mut self, change: &SessionChange) {
+    /// Handles an event and those that wait behind it. They share one pass over the claims, because
+    /// a busy client has many claims and changes many at once.
+    async fn handle_events(&mut self, first: SessionEvent) {
+        let waiting = (0..self.feed.len()).map_while(|_| self.feed.try_recv().ok());
+        let events: Vec<SessionEvent> = once(first).chain(waiting).collect();
+        let mut changes = Vec::new();
+        for event in events {
+            match event {
+                SessionEvent::Changed(change) => {
+                    self.push_notice(&change);
+                    changes.push(change);
+                }
+                SessionEvent::Shortened { remaining } => self.renew_once(remaining).await,
+                SessionEvent::TtlChanged { .. } => self.set_interval(),
+                SessionEvent::Ended => return self.end(),
+            }
+        }
+        if changes.is_empty() {
+            return;
+        }
+        let is_touched = |prefix: &[u8]| changes.iter().any(|change| change.touches(prefix));
+        self.read_claims(|resource, known| {
+            is_touched(&resource.prefix()) || known.keys.iter().any(|key| is_touched(key))
+        })
+        .await;
+    }
+
+    /// Sends the request to release a claim, if the change has one.
+    fn push_notice(&mut self, change: &SessionChange) {
         let notice = change
             .notice(&self.namespace.notice_key(self.id))
             .and_then(Notice::read);
@@ -505,10 +526,6 @@ impl SessionEvents {
                 &RevokeRequested { resource, reason },
             ));
         }
-        self.read_claims(|resource, known| {
-            change.touches(&resource.prefix()) || known.keys.iter().any(|key| change.touches(key))
-        })
-        .await;
     }
 
     /// Whether the client may still use the session. Since the stream opened, the session may have
@@ -554,12 +571,13 @@ impl SessionEvents {
             claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await
         {
             consume_budget().await;
-            let mut known = before.remove(&resource.url());
+            let url = resource.url();
+            let mut known = before.remove(&url);
             if known.is_none() && before.len() + self.claims.len() >= CLAIMS_MAX {
                 continue;
             }
             if let Some(known) = known.take_if(|known| !is_touched(&resource, known)) {
-                self.claims.insert(resource.url(), known);
+                self.claims.insert(url, known);
                 continue;
             }
             let claimable = resource.claimable();

@@ -23,6 +23,10 @@ from .runtime import IDLE_CONNECTION_SECONDS, Event, clock, is_background
 
 T = TypeVar("T")
 
+JUST_USED_SECONDS = 0.001
+"""A connection that has just responded needs no probe. Each system call can pass the
+GIL to another thread."""
+
 NEEDS_ASYNC = (
     "Quorate cannot run a coroutine or a generator: use AsyncQuorate with `async def`"
 )
@@ -216,11 +220,11 @@ class ThreadExchange:
             connection.request(method, self._endpoint.prefix + path, body, headers)
             return connection.getresponse()
 
-        if self._socket:
-            self._socket.settimeout(self._timeout)
-        else:
+        if not self._socket:
             self._block(connection.connect)
             self._socket = connection.sock
+        elif self._socket.gettimeout() != self._timeout:
+            self._socket.settimeout(self._timeout)
         self.may_be_sent = True
         response = self._response = self._block(round_trip)
         return response.status, {
@@ -283,8 +287,8 @@ class ThreadExchange:
         while idle and clock() - idle[0][0] > IDLE_CONNECTION_SECONDS:
             idle.popleft()[1].close()
         while idle:
-            connection = idle.pop()[1]
-            if is_open(connection.sock):
+            used_at, connection = idle.pop()
+            if clock() - used_at < JUST_USED_SECONDS or is_open(connection.sock):
                 return connection
             connection.close()
         if self._endpoint.scheme == "https":
