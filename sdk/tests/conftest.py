@@ -27,6 +27,12 @@ def pytest_addoption(parser):
         help="an example service of services.json; repeatable",
     )
     parser.addoption(
+        "--guide",
+        action="append",
+        default=[],
+        help="a program of guides.json; repeatable",
+    )
+    parser.addoption(
         "--rounds", type=int, default=1, help="how often each replica restarts"
     )
 
@@ -36,8 +42,8 @@ def pytest_sessionstart(session):
     if hasattr(config, "workerinput"):
         return  # The main process has built all.
     options = config.option
-    if not options.sdk and not options.service:
-        raise pytest.UsageError("choose what to test with --sdk or --service")
+    if not (options.sdk or options.service or options.guide):
+        raise pytest.UsageError("choose what to test with --sdk, --service or --guide")
     work = tempfile.mkdtemp(prefix="quorate-sdk-")
     os.environ["QUORATE_SDK_WORK"] = work
     config.add_cleanup(lambda: shutil.rmtree(work))
@@ -45,10 +51,12 @@ def pytest_sessionstart(session):
         Program("drivers", name).build()
     for name in options.service:
         Program("services", name).build()
+    for name in options.guide:
+        Program("guides", name).build()
 
 
 def pytest_generate_tests(metafunc):
-    for option in ("sdk", "service"):
+    for option in ("sdk", "service", "guide"):
         if option in metafunc.fixturenames:
             metafunc.parametrize(option, metafunc.config.getoption(option))
 

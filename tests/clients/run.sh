@@ -33,8 +33,10 @@ etcdctl      | etcdctl.sh         | etcdctl          | etcdctl 3.4
 auth         | auth.sh            | etcdctl          | etcdctl 3.4, users and roles
 etcdctl-3.5  | etcdctl_35.sh      | python3          | etcdctl 3.5
 examples     | @examples.sh       | python3 node     | examples/
+reference    | !reference.sh      | python3          | the generated pages in docs/reference
 sdk          | !sdk.sh all        | npm go mvn ruff  | the shared scenarios, with mixed SDKs
 services     | !sdk.sh services   | npm go mvn nginx | rolling restarts of the example services
+guides       | !sdk.sh guides     | npm go mvn       | the code of the guides, with each SDK
 sdk-java     | !sdk.sh java       | mvn              | the SDK for Java, its own tests
 sdk-go       | !sdk.sh go         | go               | the SDK for Go, its own tests
 sdk-node     | !sdk.sh typescript | npm              | the SDK for TypeScript, its own tests

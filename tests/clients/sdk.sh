@@ -5,6 +5,7 @@
 #     sdk.sh all PROGRAM        runs each scenario of sdk/tests once, with mixed SDKs
 #     sdk.sh each PROGRAM       runs each scenario with each SDK
 #     sdk.sh services PROGRAM   restarts the replicas of each example service, ROUNDS times
+#     sdk.sh guides PROGRAM     runs the code of the guides with each SDK
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 work=$(mktemp -d)
@@ -26,6 +27,9 @@ each)
     ;;
 services)
     sdk/tests/run.sh services --numprocesses=0 --rounds "${ROUNDS:-1}" "${languages[@]/#/--service=}"
+    ;;
+guides)
+    sdk/tests/run.sh guides --quiet --numprocesses=0 "${languages[@]/#/--guide=}"
     ;;
 python)
     python=$tools/python-sdk/bin/python

@@ -1,4 +1,4 @@
-"""Child processes, their ports, and the commands of drivers.json and services.json."""
+"""Child processes, their ports, and the commands of catalogs such as drivers.json."""
 
 import json
 import os
@@ -53,7 +53,7 @@ class Process(subprocess.Popen):
 
 
 class Program:
-    """An entry of `catalog`, which is "drivers" or "services"."""
+    """An entry of `catalog`, which is "drivers", "services" or "guides"."""
 
     def __init__(self, catalog, name):
         entries = json.loads((ROOT / f"sdk/tests/{catalog}.json").read_text())

@@ -4,12 +4,13 @@
 JOB = {"job.sh": "#!/bin/sh\necho working\n"}
 FILES = {
     "docs/configuration.md": {"reload.sh": "#!/bin/sh\ncat\n"},
-    "README.md": JOB,
+    "docs/command-line.md": JOB,
     "docs/locks.md": JOB,
     "docs/queues.md": JOB,
     "docs/recipes.md": JOB,
     "docs/schedules.md": JOB,
-    "docs/operations.md": {
+    "docs/shell-locks.md": JOB,
+    "docs/operations/grow.md": {
         "n4.env": """ETCD_NAME="n4"
 ETCD_INITIAL_CLUSTER="n4=http://127.0.0.1:2386,n3=http://127.0.0.1:2384,n2=http://127.0.0.1:2382,n1=http://127.0.0.1:2380"
 ETCD_INITIAL_ADVERTISE_PEER_URLS="http://127.0.0.1:2386"
@@ -38,31 +39,41 @@ CERTIFICATES = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 
 PRODUCTION = """export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000; mkdir backups
 member() { "$WORK/bin/quorate" "$@" >>member.log 2>&1 & }
 lose_all_disks() { kill -KILL $(jobs -p); wait; rm -r prod/n?/data; }"""
+FIRST_RELEASE = """member && curl localhost:2379/v1/configs/shop/prod/releases --json '{"changes": {"pool.size": 40}}'"""
 WITH_ROOT = "echo secret >password; member --initial-root-password-file password --bcrypt-cost 4; export QUORATE_USER=root:secret"
 OPEN_PORTS = """member --name n1 --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://10.0.0.1:2380
 for port in client peer; do retry grep "every process that reaches the $port port" member.log; done"""
-OPERATIONS = {
-    "Starting a cluster": (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
-    "Growing": (CLUSTER, MEMBERS),
-    "Adding a member": (CLUSTER, MEMBERS),
-    "Shrinking": (CLUSTER, MEMBERS),
-    "Replacing a member": (CLUSTER, MEMBERS),
-    "Moving the leader": (CLUSTER, MEMBERS),
-    "A lost majority": (LOST_MAJORITY, MEMBERS),
-    "When the data of a majority are lost": (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
-    "TLS between members": (CERTIFICATES, None),
-}
+WITH_USER = "member --bcrypt-cost 4 && quorate user add alice:secret && quorate role add payments && quorate user grant-role alice payments"
 SETTINGS = {
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
     ("README.md", "A cluster"): ("true", None),
     ("docs/tokens.md", "Tokens for services"): (WITH_ROOT, None),
-    ("docs/access.md", "Quotas of namespaces"): ("member", None),
-    ("docs/locks.md", "Protect what the job writes"): ("member && curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}'", None),
+    ("docs/access/scopes.md", "What a token allows"): (f"{WITH_ROOT}; QUORATE_TOKEN=$(quorate token create billing)", None),
+    ("docs/access/revoke.md", "Revoke access"): (WITH_USER, None),
+    ("docs/access/root-password.md", "Reset the root password"): (WITH_ROOT, None),
+    ("docs/access/root-password.md", "Without any credentials"): (f"{WITH_ROOT}; unset QUORATE_USER", None),
+    ("docs/configuration/publish.md", "Edit and publish"): (FIRST_RELEASE, None),
+    ("docs/configuration/rollouts.md", "Roll out and roll back"): (FIRST_RELEASE, None),
+    ("docs/configuration/follow.md", "Follow over HTTP"): (FIRST_RELEASE, None),
+    ("docs/configuration/schemas.md", "Validate with a schema"): (FIRST_RELEASE, None),
+    ("docs/configuration/export.md", "Export and import"): (FIRST_RELEASE, None),
+    ("docs/configuration/storage.md", "Read a configuration as keys"): (FIRST_RELEASE, None),
+    ("docs/configuration/secrets.md", "Keep a secret"): ("true", None),
+    ("docs/tutorial.md", "1. Start a member"): ("true", None),
     ("docs/backups.md", "Backups and restores"): ("member && quorate snapshot save backups/ && quorate init prod --member n1=10.0.0.1", None),
     ("docs/migration.md", "With a short pause of writes"): (MIGRATION, None),
     ("docs/migration.md", "While both run"): (FROM_ETCD, None),
-    **{("docs/operations.md", section): setting for section, setting in OPERATIONS.items()},
+    ("docs/operations/start.md", "Start a cluster with flags"): (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
+    ("docs/operations/grow.md", "Add members"): (CLUSTER, MEMBERS),
+    ("docs/operations/grow.md", "Add a member by hand"): (CLUSTER, MEMBERS),
+    ("docs/operations/shrink.md", "Remove members"): (CLUSTER, MEMBERS),
+    ("docs/operations/replace.md", "Replace a member by hand"): (CLUSTER, MEMBERS),
+    ("docs/operations/restart.md", "Restart without downtime"): (CLUSTER, MEMBERS),
+    ("docs/operations/lost-majority.md", "Recover from a lost majority"): (LOST_MAJORITY, MEMBERS),
+    ("docs/operations/lost-majority.md", "Continue with one member"): (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
+    ("docs/operations/peer-tls.md", "TLS between members"): (CERTIFICATES, None),
+    ("docs/operations/client-tls.md", "TLS for clients"): (CERTIFICATES, None),
 }
 
 # Programs by language: file, command, and the code that a reader adds.
@@ -84,7 +95,7 @@ INSTEAD = {
     "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml": "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml --yes |& stop_etcd_when_asked",
     "/var/lib/etcd": "moved.etcd",
     "$EDITOR": "touch",
-    "etcdctl user add root": "etcdctl user add root:PASSWORD",
+    "quorate user add root": "quorate user add root:PASSWORD",
     "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",
     "/var/lib/quorate": "moved",
     "etcdctl --endpoints OLD:2379 make-mirror": "until_stopped etcdctl --endpoints OLD:2379 make-mirror",
@@ -100,12 +111,14 @@ INSTEAD = {
     "quorate config publish shop/prod --steps canary=yes,10": "until_stopped quorate config publish shop/prod --steps canary=yes,10",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
+    # Its test write times out on a stalled machine.
+    "quorate status": "retry quorate status",
     "sleep 20": "true",
-    "etcdctl member list": "etcdctl member list | sort -t, -k3 -r",
-    "etcdctl member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3
-ETCD_INITIAL_CLUSTER_STATE=existing deploy/local/cluster.sh start n3 >cluster.log; etcdctl member promote b401cad4bf803041""",
-    "etcdctl member promote": "retry etcdctl member promote",
-    "etcdctl move-leader b71f75320dc06a6c": "etcdctl move-leader $(etcdctl endpoint status | awk -F', ' '$5 == \"false\" { print $2; exit }')",
+    "quorate member list": "quorate member list | sort -t, -k3 -r",
+    "quorate member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3
+ETCD_INITIAL_CLUSTER_STATE=existing deploy/local/cluster.sh start n3 >cluster.log; quorate member promote b401cad4bf803041""",
+    "quorate member promote": "retry quorate member promote",
+    "quorate move-leader b71f75320dc06a6c": "quorate move-leader $(etcdctl endpoint status | awk -F', ' '$5 == \"false\" { print $2; exit }')",
 }
 
 # Beginnings of blocks and commands that do not run here, with the reasons.
@@ -124,6 +137,6 @@ NOT_RUN = {
     "kubectl ": "there is no Kubernetes here",
     "systemctl ": "systemd does not run here",
     "quorate check perf": "writes for a minute",
-    "etcdctl member update": "no member moves here",
+    "quorate member update": "no member moves here",
     "const { url }": "runs in a browser",
 }

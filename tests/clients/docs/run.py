@@ -26,7 +26,8 @@ from pathlib import Path
 from pages import FILES, INSTEAD, NOT_RUN, PROGRAMS, SETTINGS
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGES = ["README.md", "examples/README.md", "sdk/python/README.md", "sdk/typescript/README.md", *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md"))]
+GUIDES = sorted(str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md"))
+PAGES = ["README.md", "examples/README.md", "sdk/python/README.md", "sdk/typescript/README.md", *GUIDES]
 AS_ROOT = ["--map-root-user"] if os.geteuid() else []
 COMMAND_SECONDS_MAX = 120
 END = "-- end of the command, with status "
@@ -273,6 +274,8 @@ def scenes(page):
     """Yields the scenes of a page. The first one has a single member."""
     scene, begun = Scene(page, ("member", None)), None
     for section, first, language, lines in blocks((ROOT / page).read_text()):
+        if section == "With an SDK":
+            continue  # sdk/tests/guides runs this code.
         if (page, section) in SETTINGS and begun != section:
             if scene.blocks:
                 yield scene

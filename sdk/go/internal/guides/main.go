@@ -1,0 +1,257 @@
+// The Go code of the guides. sdk/tests/guides runs it, and compares it with the pages.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	quorate "quorate/sdk/go"
+)
+
+const long = 5 * time.Minute
+
+var handled = make(chan struct{}, 1)
+
+func main() {
+	q, err := quorate.New(quorate.WithTTL(long), quorate.WithDisconnectGrace(long), quorate.WithTimeout(long))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
+	for _, guide := range []func(context.Context, *quorate.Client) error{
+		locks, fencing, readWriteLocks, semaphores, elections, queues, schedules,
+		barriers, groups, counters, keys, configuration,
+	} {
+		if err := guide(context.Background(), q); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func runJob(token int64) {
+	fmt.Println("token", token)
+}
+
+func handle(text string) {
+	fmt.Println(text)
+	handled <- struct{}{}
+}
+
+func startLeading(token int64) {
+	handle(fmt.Sprint("token ", token))
+}
+
+func locks(ctx context.Context, q *quorate.Client) error {
+	// guide: locks
+	held, err := q.Lock(ctx, "my-job")
+	if err != nil {
+		return err
+	}
+	defer held.Release()
+	runJob(held.Token()) // stop when held.Context() ends
+	// end
+	return nil
+}
+
+func fencing(ctx context.Context, q *quorate.Client) error {
+	// guide: fencing
+	held, err := q.Lock(ctx, "report")
+	if err != nil {
+		return err
+	}
+	defer held.Release()
+	_, err = q.KV().Put(ctx, "last-run", []byte("done"), quorate.FencedBy(held))
+	if err != nil {
+		return err
+	}
+	// end
+	return nil
+}
+
+func readWriteLocks(ctx context.Context, q *quorate.Client) error {
+	// guide: read-write-locks
+	reader, err := q.RWLock("catalog").Read(ctx)
+	if err != nil {
+		return err
+	}
+	runJob(reader.Token())
+	if err := reader.Release(); err != nil {
+		return err
+	}
+
+	writer, err := q.RWLock("catalog").Write(ctx)
+	if err != nil {
+		return err
+	}
+	defer writer.Release()
+	runJob(writer.Token())
+	// end
+	return nil
+}
+
+func semaphores(ctx context.Context, q *quorate.Client) error {
+	// guide: semaphores
+	permit, err := q.Semaphore("gpu", 4).Acquire(ctx, 1)
+	if err != nil {
+		return err
+	}
+	defer permit.Release()
+	runJob(permit.Token())
+	// end
+	return nil
+}
+
+func elections(ctx context.Context, q *quorate.Client) error {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		<-handled
+		cancel()
+	}()
+	// guide: elections
+	lead := func(ctx context.Context, term quorate.Held) error {
+		startLeading(term.Token())
+		<-ctx.Done() // then stop the work
+		return nil
+	}
+	err := q.Election("my-worker").Run(ctx, "10.0.0.7:8080", lead) // blocks until ctx ends
+	// end
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
+}
+
+func queues(ctx context.Context, q *quorate.Client) error {
+	// guide: queues
+	_, err := q.Queue("emails").Send(ctx, []byte("ann@example.com"))
+	if err != nil {
+		return err
+	}
+
+	sendEmail := func(ctx context.Context, message quorate.Message) error {
+		handle(string(message.Value))
+		return nil
+	}
+	worker, err := q.Queue("emails").Work(sendEmail, quorate.Workers(4), quorate.MaxAttempts(5))
+	if err != nil {
+		return err
+	}
+	// end
+	<-handled
+	return worker.Stop(ctx)
+}
+
+func schedules(ctx context.Context, q *quorate.Client) error {
+	// guide: schedules
+	nightly := func(ctx context.Context, tick quorate.Message) error {
+		handle(string(tick.Value))
+		return nil
+	}
+	worker, err := q.Every(ctx, "nightly", "0 3 * * *", nightly, quorate.TimeZone("Europe/Berlin"))
+	if err != nil {
+		return err
+	}
+	// end
+	<-handled
+	return worker.Stop(ctx)
+}
+
+func barriers(ctx context.Context, q *quorate.Client) error {
+	// guide: barriers
+	barrier := q.Barrier("migration")
+	if err := barrier.Hold(ctx); err != nil { // before the migration
+		return err
+	}
+	if err := barrier.Release(ctx); err != nil { // after it
+		return err
+	}
+	if err := barrier.Wait(ctx); err != nil { // in each service
+		return err
+	}
+
+	latch := q.Latch("shards", 2)
+	for _, shard := range []string{"shard-1", "shard-2"} {
+		if err := latch.CountDown(ctx, shard); err != nil {
+			return err
+		}
+	}
+	if err := latch.Wait(ctx); err != nil {
+		return err
+	}
+	// end
+	return nil
+}
+
+func groups(ctx context.Context, q *quorate.Client) error {
+	// guide: groups
+	membership, err := q.Group("api").Join(ctx, "10.0.0.7:8080")
+	if err != nil {
+		return err
+	}
+	defer membership.Leave()
+
+	members, err := q.Group("api").Members(ctx)
+	if err != nil {
+		return err
+	}
+	for _, member := range members {
+		fmt.Println(member.Value)
+	}
+	// end
+	return nil
+}
+
+func counters(ctx context.Context, q *quorate.Client) error {
+	// guide: counters
+	seats, err := q.Counter("seats").Add(ctx, 3)
+	if err != nil {
+		return err
+	}
+	fmt.Println(seats)
+	// end
+	return nil
+}
+
+func keys(ctx context.Context, q *quorate.Client) error {
+	// guide: keys
+	_, err := q.KV().Put(ctx, "shop/colour", []byte("red"))
+	if err != nil {
+		return err
+	}
+
+	for change, err := range q.KV().Watch(ctx, "shop/") {
+		if err != nil {
+			return err
+		}
+		if change.IsDeleted {
+			break
+		}
+		fmt.Println(string(change.Value))
+		if err := q.KV().Delete(ctx, change.Key); err != nil {
+			return err
+		}
+	}
+	// end
+	return nil
+}
+
+func configuration(ctx context.Context, q *quorate.Client) error {
+	// guide: configuration
+	type Shop struct{ PoolSize int }
+
+	_, err := q.Publish(ctx, "shop/prod", map[string]any{"pool.size": 50})
+	if err != nil {
+		return err
+	}
+	apply := func(shop Shop) error { return nil } // an error refuses the release
+	settings, err := quorate.Config(ctx, q, "shop/prod", apply)
+	if err != nil {
+		return err
+	}
+	fmt.Println(settings.Values().PoolSize)
+	// end
+	return nil
+}

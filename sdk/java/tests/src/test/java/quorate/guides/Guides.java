@@ -1,0 +1,166 @@
+package quorate.guides;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.time.Duration;
+import java.time.ZoneId;
+import java.util.Map;
+import java.util.concurrent.Semaphore;
+import quorate.Election;
+import quorate.Handler;
+import quorate.Held;
+import quorate.Message;
+import quorate.Quorate;
+import quorate.WorkOptions;
+import quorate.Worker;
+import quorate.WriteOptions;
+
+/** The Java code of the guides. sdk/tests/guides runs it, and compares it with the pages. */
+final class Guides {
+  private static final Duration LONG = Duration.ofMinutes(5);
+  private static final Semaphore HANDLED = new Semaphore(0);
+
+  private Guides() {}
+
+  public static void main(String[] args) {
+    try (Quorate q = Quorate.builder().ttl(LONG).disconnectGrace(LONG).timeout(LONG).build()) {
+      locks(q);
+      stopAfterOneCall(elections(q));
+      stopAfterOneCall(queues(q));
+      stopAfterOneCall(schedules(q));
+      coordination(q);
+      values(q);
+    }
+  }
+
+  private static void runJob(long token) {
+    System.out.println("token " + token);
+  }
+
+  private static void handle(String text) {
+    System.out.println(text);
+    HANDLED.release();
+  }
+
+  private static void startLeading(long token) {
+    handle("token " + token);
+  }
+
+  private static void stopAfterOneCall(Worker worker) {
+    HANDLED.acquireUninterruptibly();
+    worker.close();
+  }
+
+  private static void locks(Quorate q) {
+    // guide: locks
+    try (Held held = q.lock("my-job")) {
+      runJob(held.token()); // stop when held.lost() completes
+    }
+    // end
+
+    // guide: fencing
+    try (Held held = q.lock("report")) {
+      q.kv().put("last-run", "done".getBytes(UTF_8), WriteOptions.DEFAULT.withFence(held));
+    }
+    // end
+
+    // guide: read-write-locks
+    try (Held reader = q.rwLock("catalog").read()) {
+      runJob(reader.token());
+    }
+
+    try (Held writer = q.rwLock("catalog").write()) {
+      runJob(writer.token());
+    }
+    // end
+
+    // guide: semaphores
+    try (Held permit = q.semaphore("gpu", 4).acquire()) {
+      runJob(permit.token());
+    }
+    // end
+  }
+
+  private static Worker elections(Quorate q) {
+    // guide: elections
+    Handler<Election.Term> lead =
+        term -> {
+          startLeading(term.token());
+          while (!term.awaitEnd(Duration.ofMinutes(1))) {
+            // This replica still leads. After the loop, stop the work.
+          }
+        };
+    Worker worker = q.election("my-worker").run("10.0.0.7:8080", lead);
+    // end
+    return worker;
+  }
+
+  private static Worker queues(Quorate q) {
+    // guide: queues
+    q.queue("emails").send("ann@example.com");
+
+    var options = WorkOptions.DEFAULT.withWorkers(4).withMaxAttempts(5);
+    Worker worker = q.queue("emails").work(message -> handle(message.text()), options);
+    // end
+    return worker;
+  }
+
+  private static Worker schedules(Quorate q) {
+    // guide: schedules
+    Handler<Message> nightly = tick -> handle(tick.text());
+    var zone = ZoneId.of("Europe/Berlin");
+    Worker worker = q.every("nightly", "0 3 * * *", nightly, zone, WorkOptions.DEFAULT);
+    // end
+    return worker;
+  }
+
+  private static void coordination(Quorate q) {
+    // guide: barriers
+    var barrier = q.barrier("migration");
+    barrier.hold(); // before the migration
+    barrier.release(); // after it
+    barrier.await(); // in each service
+
+    var latch = q.latch("shards", 2);
+    latch.countDown("shard-1");
+    latch.countDown("shard-2");
+    latch.await();
+    // end
+
+    // guide: groups
+    var membership = q.group("api").join("10.0.0.7:8080");
+    for (var member : q.group("api").members()) {
+      System.out.println(member.value());
+    }
+    membership.close();
+    // end
+
+    // guide: counters
+    System.out.println(q.counter("seats").add(3));
+    // end
+  }
+
+  private static void values(Quorate q) {
+    // guide: keys
+    q.kv().put("shop/colour", "red".getBytes(UTF_8));
+
+    try (var changes = q.kv().watch("shop/")) {
+      for (var change : changes) {
+        if (change.value().isEmpty()) {
+          break;
+        }
+        System.out.println(new String(change.value().get(), UTF_8));
+        q.kv().delete(change.key());
+      }
+    }
+    // end
+
+    // guide: configuration
+    record Shop(int poolSize) {}
+
+    q.publish("shop/prod", Map.of("pool.size", 50));
+    var settings = q.config("shop/prod", Shop.class);
+    System.out.println(settings.values().poolSize());
+    // end
+  }
+}

@@ -1,0 +1,132 @@
+"""The code of the guides. sdk/tests/guides runs it, and compares it with the pages."""
+
+import threading
+from dataclasses import dataclass
+
+from quorate_client import Held, Message, Quorate
+
+LONG = 300
+handled = threading.Semaphore(0)
+
+
+def run_job(token: int) -> None:
+    print("token", token)
+
+
+def handle(text: str) -> None:
+    print(text)
+    handled.release()
+
+
+def start_leading(token: int) -> None:
+    handle(f"token {token}")
+
+
+def locks(q: Quorate) -> None:
+    # guide: locks
+    with q.lock("my-job") as held:
+        run_job(held.token)  # stop when held.lost is set
+    # end
+
+    # guide: fencing
+    with q.lock("report") as held:
+        q.kv.put("last-run", "done", fence=held)
+    # end
+
+    # guide: read-write-locks
+    with q.rw_lock("catalog").read() as reader:
+        run_job(reader.token)
+
+    with q.rw_lock("catalog").write() as writer:
+        run_job(writer.token)
+    # end
+
+    # guide: semaphores
+    with q.semaphore("gpu", limit=4).acquire() as permit:
+        run_job(permit.token)
+    # end
+
+
+def workers(q: Quorate) -> None:
+    # guide: elections
+    def lead(term: Held) -> None:
+        start_leading(term.token)
+        term.lost.wait()  # then stop the work
+
+    worker = q.election("my-worker").run("10.0.0.7:8080", lead)
+    # end
+    handled.acquire()
+    worker.stop()
+
+    # guide: queues
+    def send_email(message: Message) -> None:
+        handle(message.text)
+
+    q.queue("emails").send("ann@example.com")
+    worker = q.queue("emails").work(send_email, workers=4, max_attempts=5)
+    # end
+    handled.acquire()
+    worker.stop()
+
+    # guide: schedules
+    def nightly(tick: Message) -> None:
+        handle(tick.text)
+
+    worker = q.every("nightly", "0 3 * * *", nightly, time_zone="Europe/Berlin")
+    # end
+    handled.acquire()
+    worker.stop()
+
+
+def coordination(q: Quorate) -> None:
+    # guide: barriers
+    barrier = q.barrier("migration")
+    barrier.hold()  # before the migration
+    barrier.release()  # after it
+    barrier.wait()  # in each service
+
+    latch = q.latch("shards", count=2)
+    latch.count_down("shard-1")
+    latch.count_down("shard-2")
+    latch.wait()
+    # end
+
+    # guide: groups
+    membership = q.group("api").join("10.0.0.7:8080")
+    for member in q.group("api").members():
+        print(member.value)
+    membership.leave()
+    # end
+
+    # guide: counters
+    print(q.counter("seats").add(3))
+    # end
+
+
+def values(q: Quorate) -> None:
+    # guide: keys
+    q.kv.put("shop/colour", "red")
+
+    for change in q.kv.watch("shop/"):
+        if change.value is None:
+            break
+        print(change.value.decode())
+        q.kv.delete(change.key)
+    # end
+
+    # guide: configuration
+    @dataclass
+    class Shop:
+        pool_size: int
+
+    q.publish("shop/prod", {"pool.size": 50})
+    settings = q.config("shop/prod", model=Shop)
+    print(settings.current.pool_size)
+    # end
+
+
+with Quorate(ttl=LONG, disconnect_grace=LONG, timeout=LONG) as client:
+    locks(client)
+    workers(client)
+    coordination(client)
+    values(client)

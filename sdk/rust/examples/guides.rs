@@ -1,0 +1,165 @@
+//! The Rust code of the guides. `sdk/tests/guides` runs it, and compares it with the pages.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use futures::TryStreamExt;
+use quorate_client::{Change, Quorate, Result};
+use serde_json::json;
+use tokio::sync::Notify;
+
+const LONG: Duration = Duration::from_secs(300);
+
+static HANDLED: Notify = Notify::const_new();
+
+fn run_job(token: u64) {
+    println!("token {token}");
+}
+
+fn handle(value: impl Display) {
+    println!("{value}");
+    HANDLED.notify_one();
+}
+
+fn start_leading(token: u64) {
+    handle(format!("token {token}"));
+}
+
+async fn locks(q: &Quorate) -> Result<()> {
+    // guide: locks
+    let held = q.lock("my-job").await?;
+    run_job(held.token()); // stop when held.lost() returns
+    held.release().await?;
+    // end
+
+    // guide: fencing
+    let held = q.lock("report").await?;
+    q.kv().put("last-run", "done").fence(&held).await?;
+    held.release().await?;
+    // end
+
+    // guide: read-write-locks
+    let reader = q.rw_lock("catalog").read().await?;
+    run_job(reader.token());
+    reader.release().await?;
+
+    let writer = q.rw_lock("catalog").write().await?;
+    run_job(writer.token());
+    writer.release().await?;
+    // end
+
+    // guide: semaphores
+    let permit = q.semaphore("gpu", 4).acquire(1).await?;
+    run_job(permit.token());
+    permit.release().await?;
+    // end
+    Ok(())
+}
+
+async fn workers(q: &Quorate) -> Result<()> {
+    // guide: elections
+    let worker = q.election("my-worker").run("10.0.0.7:8080", async |term| {
+        start_leading(term.token());
+        term.ended().await; // then stop the work
+        Ok(())
+    })?;
+    // end
+    HANDLED.notified().await;
+    worker.stop().await;
+
+    // guide: queues
+    let emails = q.queue("emails");
+    emails.send("ann@example.com").await?;
+
+    let worker = emails
+        .work(async |message| {
+            handle(message.text());
+            Ok(())
+        })
+        .workers(4)
+        .max_attempts(5)
+        .await?;
+    // end
+    HANDLED.notified().await;
+    worker.stop().await;
+
+    // guide: schedules
+    let worker = q
+        .every("nightly", "0 3 * * *", async |tick| {
+            handle(tick.text());
+            Ok(())
+        })
+        .time_zone("Europe/Berlin")
+        .await?;
+    // end
+    HANDLED.notified().await;
+    worker.stop().await;
+    Ok(())
+}
+
+async fn coordination(q: &Quorate) -> Result<()> {
+    // guide: barriers
+    let barrier = q.barrier("migration");
+    barrier.hold().await?; // before the migration
+    barrier.release().await?; // after it
+    barrier.wait().await?; // in each service
+
+    let latch = q.latch("shards", 2);
+    latch.count_down_as("shard-1").await?;
+    latch.count_down_as("shard-2").await?;
+    latch.wait().await?;
+    // end
+
+    // guide: groups
+    let membership = q.group("api").join("10.0.0.7:8080").await?;
+    for member in q.group("api").members().await? {
+        println!("{}", String::from_utf8_lossy(member.value()));
+    }
+    membership.leave().await;
+    // end
+
+    // guide: counters
+    let seats = q.counter("seats").add(3).await?;
+    println!("{seats}");
+    // end
+    Ok(())
+}
+
+async fn values(q: &Quorate) -> Result<()> {
+    // guide: keys
+    q.kv().put("shop/colour", "red").await?;
+
+    let mut changes = q.kv().watch("shop/");
+    while let Some(Change::Put(entry)) = changes.try_next().await? {
+        println!("{}", String::from_utf8_lossy(&entry.value));
+        q.kv().delete(&entry.key).await?;
+    }
+    // end
+
+    // guide: configuration
+    #[derive(serde::Deserialize)]
+    struct Shop {
+        pool_size: u32,
+    }
+
+    q.publish("shop/prod", json!({ "pool.size": 50 })).await?;
+    let settings = q.config::<Shop>("shop/prod").await?;
+    println!("{}", settings.values().pool_size);
+    // end
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let q = Quorate::builder()
+        .ttl(LONG)
+        .disconnect_grace(LONG)
+        .timeout(LONG)
+        .build()?;
+    locks(&q).await?;
+    workers(&q).await?;
+    coordination(&q).await?;
+    values(&q).await?;
+    q.close().await;
+    Ok(())
+}

@@ -1,0 +1,51 @@
+"""Runs the code of the guides with each SDK, and compares it with the pages."""
+
+from snippets import PROGRAMS, pages, snippets, updated
+
+from harness.processes import Program
+from harness.waiting import eventually
+
+# Of the lock, the reader, the writer, the permit and the leader.
+TOKEN_COUNT = 5
+
+
+def test_the_pages_show_the_code_that_runs():
+    for _, _, program in PROGRAMS:
+        assert set(snippets(program)) == pages()
+    for page in pages():
+        assert page.read_text() == updated(page), "run sdk/tests/guides/snippets.py"
+
+
+def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
+    # Keys have no namespace, so the previous program has left this one.
+    api.request("DELETE", "/v1/kv/last-run")
+    api.send("nightly", "now")
+    env = {
+        "QUORATE": ",".join(member.url for member in cluster.running()),
+        "QUORATE_NAMESPACE": api.namespace,
+    }
+    output = tmp_path / "output"
+    with output.open("w") as stdout:
+        process = Program("guides", guide).start(tmp_path / "log", env, stdout=stdout)
+    try:
+        eventually(lambda: process.poll() is not None, "the end of the program")
+    finally:
+        process.end()
+    assert process.returncode == 0, process.log.read_text()
+
+    lines = output.read_text().splitlines()
+    tokens = [int(line.removeprefix("token ")) for line in lines[:TOKEN_COUNT]]
+    assert tokens == sorted(set(tokens))
+    assert lines[TOKEN_COUNT:] == [
+        "ann@example.com",
+        "now",
+        "10.0.0.7:8080",
+        "3",
+        "red",
+        "50",
+    ]
+    api.expect("/v1/kv/last-run", {"value": "done"})
+    api.expect("semaphores/gpu", {"limit": 4})
+    api.expect("queues/emails", {"messages": 0})
+    api.expect("schedules/nightly", {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"})
+    api.expect("latches/shards", {"remaining": 0})

@@ -1,0 +1,142 @@
+// The code of the guides. sdk/tests/guides runs it, and compares it with the pages.
+
+import { EventEmitter, on, once } from "node:events";
+import { Quorate } from "../dist/index.js";
+
+const LONG_MS = 300_000;
+const handlers = new EventEmitter();
+const handled = on(handlers, "handled");
+
+async function runJob(token) {
+  console.log(`token ${token}`);
+}
+
+function handle(text) {
+  console.log(text);
+  handlers.emit("handled");
+}
+
+function startLeading(token) {
+  handle(`token ${token}`);
+}
+
+async function locks(q) {
+  // guide: locks
+  await q.withLock("my-job", async (held) => {
+    await runJob(held.token); // stop when held.signal aborts
+  });
+  // end
+
+  // guide: fencing
+  await q.withLock("report", async (held) => {
+    await q.kv.put("last-run", "done", { fence: held });
+  });
+  // end
+
+  // guide: read-write-locks
+  const reader = await q.rwLock("catalog").read();
+  await reader.run(() => runJob(reader.token)); // then releases
+
+  const writer = await q.rwLock("catalog").write();
+  await writer.run(() => runJob(writer.token));
+  // end
+
+  // guide: semaphores
+  const permit = await q.semaphore("gpu", 4).acquire();
+  await permit.run(() => runJob(permit.token)); // then releases
+  // end
+}
+
+function elections(q) {
+  // guide: elections
+  const worker = q.election("my-worker").run("10.0.0.7:8080", async (term) => {
+    startLeading(term.token);
+    await once(term.signal, "abort"); // then stop the work
+  });
+  // end
+  return worker;
+}
+
+async function queues(q) {
+  // guide: queues
+  const emails = q.queue("emails");
+  await emails.send("ann@example.com");
+
+  const worker = emails.work((message) => handle(message.text), {
+    workers: 4,
+    maxAttempts: 5,
+  });
+  // end
+  return worker;
+}
+
+async function schedules(q) {
+  // guide: schedules
+  const nightly = (tick) => handle(tick.text);
+  const worker = await q.every("nightly", "0 3 * * *", nightly, {
+    timeZone: "Europe/Berlin",
+  });
+  // end
+  return worker;
+}
+
+async function coordination(q) {
+  // guide: barriers
+  const barrier = q.barrier("migration");
+  await barrier.hold(); // before the migration
+  await barrier.release(); // after it
+  await barrier.wait(); // in each service
+
+  const latch = q.latch("shards", 2);
+  await latch.countDown({ by: "shard-1" });
+  await latch.countDown({ by: "shard-2" });
+  await latch.wait();
+  // end
+
+  // guide: groups
+  const membership = await q.group("api").join("10.0.0.7:8080");
+  for (const member of await q.group("api").members()) {
+    console.log(member.value);
+  }
+  await membership.leave();
+  // end
+
+  // guide: counters
+  console.log(await q.counter("seats").add(3));
+  // end
+}
+
+async function values(q) {
+  // guide: keys
+  await q.kv.put("shop/colour", "red");
+
+  for await (const change of q.kv.watch("shop/")) {
+    if (change.value === null) break;
+    console.log(change.value.toString());
+    await q.kv.delete(change.key);
+  }
+  // end
+
+  // guide: configuration
+  await q.publish("shop/prod", { "pool.size": 50 });
+  const settings = await q.config("shop/prod", {
+    model: { poolSize: "integer" },
+  });
+  console.log(settings.current.poolSize);
+  // end
+}
+
+const client = new Quorate({
+  ttlMs: LONG_MS,
+  disconnectGraceMs: LONG_MS,
+  timeoutMs: LONG_MS,
+});
+await locks(client);
+for (const start of [elections, queues, schedules]) {
+  const worker = await start(client);
+  await handled.next();
+  await worker.stop();
+}
+await coordination(client);
+await values(client);
+await client.close();
