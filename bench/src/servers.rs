@@ -144,6 +144,8 @@ pub(crate) struct Server {
     kind: ServerKind,
     addresses: Vec<Addresses>,
     programs: Programs,
+    /// Additional flags of each process.
+    flags: Vec<String>,
     // This field stands before `directory`, because fields are dropped in order: the processes must
     // end before their files are removed.
     children: Vec<Child>,
@@ -181,6 +183,7 @@ impl Server {
             kind,
             addresses,
             programs: programs.clone(),
+            flags: Vec::new(),
             children: Vec::new(),
             directory,
         };
@@ -254,6 +257,26 @@ impl Server {
         Ok(begun.elapsed())
     }
 
+    /// Stops the processes, and starts them with these additional flags.
+    ///
+    /// # Errors
+    /// Those of [`Self::stop`] and [`Self::restart`].
+    pub(crate) async fn restart_with(&mut self, flags: &[&str]) -> Result<(), Failure> {
+        self.stop().await?;
+        self.flags = flags.iter().map(ToString::to_string).collect();
+        self.restart().await.map(drop)
+    }
+
+    /// Returns the folder that is removed with the server.
+    pub(crate) fn folder(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Returns the programs of the run.
+    pub(crate) fn programs(&self) -> &Programs {
+        &self.programs
+    }
+
     fn spawn_all(&mut self) -> Result<(), Failure> {
         self.children.clear();
         for member in 0..self.addresses.len() {
@@ -274,6 +297,7 @@ impl Server {
             &self.addresses,
             member,
             state,
+            &self.flags,
         )
     }
 
@@ -371,6 +395,7 @@ fn spawn(
     addresses: &[Addresses],
     member: usize,
     state: &str,
+    flags: &[String],
 ) -> Result<Child, Failure> {
     let own = addresses[member];
     let mut command = match kind {
@@ -414,6 +439,7 @@ fn spawn(
         .append(true)
         .open(log_path(directory))?;
     command
+        .args(flags)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)

@@ -30,6 +30,11 @@ main() {
         has cargo-deny || from_conda "cargo-deny=$version" cargo-deny ||
             cargo install --quiet --debug --locked --root "$tools" "cargo-deny@$version"
         ;;
+    mdbook)
+        local version=0.5.2
+        has mdbook || from_conda "mdbook=$version" mdbook ||
+            cargo install --quiet --debug --locked --root "$tools" "mdbook@$version"
+        ;;
     bench)
         has redis-server || from_conda redis-server=8 redis-server ||
             from_debian redis-server redis-server || missing+=(redis-server)

@@ -249,13 +249,10 @@ fn saved_snapshots_fuzzed() {
             }
             saved
         });
-        let directory = tempfile::tempdir().expect("a directory");
-        let file = directory.path().join("saved");
         bolero::check!()
             .with_generator(Edits::of([saved]))
             .for_each(|input| {
-                std::fs::write(&file, &input[..]).expect("a file");
-                let _ = node::inspect(&file);
+                let _ = node::verify(&input[..]);
             });
     });
 }

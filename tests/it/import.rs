@@ -36,7 +36,7 @@ fn etcdctl(url: &str, words: &[&str]) {
 
 /// Fills an etcd with writes, overwritten keys, deletions, transactions, leases, binary keys and a
 /// compaction.
-async fn fill(client: &Client) -> i64 {
+pub(crate) async fn fill(client: &Client) -> i64 {
     let lease = client.lease_grant(3600, 0).await.expect("a lease").id;
     for round in 0..5 {
         for number in 0..200 {
@@ -80,7 +80,7 @@ async fn fill(client: &Client) -> i64 {
     lease
 }
 
-async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
+pub(crate) async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
     client
         .range(RangeRequest {
             revision,

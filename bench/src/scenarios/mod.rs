@@ -1,5 +1,4 @@
-//! Scenarios: the list with their names and descriptions, and the settings that all of them share.
-//! Related scenarios are in one module.
+//! Scenarios: the list with their names and descriptions. Related scenarios are in one module.
 
 mod auth;
 mod backup;
@@ -14,6 +13,7 @@ mod lock_holder;
 mod many_sessions;
 mod outage;
 mod overload;
+mod plan;
 mod preload;
 mod txn;
 mod users;
@@ -23,40 +23,11 @@ use std::fmt;
 
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
+pub(crate) use plan::Plan;
 use users::UserLoad;
 
-use crate::connection::Connections;
-use crate::keys::KeySpace;
-use crate::load::Window;
 use crate::sample::{Failure, Sample};
 use crate::servers::{Server, ServerKind};
-
-/// Amount of load in a run. It is the same for all servers.
-#[derive(Clone)]
-pub(crate) struct Plan {
-    /// Times of the warm-up and of the measured window.
-    pub(crate) window: Window,
-    /// Number of HTTP/2 connections that the clients of a scenario share. At most one for each
-    /// client.
-    pub(crate) connections: usize,
-    /// Keys of all scenarios except the bulk one.
-    pub(crate) keys: KeySpace,
-    /// Number of keys in the bulk scenario, and in the cluster that a member joins.
-    pub(crate) bulk_keys: usize,
-    /// Number of clients that follow a configuration.
-    pub(crate) followers: usize,
-    /// Number of outages in a trial.
-    pub(crate) outages: usize,
-    /// Seed of all random data.
-    pub(crate) seed: u64,
-}
-
-impl Plan {
-    /// Opens the connections for `clients` clients.
-    async fn connect(&self, server: &Server, clients: usize) -> Result<Connections, Failure> {
-        Connections::open(&server.all_addresses(), self.connections.min(clients)).await
-    }
-}
 
 /// Guarantee of a get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 # Rules for Prometheus. `job` is the name of the members in the scrape configuration. Each alert needs an action by an operator. Its description says
-# which one, and docs/operations.md has more under the name of the alert.
+# which one, and `runbook` is the page with the diagnosis and the remedy.
 groups:
   - name: quorate
     rules:
@@ -17,6 +17,7 @@ groups:
         annotations:
           summary: Members of {{ $labels.job }} are down or cannot be reached by the others.
           description: "{{ $value }} members have been away for 20 minutes. Start them again, or replace those that are lost."
+          runbook: docs/runbooks/QuorateMembersDown.md
       - alert: QuorateInsufficientMembers
         expr: |
           sum without (instance, pod) (up{job=~".*quorate.*"} == bool 1)
@@ -26,6 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has lost its quorum."
           description: Only {{ $value }} members are up, and nothing can be written. Start the others on their own data.
+          runbook: docs/runbooks/QuorateInsufficientMembers.md
       - alert: QuorateNoLeader
         expr: etcd_server_has_leader{job=~".*quorate.*"} == 0
         for: 1m
@@ -33,6 +35,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader."
           description: It cannot write or read linearizably. Check its network, its peer port and the other members.
+          runbook: docs/runbooks/QuorateNoLeader.md
       - alert: QuorateHighNumberOfLeaderChanges
         expr: |
           increase((max without (instance, pod) (etcd_server_leader_changes_seen_total{job=~".*quorate.*"})
@@ -42,6 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} changes its leader often."
           description: "{{ $value }} changes in 15 minutes. Look for a slow disk, a slow network or a lack of processor time."
+          runbook: docs/runbooks/QuorateHighNumberOfLeaderChanges.md
       - alert: QuorateHighNumberOfFailedGRPCRequests
         expr: |
           100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) without (grpc_type, grpc_code)
@@ -51,6 +55,7 @@ groups:
         annotations:
           summary: More than 1 % of {{ $labels.grpc_method }} calls fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Read the log of the member, and look at the codes in the dashboard."
+          runbook: docs/runbooks/QuorateHighNumberOfFailedGRPCRequests.md
       - alert: QuorateHighNumberOfFailedGRPCRequestsCritical
         expr: |
           100 * sum(rate(grpc_server_handled_total{job=~".*quorate.*", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m])) without (grpc_type, grpc_code)
@@ -60,6 +65,7 @@ groups:
         annotations:
           summary: More than 5 % of {{ $labels.grpc_method }} calls fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Read the log of the member, and look at the codes in the dashboard."
+          runbook: docs/runbooks/QuorateHighNumberOfFailedGRPCRequests.md
       - alert: QuorateGRPCRequestsSlow
         expr: |
           histogram_quantile(0.99,
@@ -70,6 +76,7 @@ groups:
         annotations:
           summary: "{{ $labels.grpc_method }} is slow on {{ $labels.instance }}."
           description: One call in a hundred takes longer than {{ $value }} s. Look at the disk, the network and the load.
+          runbook: docs/runbooks/QuorateGRPCRequestsSlow.md
       - alert: QuorateHighNumberOfFailedRESTRequests
         expr: |
           100 * sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*", code=~"5.."}[5m]))
@@ -79,6 +86,7 @@ groups:
         annotations:
           summary: More than 1 % of the requests to /v1 fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Look in the dashboard for the problem that they end with, and act on that."
+          runbook: docs/runbooks/QuorateHighNumberOfFailedRESTRequests.md
       - alert: QuorateHighNumberOfFailedRESTRequestsCritical
         expr: |
           100 * sum by (job, instance) (rate(quorate_rest_requests_total{job=~".*quorate.*", code=~"5.."}[5m]))
@@ -88,6 +96,7 @@ groups:
         annotations:
           summary: More than 5 % of the requests to /v1 fail on {{ $labels.instance }}.
           description: "{{ $value }} % of them fail. Look in the dashboard for the problem that they end with, and act on that."
+          runbook: docs/runbooks/QuorateHighNumberOfFailedRESTRequests.md
       - alert: QuorateRESTRequestsSlow
         expr: |
           histogram_quantile(0.99, sum by (job, instance, le) (
@@ -98,6 +107,7 @@ groups:
         annotations:
           summary: Requests to /v1 are slow on {{ $labels.instance }}.
           description: One in a hundred takes longer than {{ $value }} s, without waiting. Look at the disk, the network and the load.
+          runbook: docs/runbooks/QuorateRESTRequestsSlow.md
       - alert: QuorateRESTRequestsRefused
         expr: |
           100 * sum by (job, problem) (
@@ -108,6 +118,7 @@ groups:
         annotations:
           summary: Clients of {{ $labels.job }} exceed their limits ({{ $labels.problem }}).
           description: "{{ $value }} % of the requests to /v1 are refused. Find the client that sends so many requests, or raise its limit."
+          runbook: docs/runbooks/QuorateRESTRequestsRefused.md
       - alert: QuorateCertificateExpiring
         expr: quorate_certificate_expiry_timestamp_seconds{job=~".*quorate.*"} - time() < 14 * 86400
         for: 10m
@@ -115,6 +126,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires within two weeks, or has expired.
           description: Replace {{ $labels.file }}. The member needs no restart.
+          runbook: docs/runbooks/QuorateCertificateExpiring.md
       - alert: QuorateBackupFailing
         expr: quorate_backup_failed{job=~".*quorate.*"} == 1
         for: 15m
@@ -122,6 +134,7 @@ groups:
         annotations:
           summary: The backups of {{ $labels.instance }} fail.
           description: The log and "quorate status" name the cause. The member retries by itself.
+          runbook: docs/runbooks/QuorateBackupFailing.md
       - alert: QuorateBackupOverdue
         expr: |
           time() - max by (job) (quorate_backup_last_success_timestamp_seconds{job=~".*quorate.*"})
@@ -131,6 +144,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no verified backup from the last two intervals."
           description: Backups fail, or their target hangs. Check the target, and save a snapshot elsewhere.
+          runbook: docs/runbooks/QuorateBackupOverdue.md
       - alert: QuorateMixedVersions
         expr: count by (job) (count by (job, version) (quorate_build_info{job=~".*quorate.*"})) > 1
         for: 6h
@@ -138,12 +152,14 @@ groups:
         annotations:
           summary: The members of {{ $labels.job }} run different releases.
           description: Finish the upgrade, or roll it back.
+          runbook: docs/runbooks/QuorateMixedVersions.md
       - alert: QuorateAuditLinesLost
         expr: increase(quorate_audit_lost_lines_total{job=~".*quorate.*"}[5m]) > 0
         labels: { severity: warning }
         annotations:
           summary: The audit log of {{ $labels.instance }} has gaps.
           description: "{{ $value }} lines were lost in 5 minutes. Free space on the disk of the audit log, or give it a faster one."
+          runbook: docs/runbooks/QuorateAuditLinesLost.md
       - alert: QuorateMemberCommunicationSlow
         expr: |
           histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*quorate.*"}[5m])) > 0.15
@@ -152,6 +168,7 @@ groups:
         annotations:
           summary: The network from {{ $labels.instance }} to {{ $labels.To }} is slow.
           description: A round trip takes {{ $value }} s. Look at the network between the two and at the load of both.
+          runbook: docs/runbooks/QuorateMemberCommunicationSlow.md
       - alert: QuorateHighNumberOfFailedProposals
         expr: rate(etcd_server_proposals_failed_total{job=~".*quorate.*"}[15m]) > 5
         for: 15m
@@ -159,6 +176,7 @@ groups:
         annotations:
           summary: Writes through {{ $labels.instance }} stay without a response.
           description: "{{ $value }} proposals a second failed over 15 minutes. Check that the cluster has a leader and how fast its disks are."
+          runbook: docs/runbooks/QuorateHighNumberOfFailedProposals.md
       # Without `for`, because a member with a stalled disk soon exits.
       - alert: QuorateStorageStalled
         expr: max_over_time(quorate_storage_wait_seconds{job=~".*quorate.*"}[5m]) > 5
@@ -166,6 +184,7 @@ groups:
         annotations:
           summary: The storage of {{ $labels.instance }} has stalled.
           description: The stage {{ $labels.stage }} made no progress for {{ $value }} s. Check the member's disk.
+          runbook: docs/runbooks/QuorateStorageStalled.md
       - alert: QuorateHighFsyncDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*quorate.*"}[5m])) > 0.5
@@ -174,6 +193,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} syncs slowly.
           description: One sync of the log in a hundred takes {{ $value }} s. Take other load off the disk, or use a faster one.
+          runbook: docs/runbooks/QuorateHighFsyncDurations.md
       - alert: QuorateHighFsyncDurationsCritical
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*quorate.*"}[5m])) > 1
@@ -182,6 +202,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is too slow for a member.
           description: One sync of the log in a hundred takes {{ $value }} s. Move the member to another disk.
+          runbook: docs/runbooks/QuorateHighFsyncDurations.md
       - alert: QuorateHighCommitDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*quorate.*"}[1h])) > 5
@@ -190,6 +211,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} writes out its state slowly."
           description: A flush of up to 32 MiB takes {{ $value }} s. Take other load off the disk before proposals have to wait.
+          runbook: docs/runbooks/QuorateHighCommitDurations.md
       - alert: QuorateDatabaseQuotaLowSpace
         expr: |
           100 * last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*quorate.*"}[5m])
@@ -199,6 +221,7 @@ groups:
         annotations:
           summary: The quota of {{ $labels.instance }} is nearly used up.
           description: "{{ $value }} % are used. When it is full, only requests that free space are accepted: delete keys, or raise the quota."
+          runbook: docs/runbooks/QuorateDatabaseQuotaLowSpace.md
       - alert: QuorateExcessiveDatabaseGrowth
         expr: |
           predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*quorate.*"}[4h], 4 * 60 * 60)
@@ -208,6 +231,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will have used up its quota in four hours."
           description: It will hold {{ $value }} bytes then. Find the client that writes so much, or raise the quota.
+          runbook: docs/runbooks/QuorateExcessiveDatabaseGrowth.md
       - alert: QuorateHistoryLowSpace
         expr: |
           100 * last_over_time(quorate_store_history_bytes{job=~".*quorate.*"}[5m])
@@ -217,6 +241,7 @@ groups:
         annotations:
           summary: The history of {{ $labels.instance }} has nearly reached its limit.
           description: "{{ $value }} % are used. Compact, and shorten --auto-compaction-retention or raise the quota."
+          runbook: docs/runbooks/QuorateHistoryLowSpace.md
       - alert: QuorateClockOffset
         expr: quorate_clock_offset_seconds{job=~".*quorate.*"} > 1
         for: 2m
@@ -224,6 +249,7 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} differs from those of the other members.
           description: It is off by {{ $value }} s. Repair its time synchronisation.
+          runbook: docs/runbooks/QuorateClockOffset.md
       - alert: QuorateQueueIsLong
         expr: max by (job) (quorate_queue_longest_messages{job=~".*quorate.*"}) > 10000
         for: 15m
@@ -231,6 +257,7 @@ groups:
         annotations:
           summary: A queue of {{ $labels.job }} has {{ $value }} messages.
           description: Its workers do not keep up. Find it with "quorate queue list", and start more workers.
+          runbook: docs/runbooks/QuorateQueueIsLong.md
       - alert: QuorateDeadLetters
         expr: max by (job) (quorate_queue_dead_letters{job=~".*quorate.*"}) > 0
         for: 5m
@@ -238,15 +265,18 @@ groups:
         annotations:
           summary: The queues of {{ $labels.job }} have {{ $value }} dead letters.
           description: These messages have failed too often. Mend the cause, and then return or delete them.
+          runbook: docs/runbooks/QuorateDeadLetters.md
       - alert: QuorateScheduleSkipsTicks
         expr: sum by (job) (increase(quorate_schedule_skipped_ticks_total{job=~".*quorate.*"}[1h])) > 0
         labels: { severity: warning }
         annotations:
           summary: A schedule of {{ $labels.job }} has skipped a tick.
           description: Its job has no worker, fails, or takes longer than its interval.
+          runbook: docs/runbooks/QuorateScheduleSkipsTicks.md
       - alert: QuorateAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms{job=~".*quorate.*"}) > 0
         labels: { severity: critical }
         annotations:
           summary: Alarm {{ $labels.alarm_type }} is raised in {{ $labels.job }}.
           description: Delete keys or compact for NOSPACE, free the disk for DISKPRESSURE, replace the member that differs for DIVERGED and CORRUPT.
+          runbook: docs/runbooks/QuorateAlarm.md

@@ -1,32 +1,34 @@
-//! Commands `snapshot` and `import`: work on snapshots and data directories without a running
-//! member. The flags are those of etcdutl.
+//! Command `snapshot`: works on snapshots and data directories without a running member.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
-use clap::{ArgAction, Args, Subcommand, ValueEnum};
-use node::{BackupStatus, ClusterState, InitialCluster, RestoreConfig, RevisionBump};
+use backup::{Location, Manifest, Target};
+use clap::{Args, Subcommand, ValueEnum};
+use node::{BackupStatus, rfc3339};
 use serde_json::json;
 
-use crate::config::{DEFAULT_PEER_URL, is_peer_url_secured, parse_members};
+use crate::restore_flags::RestoreFlags;
+use crate::snapshot_source::{Source, runtime};
 
 /// Tasks for a snapshot.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotTask {
     /// Verifies a snapshot, and prints its hash, revision, number of keys, size, time and cluster.
     Status {
-        /// Snapshot file.
-        file: PathBuf,
-        /// Output format.
-        #[arg(
-            short = 'w',
-            long,
-            env = "ETCDCTL_WRITE_OUT",
-            value_enum,
-            default_value = "simple"
-        )]
-        write_out: Format,
+        /// File, `s3://` URL, or - for the standard input; of a folder or prefix, the newest backup
+        snapshot: String,
+        #[command(flatten)]
+        output: OutputFlags,
+    },
+    /// Lists the verified backups in a folder or in S3, from old to new.
+    List {
+        /// Folder, or `s3://BUCKET/PREFIX`
+        target: String,
+        #[command(flatten)]
+        output: OutputFlags,
     },
     /// Saves all data of a member to a file: of a running one, or with --data-dir of a stopped one.
     Save {
@@ -34,118 +36,40 @@ pub(crate) enum SnapshotTask {
         /// never committed
         #[arg(long)]
         data_dir: Option<PathBuf>,
-        /// File to write; - for the standard output, from a running member
+        /// File to write. From a running member also an `s3://` URL, - for the standard output, or
+        /// a folder or prefix that ends with /
         file: PathBuf,
+        /// Replaces FILE if it exists
+        #[arg(long)]
+        overwrite: bool,
     },
-    /// Creates the data directory of a member of a new cluster from a snapshot. Restore every
-    /// member from the same file, each with its own --name, then start them with the same flags.
+    /// Creates the data directory of a new cluster's first member from a snapshot. Start that
+    /// member, and then the others without data.
     Restore(RestoreFlags),
 }
 
-/// Output format of a status.
+#[derive(Debug, Args)]
+pub(crate) struct OutputFlags {
+    /// Output format.
+    #[arg(
+        short = 'w',
+        long,
+        env = "ETCDCTL_WRITE_OUT",
+        value_enum,
+        default_value = "simple"
+    )]
+    write_out: Format,
+}
+
+/// Output format.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum Format {
-    /// A field per line, with the whole hash.
+enum Format {
+    /// Text for people.
     Simple,
-    /// A JSON object with etcd's fields; the hash is its first 32 bits, as a number.
+    /// JSON. A status has etcd's fields; its hash is the first 32 bits, as a number.
     Json,
     /// A table like etcdctl's.
     Table,
-}
-
-/// Flags of a restore.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct RestoreFlags {
-    /// Snapshot file
-    file: PathBuf,
-    /// Name of the member
-    #[arg(long, env = "ETCD_NAME", default_value = "default")]
-    name: String,
-    /// New data directory, empty or missing [default: NAME.quorate]
-    #[arg(long, env = "ETCD_DATA_DIR")]
-    data_dir: Option<PathBuf>,
-    /// New directory of the write-ahead log, empty or missing [default: wal in the data directory]
-    #[arg(long, env = "ETCD_WAL_DIR")]
-    wal_dir: Option<PathBuf>,
-    /// URLs at which the other members reach this one; the member's id is derived from them
-    /// [default: its URLs in --initial-cluster, or <http://localhost:2380>]
-    #[arg(
-        long,
-        value_delimiter = ',',
-        action = ArgAction::Set,
-        env = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
-    )]
-    initial_advertise_peer_urls: Vec<String>,
-    /// Members of the new cluster as NAME=URL,..., including this one [default: this member alone]
-    #[arg(long, env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
-    initial_cluster: Vec<String>,
-    /// Name of the new cluster; the same on every member
-    #[arg(
-        long,
-        env = "ETCD_INITIAL_CLUSTER_TOKEN",
-        default_value = "etcd-cluster"
-    )]
-    initial_cluster_token: String,
-    /// Number to add to the revision. The sum must be above every revision and fencing token that
-    /// clients have seen, also after an earlier restore of this snapshot. Older revisions count as
-    /// compacted. 0: unchanged [default: the new cluster chooses it by the clock; 0 for an import]
-    #[arg(long)]
-    bump_revision: Option<u64>,
-    /// Accepted for etcdctl; --bump-revision includes it
-    #[arg(long)]
-    mark_compacted: bool,
-    /// Accepted for etcdctl; the hash is always checked
-    #[arg(long)]
-    skip_hash_check: bool,
-    /// Accepted for etcdctl; a restore prints one line
-    #[arg(short = 'w', long, hide = true)]
-    write_out: Option<String>,
-}
-
-impl RestoreFlags {
-    /// Returns the settings of a restore. `usual` is the increase of the revision if the flag is
-    /// not set.
-    fn config(&self, usual: Option<RevisionBump>) -> Result<RestoreConfig> {
-        let bump = self.bump_revision.map(RevisionBump).or(usual);
-        ensure!(
-            bump != Some(RevisionBump(0)) || !self.mark_compacted,
-            "--mark-compacted needs a --bump-revision above 0"
-        );
-        ensure!(
-            !self.name.is_empty() && !self.name.contains(['=', ',']),
-            "--name must be set and hold no '=' or ','"
-        );
-        let mut members = parse_members(&self.initial_cluster)?;
-        let peer_urls = if self.initial_advertise_peer_urls.is_empty() {
-            members
-                .get(&self.name)
-                .cloned()
-                .unwrap_or_else(|| vec![DEFAULT_PEER_URL.to_owned()])
-        } else {
-            self.initial_advertise_peer_urls.clone()
-        };
-        if members.is_empty() {
-            members.insert(self.name.clone(), peer_urls.clone());
-        }
-        for url in members.values().flatten().chain(&peer_urls) {
-            is_peer_url_secured(url)?;
-        }
-        Ok(RestoreConfig {
-            data_dir: self
-                .data_dir
-                .clone()
-                .unwrap_or_else(|| format!("{}.quorate", self.name).into()),
-            wal_dir: self.wal_dir.clone(),
-            name: self.name.clone(),
-            peer_urls,
-            initial_cluster: InitialCluster {
-                members,
-                token: self.initial_cluster_token.clone(),
-                state: ClusterState::New,
-            },
-            bump,
-        })
-    }
 }
 
 /// Runs a command for snapshots.
@@ -155,18 +79,34 @@ impl RestoreFlags {
 /// Contradictory flags, an invalid snapshot, or a directory that cannot be created.
 pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
     match task {
-        SnapshotTask::Status { file, write_out } => print_status(&node::inspect(file)?, *write_out),
-        SnapshotTask::Save { data_dir, file } => {
+        SnapshotTask::Status { snapshot, output } => {
+            let source = Source::find(snapshot)?;
+            let input = ctl::byte_counter("verifying").wrap_read(source.stream()?);
+            let status =
+                node::verify(input).with_context(|| format!("snapshot {}", source.name()))?;
+            print_status(&status, output.write_out)
+        }
+        SnapshotTask::List { target, output } => list(target, output.write_out),
+        SnapshotTask::Save {
+            data_dir,
+            file,
+            overwrite,
+        } => {
             let data_dir = data_dir.as_deref();
             let data_dir = data_dir
                 .context("--data-dir is missing: the data directory of a stopped member")?;
             ensure!(
-                file != Path::new("-"),
+                file != Path::new("-") && !file.starts_with("s3:"),
                 "with --data-dir, name a file: a copy of the state is made beside it"
+            );
+            ensure!(
+                *overwrite || !file.exists(),
+                "{} exists: --overwrite replaces it",
+                file.display()
             );
             print_status(&node::save_stopped(data_dir, file)?, Format::Simple)
         }
-        SnapshotTask::Restore(flags) => restore(&flags.file, &flags.config(None)?),
+        SnapshotTask::Restore(flags) => restore(flags),
     }
 }
 
@@ -174,21 +114,24 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
     let BackupStatus {
         origin,
         checksum,
-        revision,
-        compact_revision,
-        keys,
+        state,
         bytes,
         ..
     } = status;
-    let hash: String = checksum.iter().map(|byte| format!("{byte:02x}")).collect();
+    let revision = state.revision;
+    let compact_revision = state.compact_revision;
+    let keys = state.keys;
+    let version = &origin.version;
+    let hash = status.hash();
     let [first, second, third, fourth, ..] = *checksum;
     let number = u32::from_be_bytes([first, second, third, fourth]);
     let cluster = format!("{:x}", origin.cluster.get());
-    let time = origin.time();
+    let time = rfc3339(origin.time_ms);
     let text = match format {
         Format::Simple => format!(
             "hash      {hash}\nrevision  {revision}\ncompacted {compact_revision}\nkeys      \
-             {keys}\nsize      {bytes}\ntime      {time}\ncluster   {cluster}\n"
+             {keys}\nsize      {bytes}\ntime      {time}\ncluster   {cluster}\n\
+             quorate   {version}\n"
         ),
         Format::Json => {
             let revision = revision.get();
@@ -198,7 +141,8 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
                 "totalKey": keys,
                 "totalSize": bytes,
                 "createdAt": time,
-                "clusterId": cluster
+                "clusterId": cluster,
+                "quorateVersion": version
             });
             format!("{status}\n")
         }
@@ -211,67 +155,66 @@ fn print_status(status: &BackupStatus, format: Format) -> Result<()> {
                 "time",
                 "cluster",
             ],
-            vec![
+            vec![vec![
                 hash[..8].to_owned(),
                 revision.to_string(),
                 keys.to_string(),
                 format!("{bytes} B"),
                 time,
                 cluster,
-            ],
+            ]],
         ),
     };
     Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
 }
 
-fn restore(file: &Path, config: &RestoreConfig) -> Result<()> {
-    let status = node::restore(file, config)?;
-    let name = &config.name;
-    let data_dir = config.data_dir.display();
-    let revision = status.revision;
-    let members: Vec<_> = config.initial_cluster.members.keys().cloned().collect();
-    writeln!(
-        std::io::stdout().lock(),
-        "restored {name} from revision {revision} into {data_dir}; members of the new cluster: {}",
-        members.join(", ")
-    )?;
-    Ok(())
+fn list(target: &str, format: Format) -> Result<()> {
+    let location = Location::parse(target)?;
+    ensure!(
+        location.path().is_none_or(Path::is_dir),
+        "{location} is not a folder"
+    );
+    let target = runtime()?.block_on(Target::read(&location))?;
+    let row = |backup: &Manifest| {
+        vec![
+            rfc3339(backup.time_ms),
+            backup.cluster.clone(),
+            backup.revision.to_string(),
+            backup.keys.to_string(),
+            format!("{} B", backup.bytes),
+            target.file_of(backup).to_string(),
+        ]
+    };
+    let text = match format {
+        Format::Json => format!("{}\n", serde_json::to_string(target.backups())?),
+        Format::Simple | Format::Table => ctl::table(
+            vec!["time", "cluster", "revision", "keys", "size", "snapshot"],
+            target.backups().iter().map(row).collect(),
+        ),
+    };
+    Ok(std::io::stdout().lock().write_all(text.as_bytes())?)
 }
 
-/// Sources of a new data directory.
-#[derive(Debug, Subcommand)]
-pub(crate) enum ImportTask {
-    /// Imports a snapshot of etcd, or a copy of its file `member/snap/db`: keys with their
-    /// revisions, leases, users and roles.
-    EtcdSnapshot(RestoreFlags),
-}
-
-/// Makes a member of a new cluster from another program's data.
-///
-/// # Errors
-///
-/// Contradictory flags, an invalid snapshot, or a directory that cannot be created.
-pub(crate) fn import(task: &ImportTask) -> Result<()> {
-    let ImportTask::EtcdSnapshot(flags) = task;
-    let config = flags.config(Some(RevisionBump(0)))?;
-    let imported = node::import_etcd(&flags.file, &config)?;
-    let name = &config.name;
-    let data_dir = config.data_dir.display();
+fn restore(flags: &RestoreFlags) -> Result<()> {
+    let config = flags.config(None)?;
+    let source = Source::find(&flags.snapshot)?;
+    let input = source.file(&config.data_dir)?;
+    let input = ctl::byte_counter("restoring").wrap_read(input);
+    let status = node::restore(&source.name(), input, &config)?;
+    let members: Vec<_> = config.initial_cluster.members.into_keys().collect();
     let mut out = std::io::stdout().lock();
     writeln!(
         out,
-        "imported {} keys and {} leases at revision {} into {data_dir}, as {name}",
-        imported.keys, imported.leases, imported.revision
+        "restored {} from revision {} of {} into {}; members of the new cluster: {}",
+        config.name,
+        status.state.revision,
+        rfc3339(status.origin.time_ms),
+        config.data_dir.display(),
+        members.join(", ")
     )?;
-    if imported.users > 0 || imported.roles > 0 {
-        let users = imported.users;
-        let roles = imported.roles;
-        let enforced = if imported.is_auth_enabled {
-            "auth is on"
-        } else {
-            "auth is off, as it was"
-        };
-        writeln!(out, "with {users} users and {roles} roles; {enforced}")?;
+    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() * 1000;
+    if let Some(notice) = node::restored_tokens_notice(&status.state.auth, now_ms) {
+        writeln!(out, "{}", notice.trim_end())?;
     }
     Ok(())
 }

@@ -104,6 +104,32 @@ impl TryFrom<authpb::Permission> for EtcdPermission {
     }
 }
 
+impl From<EtcdUser> for authpb::User {
+    fn from(user: EtcdUser) -> Self {
+        let no_password = user.password.is_none();
+        Self {
+            name: user.name.into(),
+            password: user.password.unwrap_or_default(),
+            roles: user.roles,
+            options: Some(authpb::UserAddOptions { no_password }),
+        }
+    }
+}
+
+impl From<EtcdRole> for authpb::Role {
+    fn from(role: EtcdRole) -> Self {
+        let permission = |granted: EtcdPermission| authpb::Permission {
+            perm_type: granted.access.into(),
+            key: granted.key,
+            range_end: granted.range_end,
+        };
+        Self {
+            name: role.name.into(),
+            key_permission: role.permissions.into_iter().map(permission).collect(),
+        }
+    }
+}
+
 fn text(name: Bytes) -> Result<String, BoltError> {
     String::from_utf8(name.into()).map_err(|_| BoltError::Damaged("the name of a user or a role"))
 }

@@ -1,8 +1,11 @@
 //! Error of this crate.
 
 /// Reason why a file cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum BoltError {
+    /// The disk fails.
+    #[error("it cannot be read: {0}")]
+    Io(#[from] std::io::Error),
     /// The file is not a bbolt file.
     #[error(
         "it is not a bbolt file: both of its heads are damaged or missing; if a member of Quorate \

@@ -6,23 +6,41 @@
 //! keys are big-endian. A file from `etcdctl snapshot save` ends with the SHA-256 of all bytes
 //! before it.
 
+use std::fs::File;
+
 use bytes::Bytes;
 use prost::Message;
 use proto::authpb;
 use proto::mvccpb::KeyValue;
 use sha2::{Digest, Sha256};
 
+use crate::BoltError;
 use crate::auth::{EtcdAuth, EtcdRole, EtcdUser};
-use crate::{BoltError, Tree};
+use crate::page::read_at;
+use crate::tree::Tree;
 
-const CHECKSUM_BYTES: usize = 32;
+// Buckets.
+pub(crate) const EVENTS: &[u8] = b"key";
+pub(crate) const LEASES: &[u8] = b"lease";
+pub(crate) const META: &[u8] = b"meta";
+pub(crate) const AUTH: &[u8] = b"auth";
+pub(crate) const USERS: &[u8] = b"authUsers";
+pub(crate) const ROLES: &[u8] = b"authRoles";
+
+// Keys in `auth` and `meta`.
+pub(crate) const AUTH_ENABLED: &[u8] = b"authEnabled";
+pub(crate) const AUTH_REVISION: &[u8] = b"authRevision";
+pub(crate) const COMPACT_REVISIONS: [&[u8]; 2] = [b"scheduledCompactRev", b"finishedCompactRev"];
+
+const CHECKSUM_BYTES: u64 = 32;
 
 /// The length of a file without its checksum is a multiple of this.
-const BLOCK_BYTES: usize = 512;
+const BLOCK_BYTES: u64 = 512;
 
 /// An open snapshot.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct EtcdSnapshot {
+    checksum: [u8; 32],
     tree: Tree,
 }
 
@@ -48,9 +66,6 @@ pub struct EtcdLease {
     /// Its time to live in seconds.
     #[prost(int64, tag = "2")]
     pub ttl: i64,
-    /// Remaining time to live at the last checkpoint, in seconds; 0 if there was none.
-    #[prost(int64, tag = "3")]
-    pub remaining_ttl: i64,
 }
 
 impl EtcdSnapshot {
@@ -59,28 +74,32 @@ impl EtcdSnapshot {
     ///
     /// # Errors
     ///
-    /// [`BoltError::Checksum`], [`BoltError::Foreign`].
-    pub fn open(mut file: Bytes) -> Result<Self, BoltError> {
-        if file.len() % BLOCK_BYTES == CHECKSUM_BYTES {
-            let checksum = file.split_off(file.len() - CHECKSUM_BYTES);
-            if Sha256::digest(&file)[..] != checksum[..] {
-                return Err(BoltError::Checksum);
-            }
+    /// [`BoltError::Checksum`], [`BoltError::Foreign`], [`BoltError::Io`].
+    pub fn open(file: File) -> Result<Self, BoltError> {
+        let length = file.metadata()?.len();
+        let rest = length % BLOCK_BYTES;
+        let checksum = checksum_of(&file, length - rest)?;
+        if rest == CHECKSUM_BYTES && read_at(&file, length - rest, rest)? != checksum[..] {
+            return Err(BoltError::Checksum);
         }
-        Tree::open(file).map(|tree| Self { tree })
+        Tree::open(file).map(|tree| Self { checksum, tree })
     }
 
-    /// All events that compaction has left, by revision.
+    /// The SHA-256 of the file's pages.
+    #[must_use]
+    pub const fn checksum(&self) -> [u8; 32] {
+        self.checksum
+    }
+
+    /// All events that compaction has left, by revision. Stop at the first error.
     ///
     /// # Errors
     ///
     /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
-    pub fn events(&self) -> Result<Vec<EtcdEvent>, BoltError> {
-        self.tree
-            .bucket(b"key")?
-            .into_iter()
-            .map(|(key, value)| event(&key, value))
-            .collect()
+    pub fn events(&self) -> Result<impl Iterator<Item = Result<EtcdEvent, BoltError>>, BoltError> {
+        let mut cursor = self.tree.cursor(EVENTS)?;
+        let elements = std::iter::from_fn(move || cursor.next().transpose());
+        Ok(elements.map(|element| element.and_then(|element| event(&element.key, element.value))))
     }
 
     /// The oldest revision that can be read; 0 if nothing was ever compacted.
@@ -89,9 +108,10 @@ impl EtcdSnapshot {
     ///
     /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn compact_revision(&self) -> Result<i64, BoltError> {
-        let meta = self.tree.bucket(b"meta")?;
-        let names: [&[u8]; 2] = [b"scheduledCompactRev", b"finishedCompactRev"];
-        let found = meta.iter().filter(|(key, _)| names.contains(&&key[..]));
+        let meta = self.tree.bucket(META)?;
+        let found = meta
+            .iter()
+            .filter(|(key, _)| COMPACT_REVISIONS.contains(&&key[..]));
         let revisions: Vec<_> = found
             .map(|(_, value)| revision(value).map(|(main, _)| main))
             .collect::<Result<_, _>>()?;
@@ -105,7 +125,7 @@ impl EtcdSnapshot {
     ///
     /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn applied(&self) -> Result<(u64, u64), BoltError> {
-        let meta = self.tree.bucket(b"meta")?;
+        let meta = self.tree.bucket(META)?;
         let number = |name: &[u8]| {
             let value = meta
                 .iter()
@@ -122,7 +142,7 @@ impl EtcdSnapshot {
     ///
     /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn leases(&self) -> Result<Vec<EtcdLease>, BoltError> {
-        decoded(self.tree.bucket(b"lease")?, "a lease")
+        decoded(self.tree.bucket(LEASES)?, "a lease")
     }
 
     /// Users and roles, and whether etcd checks permissions.
@@ -131,19 +151,33 @@ impl EtcdSnapshot {
     ///
     /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
     pub fn auth(&self) -> Result<EtcdAuth, BoltError> {
-        let auth = self.tree.bucket(b"auth")?;
+        let auth = self.tree.bucket(AUTH)?;
         let value = |name: &[u8]| {
             auth.iter()
                 .find(|(key, _)| key == name)
                 .map(|(_, value)| &value[..])
         };
         Ok(EtcdAuth {
-            is_enabled: value(b"authEnabled").is_some_and(|value| value == [1]),
-            revision: value(b"authRevision").map_or(Ok(0), big_endian)?,
-            users: each::<authpb::User, EtcdUser>(self.tree.bucket(b"authUsers")?, "a user")?,
-            roles: each::<authpb::Role, EtcdRole>(self.tree.bucket(b"authRoles")?, "a role")?,
+            is_enabled: value(AUTH_ENABLED).is_some_and(|value| value == [1]),
+            revision: value(AUTH_REVISION).map_or(Ok(0), big_endian)?,
+            users: each::<authpb::User, EtcdUser>(self.tree.bucket(USERS)?, "a user")?,
+            roles: each::<authpb::Role, EtcdRole>(self.tree.bucket(ROLES)?, "a role")?,
         })
     }
+}
+
+/// The SHA-256 of the first `length` bytes of a file.
+pub(crate) fn checksum_of(file: &File, length: u64) -> std::io::Result<[u8; 32]> {
+    const STEP_BYTES: usize = 256 * 1024;
+    let mut hash = Sha256::new();
+    for offset in (0..length).step_by(STEP_BYTES) {
+        hash.update(read_at(
+            file,
+            offset,
+            (length - offset).min(STEP_BYTES as u64),
+        )?);
+    }
+    Ok(hash.finalize().into())
 }
 
 fn decoded<T: Message + Default>(

@@ -12,18 +12,22 @@
 //! is the newer one. Its checksum is the 64-bit FNV-1a of all bytes before it. Integers are
 //! little-endian.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
 use bytes::Bytes;
 
 use crate::BoltError;
 
-const HEAD_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
+pub(crate) const HEAD_BYTES: usize = 16;
+pub(crate) const ELEMENT_BYTES: usize = 16;
+pub(crate) const BUCKET_BYTES: usize = 16;
 const META_BYTES: usize = 64;
-const MAGIC: u32 = 0xED0C_DAED;
-const VERSION: u32 = 2;
-const FLAG_BRANCH: u16 = 0x01;
-const FLAG_LEAF: u16 = 0x02;
-const FLAG_META: u16 = 0x04;
+pub(crate) const MAGIC: u32 = 0xED0C_DAED;
+pub(crate) const VERSION: u32 = 2;
+pub(crate) const FLAG_BRANCH: u16 = 0x01;
+pub(crate) const FLAG_LEAF: u16 = 0x02;
+pub(crate) const FLAG_META: u16 = 0x04;
 
 /// Sizes that a page can have.
 const PAGE_SIZES: [usize; 7] = [1024, 2048, 4096, 8192, 16_384, 32_768, 65_536];
@@ -54,8 +58,19 @@ pub(crate) struct Element {
 }
 
 impl Meta {
+    /// Reads the newest meta of a file.
+    pub(crate) fn read(file: &File) -> Result<Self, BoltError> {
+        let length = file.metadata()?.len();
+        let [.., page_size_max] = PAGE_SIZES;
+        let meta = Self::newest(&read_at(file, 0, length.min(2 * page_size_max as u64))?)?;
+        if meta.pages > length / meta.page_size as u64 {
+            return Err(BoltError::Damaged("its end is missing"));
+        }
+        Ok(meta)
+    }
+
     /// Returns the newer one of the metas that are whole.
-    pub(crate) fn newest(file: &[u8]) -> Result<Self, BoltError> {
+    fn newest(file: &[u8]) -> Result<Self, BoltError> {
         let first = Self::at(file, 0);
         // The first meta has the page size, and so the place of the second one. If the first one is
         // damaged, all sizes are tried.
@@ -90,51 +105,51 @@ impl Meta {
 
 impl Page {
     /// Page `id` of a file.
-    pub(crate) fn read(file: &Bytes, meta: &Meta, id: u64) -> Result<Self, BoltError> {
+    pub(crate) fn read(file: &File, meta: &Meta, id: u64) -> Result<Self, BoltError> {
         if id >= meta.pages {
             return Err(BoltError::Damaged("a page after the last one"));
         }
-        let start = usize::try_from(id)
-            .ok()
-            .and_then(|id| id.checked_mul(meta.page_size));
-        let start = start
-            .filter(|start| *start < file.len())
-            .ok_or(BoltError::Damaged("a page after the end"))?;
-        let page = file.slice(start..);
+        let size = meta.page_size as u64;
+        let page = read_at(file, id * size, size)?;
         if u64_at(&page, 0) != Some(id) {
             return Err(BoltError::Damaged("a page with the number of another"));
         }
         let overflow = u32_at(&page, 12).ok_or(BoltError::Damaged("a page that is cut off"))?;
-        let length = usize::try_from(overflow)
-            .ok()
-            .and_then(|overflow| overflow.checked_add(1));
-        let length = length
-            .and_then(|count| count.checked_mul(meta.page_size))
-            .filter(|length| *length <= page.len());
-        Self::parse(
-            &page.slice(..length.ok_or(BoltError::Damaged("a page that ends after the file"))?),
-        )
+        match u64::from(overflow) + 1 {
+            1 => Self::parse(&page),
+            count if id + count <= meta.pages => {
+                Self::parse(&read_at(file, id * size, count * size)?)
+            }
+            _ => Err(BoltError::Damaged("a page that ends after the file")),
+        }
     }
 
     /// Decodes a page that is complete.
     pub(crate) fn parse(page: &Bytes) -> Result<Self, BoltError> {
-        let cut = BoltError::Damaged("a page that is cut off");
-        let (flags, count) = u16_at(page, 8).zip(u16_at(page, 10)).ok_or(cut.clone())?;
+        const CUT: BoltError = BoltError::Damaged("a page that is cut off");
+        let (flags, count) = u16_at(page, 8).zip(u16_at(page, 10)).ok_or(CUT)?;
         let elements = (0..usize::from(count)).map(|number| HEAD_BYTES + number * ELEMENT_BYTES);
         if page.len() < HEAD_BYTES + usize::from(count) * ELEMENT_BYTES {
-            return Err(cut);
+            return Err(CUT);
         }
         match flags & (FLAG_BRANCH | FLAG_LEAF) {
             FLAG_BRANCH => Ok(Self::Branch(
                 elements.filter_map(|at| u64_at(page, at + 8)).collect(),
             )),
             FLAG_LEAF => elements
-                .map(|at| leaf(page, at).ok_or(cut.clone()))
+                .map(|at| leaf(page, at).ok_or(CUT))
                 .collect::<Result<_, _>>()
                 .map(Self::Leaf),
             _ => Err(BoltError::Damaged("a page of a wrong kind")),
         }
     }
+}
+
+/// Reads a part of a file. The caller has checked that the file has it.
+pub(crate) fn read_at(file: &File, offset: u64, length: u64) -> std::io::Result<Bytes> {
+    let mut bytes = vec![0; usize::try_from(length).map_err(std::io::Error::other)?];
+    file.read_exact_at(&mut bytes, offset)?;
+    Ok(bytes.into())
 }
 
 fn leaf(page: &Bytes, at: usize) -> Option<Element> {

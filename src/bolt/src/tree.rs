@@ -1,88 +1,105 @@
-//! The buckets of a bbolt file, each a tree of pages.
+//! Reads the buckets of a bbolt file, each a tree of pages.
+
+use std::fs::File;
 
 use bytes::Bytes;
 
 use crate::BoltError;
-use crate::page::{Element, Meta, Page, u64_at};
-
-/// Bytes before the page of a bucket that is within its parent.
-const BUCKET_BYTES: usize = 16;
+use crate::page::{BUCKET_BYTES, Element, Meta, Page, u64_at};
 
 /// A bbolt file.
-#[derive(Clone, Debug)]
-pub struct Tree {
-    file: Bytes,
+#[derive(Debug)]
+pub(crate) struct Tree {
+    file: File,
     meta: Meta,
 }
 
 impl Tree {
-    /// Opens a file, and reads its head.
-    ///
-    /// # Errors
-    ///
-    /// [`BoltError::Foreign`]: the file has no valid bbolt header. Use a snapshot that etcd saved.
-    pub fn open(file: Bytes) -> Result<Self, BoltError> {
-        let meta = Meta::newest(&file)?;
+    /// Reads the head of a file.
+    pub(crate) fn open(file: File) -> Result<Self, BoltError> {
+        let meta = Meta::read(&file)?;
         Ok(Self { file, meta })
     }
 
-    /// All keys and values of a bucket in the order of keys; none if there is no such bucket.
-    ///
-    /// # Errors
-    ///
-    /// [`BoltError::Damaged`]: a page or a record cannot be decoded. Use another snapshot.
-    pub fn bucket(&self, name: &[u8]) -> Result<Vec<(Bytes, Bytes)>, BoltError> {
-        let buckets = self.elements(self.meta.root)?;
-        let Some(bucket) = buckets
-            .iter()
-            .find(|element| element.is_bucket && element.key == name)
-        else {
-            return Ok(Vec::new());
-        };
-        let root =
-            u64_at(&bucket.value, 0).ok_or(BoltError::Damaged("a bucket that is cut off"))?;
-        let elements = if root == 0 {
-            if bucket.value.len() < BUCKET_BYTES {
-                return Err(BoltError::Damaged("a bucket that is cut off"));
-            }
-            match Page::parse(&bucket.value.slice(BUCKET_BYTES..))? {
-                Page::Leaf(elements) => elements,
-                Page::Branch(_) => {
-                    return Err(BoltError::Damaged("a small bucket with pages of its own"));
-                }
-            }
-        } else {
-            self.elements(root)?
-        };
-        if elements.windows(2).any(|pair| pair[0].key >= pair[1].key) {
-            return Err(BoltError::Damaged("keys out of order"));
+    /// All keys and values of a small bucket.
+    pub(crate) fn bucket(&self, name: &[u8]) -> Result<Vec<(Bytes, Bytes)>, BoltError> {
+        let mut cursor = self.cursor(name)?;
+        let mut records = Vec::new();
+        while let Some(element) = cursor.next()? {
+            records.push((element.key, element.value));
         }
-        Ok(elements
-            .into_iter()
-            .filter(|element| !element.is_bucket)
-            .map(|one| (one.key, one.value))
-            .collect())
+        Ok(records)
     }
 
-    /// The elements in the leaves below a page. Each page may occur once: more pages than the file
-    /// has mean a cycle.
-    fn elements(&self, root: u64) -> Result<Vec<Element>, BoltError> {
-        let mut left = self.meta.pages;
-        let mut found = Vec::new();
-        // The last page in this list is read next.
-        let mut pages = vec![root];
-        while let Some(page) = pages.pop() {
-            left = left
-                .checked_sub(1)
-                .ok_or(BoltError::Damaged("pages in a circle"))?;
-            match Page::read(&self.file, &self.meta, page)? {
-                Page::Leaf(elements) => found.extend(elements),
-                Page::Branch(below) => pages.extend(below.into_iter().rev()),
-            }
-            if pages.len() as u64 > self.meta.pages {
-                return Err(BoltError::Damaged("more pages than there are"));
+    /// A cursor at the start of a bucket. A missing bucket counts as empty.
+    pub(crate) fn cursor(&self, name: &[u8]) -> Result<Cursor<'_>, BoltError> {
+        let mut buckets = self.cursor_at(Page::Branch(vec![self.meta.root]));
+        while let Some(bucket) = buckets.next()? {
+            if bucket.is_bucket && bucket.key == name {
+                return Ok(self.cursor_at(root_of(&bucket.value)?));
             }
         }
-        Ok(found)
+        Ok(self.cursor_at(Page::Leaf(Vec::new())))
+    }
+
+    fn cursor_at(&self, root: Page) -> Cursor<'_> {
+        let mut cursor = Cursor {
+            tree: self,
+            pages: Vec::new(),
+            pages_left: self.meta.pages,
+            leaf: Vec::new().into_iter(),
+            last_key: Bytes::new(),
+        };
+        cursor.enter(root);
+        cursor
+    }
+}
+
+fn root_of(bucket: &Bytes) -> Result<Page, BoltError> {
+    match u64_at(bucket, 0).filter(|_| bucket.len() >= BUCKET_BYTES) {
+        None => Err(BoltError::Damaged("a bucket that is cut off")),
+        Some(0) => Page::parse(&bucket.slice(BUCKET_BYTES..)),
+        Some(root) => Ok(Page::Branch(vec![root])),
+    }
+}
+
+/// Reads the elements of a bucket by ascending key, one leaf at a time.
+pub(crate) struct Cursor<'a> {
+    tree: &'a Tree,
+    /// The last page in this list is read next.
+    pages: Vec<u64>,
+    /// Each page may occur once: more pages than the file has mean a cycle.
+    pages_left: u64,
+    leaf: std::vec::IntoIter<Element>,
+    last_key: Bytes,
+}
+
+impl Cursor<'_> {
+    /// Returns the next element, or `None` after the last.
+    pub(crate) fn next(&mut self) -> Result<Option<Element>, BoltError> {
+        loop {
+            if let Some(element) = self.leaf.next() {
+                if element.key <= self.last_key {
+                    return Err(BoltError::Damaged("keys out of order"));
+                }
+                self.last_key = element.key.clone();
+                return Ok(Some(element));
+            }
+            if self.pages.len() as u64 > self.pages_left {
+                return Err(BoltError::Damaged("pages in a circle"));
+            }
+            let Some(id) = self.pages.pop() else {
+                return Ok(None);
+            };
+            self.pages_left -= 1;
+            self.enter(Page::read(&self.tree.file, &self.tree.meta, id)?);
+        }
+    }
+
+    fn enter(&mut self, page: Page) {
+        match page {
+            Page::Leaf(elements) => self.leaf = elements.into_iter(),
+            Page::Branch(below) => self.pages.extend(below.into_iter().rev()),
+        }
     }
 }

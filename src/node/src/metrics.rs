@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use recipes::config::RolloutState;
 use tokio::sync::{Notify, watch};
 
-use crate::backup::BackupHealth;
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
 
@@ -91,6 +90,17 @@ pub struct Metrics {
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
     pub(crate) backups: Mutex<BackupHealth>,
+}
+
+/// State of the scheduled backups. The default is that of a member that makes none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupHealth {
+    /// Time between two backups.
+    pub interval: Duration,
+    /// Time of the cluster's newest backup in the target, in milliseconds since 1970.
+    pub newest_ms: Option<u64>,
+    /// Why the last attempt failed, if it did.
+    pub error: Option<String>,
 }
 
 /// Numbers of messages, including delayed ones and those in flight.

@@ -202,6 +202,12 @@ fn index_of_suite(name: &str) -> Result<usize, TlsError> {
     })
 }
 
+/// Makes ring the cryptography of libraries that configure rustls themselves, unless the process
+/// has another default.
+pub fn install_default_provider() {
+    let _ = Arc::unwrap_or_clone(Policy::default().provider()).install_default();
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

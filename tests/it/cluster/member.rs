@@ -25,9 +25,8 @@ pub(crate) struct MemberProcess {
     /// The program, if it differs from the one under test.
     pub(crate) program: Option<PathBuf>,
     log: PathBuf,
-    /// Number of worker threads. Machines for tests have few cores, and a single thread would hide
-    /// races.
-    workers: [(&'static str, String); 1],
+    /// Environment variables of the process.
+    pub(crate) variables: Vec<(&'static str, String)>,
     process: Option<Child>,
 }
 
@@ -51,7 +50,8 @@ impl MemberProcess {
             data: folder.join(format!("m{number}")),
             program: None,
             log: folder.join(format!("m{number}.log")),
-            workers: [("TOKIO_WORKER_THREADS", (1 + number % 3).to_string())],
+            // Machines for tests have few cores, and a single thread would hide races.
+            variables: vec![("TOKIO_WORKER_THREADS", (1 + number % 3).to_string())],
             process: None,
         }
     }
@@ -65,6 +65,12 @@ impl MemberProcess {
             self.scheme,
             network.open(number, self.peer_port)
         );
+    }
+
+    /// Changes the member's peer URLs to `https://`, from its next start on.
+    pub(crate) fn use_peer_tls(&mut self) {
+        self.scheme = "https";
+        self.peer_url = self.peer_url.replace("http://", "https://");
     }
 
     /// Starts the process, and does not wait until it serves.
@@ -100,7 +106,7 @@ impl MemberProcess {
                 state,
             ])
             .args(flags)
-            .envs(self.workers.clone())
+            .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(output.try_clone().expect("one file can be written by two"))
             .stderr(output)

@@ -2,15 +2,26 @@
 
 mod file;
 
-use bytes::Bytes;
+use std::io::Write;
+
 use proptest::prelude::*;
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use sha2::{Digest, Sha256};
 use testkit::Edits;
 
-use crate::{BoltError, EtcdLease, EtcdSnapshot, Tree};
+use crate::{BoltError, EtcdAuth, EtcdEvent, EtcdLease, EtcdSnapshot, EtcdWriter};
 use file::{FileBuilder, PAGE};
+
+fn open(content: &[u8]) -> Result<EtcdSnapshot, BoltError> {
+    let mut file = tempfile::tempfile()?;
+    file.write_all(content)?;
+    EtcdSnapshot::open(file)
+}
+
+fn events_of(snapshot: &EtcdSnapshot) -> Result<Vec<EtcdEvent>, BoltError> {
+    snapshot.events()?.collect()
+}
 
 fn key(main: u64, sub: u64, tombstone: &[u8]) -> Vec<u8> {
     [&main.to_be_bytes()[..], b"_", &sub.to_be_bytes(), tombstone].concat()
@@ -32,12 +43,7 @@ fn put(key: &str, value: &str, create_revision: i64, mod_revision: i64, lease: i
 
 /// A file with all buckets that the crate reads. The bucket `key` has several levels of pages.
 fn whole() -> Vec<u8> {
-    let lease = EtcdLease {
-        id: 7,
-        ttl: 60,
-        remaining_ttl: 30,
-    }
-    .encode_to_vec();
+    let lease = EtcdLease { id: 7, ttl: 60 }.encode_to_vec();
     let tombstone = KeyValue {
         key: "a".into(),
         ..KeyValue::default()
@@ -75,8 +81,8 @@ fn whole() -> Vec<u8> {
 
 #[test]
 fn what_is_in_a_file_is_read() {
-    let snapshot = EtcdSnapshot::open(whole().into()).unwrap();
-    let events = snapshot.events().unwrap();
+    let snapshot = open(&whole()).unwrap();
+    let events = events_of(&snapshot).unwrap();
     assert_eq!(events.len(), 199);
     assert_eq!(
         (
@@ -88,14 +94,7 @@ fn what_is_in_a_file_is_read() {
         (3, 0, &b"b"[..], 7)
     );
     assert!(events[2].is_delete && events[2].sub == 1);
-    assert_eq!(
-        snapshot.leases().unwrap(),
-        [EtcdLease {
-            id: 7,
-            ttl: 60,
-            remaining_ttl: 30
-        }]
-    );
+    assert_eq!(snapshot.leases().unwrap(), [EtcdLease { id: 7, ttl: 60 }]);
     assert_eq!(snapshot.applied().unwrap(), (0, 11));
     assert_eq!(snapshot.compact_revision().unwrap(), 2);
     let auth = snapshot.auth().unwrap();
@@ -107,13 +106,10 @@ fn the_checksum_behind_a_file_is_checked() {
     let mut file = whole();
     assert_eq!(file.len() % 512, 0);
     file.extend_from_slice(&Sha256::digest(&file));
-    assert!(EtcdSnapshot::open(file.clone().into()).is_ok());
+    assert!(open(&file).is_ok());
     let middle = file.len() / 2;
     file[middle] ^= 1;
-    assert_eq!(
-        EtcdSnapshot::open(file.into()).unwrap_err(),
-        BoltError::Checksum
-    );
+    assert!(matches!(open(&file), Err(BoltError::Checksum)));
 }
 
 #[test]
@@ -121,16 +117,13 @@ fn one_of_the_two_heads_is_enough() {
     for head in [0, PAGE] {
         let mut file = whole();
         file[head + 40] ^= 1;
-        assert!(
-            Tree::open(file.into()).unwrap().bucket(b"key").is_ok(),
-            "{head}"
-        );
+        assert!(events_of(&open(&file).unwrap()).is_ok(), "{head}");
     }
     let mut file = whole();
     file[40] ^= 1;
     file[PAGE + 40] ^= 1;
-    assert_eq!(Tree::open(file.into()).unwrap_err(), BoltError::Foreign);
-    assert_eq!(Tree::open(Bytes::new()).unwrap_err(), BoltError::Foreign);
+    assert!(matches!(open(&file), Err(BoltError::Foreign)));
+    assert!(matches!(open(&[]), Err(BoltError::Foreign)));
 }
 
 #[test]
@@ -139,17 +132,41 @@ fn pages_in_a_circle_are_noticed() {
     let own = file.next_page();
     file.branch(&[own]);
     file.root_bucket(b"key", own);
-    let tree = Tree::open(file.finish().into()).unwrap();
-    assert_eq!(
-        tree.bucket(b"key").unwrap_err(),
-        BoltError::Damaged("pages in a circle")
-    );
+    let snapshot = open(&file.finish()).unwrap();
+    assert!(matches!(
+        events_of(&snapshot),
+        Err(BoltError::Damaged("pages in a circle"))
+    ));
+}
+
+#[test]
+fn a_written_tree_of_any_depth_has_all_events() {
+    let kv = |revision| KeyValue {
+        key: "k".into(),
+        // Each event fills a leaf.
+        value: (&[7; 3900][..]).into(),
+        create_revision: 1,
+        mod_revision: revision,
+        ..KeyValue::default()
+    };
+    for leaves in [0, 1, 2, 101, 102, 103, 10_202] {
+        let file = tempfile::tempfile().unwrap();
+        let mut writer = EtcdWriter::new(&file).unwrap();
+        for revision in 1..=leaves {
+            writer.event(kv(revision), false).unwrap();
+        }
+        writer.finish(1, [], EtcdAuth::default()).unwrap();
+        let snapshot = EtcdSnapshot::open(file).unwrap();
+        let read = snapshot.events().unwrap().map(|event| event.unwrap().kv);
+        assert!(read.eq((1..=leaves).map(kv)), "{leaves} leaves");
+        assert_eq!(snapshot.compact_revision().unwrap(), 1);
+    }
 }
 
 /// Reads all content. Every result is right, if the call returns.
 fn read(file: Vec<u8>) {
-    if let Ok(snapshot) = EtcdSnapshot::open(file.into()) {
-        let _ = (snapshot.events(), snapshot.leases(), snapshot.applied());
+    if let Ok(snapshot) = open(&file) {
+        let _ = (events_of(&snapshot), snapshot.leases(), snapshot.applied());
         let _ = (snapshot.compact_revision(), snapshot.auth());
     }
 }
@@ -198,12 +215,6 @@ fn snapshots_of_etcd_fuzzed() {
             if let Some(head) = file.get_mut(..PAGE) {
                 file::seal(head);
             }
-            if let Ok(snapshot) = EtcdSnapshot::open(file.into()) {
-                let _ = snapshot.events();
-                let _ = snapshot.leases();
-                let _ = snapshot.applied();
-                let _ = snapshot.compact_revision();
-                let _ = snapshot.auth();
-            }
+            read(file);
         });
 }

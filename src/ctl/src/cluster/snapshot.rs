@@ -1,17 +1,22 @@
-//! Command `snapshot save`: saves the state of one member to a file. The file gets its name only
-//! when it is complete and its checksum is right. The name `-` means the standard output.
+//! Command `snapshot save`: saves the state of one member to a file or an object, or adds it to a
+//! target. A file gets its name only when it is complete and its checksum is right. The name `-`
+//! means the standard output.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use anyhow::ensure;
+use backup::{Location, Parts, Target};
+use bytes::Bytes;
 use etcd_client::Snapshot;
+use futures::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
 use sha2::{Digest, Sha256};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Positional;
+use crate::interrupts::Interrupts;
+use crate::spinner::byte_counter;
 use crate::stdout::write;
 
 /// Block size in bytes. Without the checksum, the length of a snapshot is a multiple of it.
@@ -23,73 +28,119 @@ pub(crate) async fn save(
     context: &Context,
     words: &Positional,
     is_serializable: bool,
+    overwrite: bool,
 ) -> Result<(), Exit> {
     let [path] = &words.words[..] else {
         return Err(Exit::bad_args("snapshot save expects one argument"));
     };
     // Only etcdctl insists on one.
-    if context.namespace.is_none() && context.client.endpoints().len() != 1 {
+    if context.is_etcdctl && context.client.endpoints().len() != 1 {
         let endpoints = context.client.endpoints().join(" ");
         return Err(Exit::bad_args(format!(
             "snapshot must be requested to one selected node, not multiple [{endpoints}]"
         )));
     }
+    if path == "-" {
+        let mut parts = request(context, is_serializable).await?;
+        while let Some(part) = parts.try_next().await.map_err(exit_of)? {
+            write(&part)?;
+        }
+        return Ok(());
+    }
+    let overwrite = overwrite || context.is_etcdctl;
+    // Ending in order deletes the temporary file.
+    let mut interrupts = Interrupts::watch()?;
+    let file = tokio::select! {
+        file = Box::pin(store(context, path, is_serializable, overwrite)) => file.map_err(exit_of)?,
+        _ = interrupts.next() => return Err(Exit::interrupted("the snapshot was not saved")),
+    };
+    write(format!("Snapshot saved at {file}\n").as_bytes())
+}
+
+/// Returns the location of the new file.
+async fn store(
+    context: &Context,
+    path: &str,
+    is_serializable: bool,
+    overwrite: bool,
+) -> anyhow::Result<Location> {
+    let location = Location::parse(path)?;
+    if path.ends_with('/') || location.path().is_some_and(Path::is_dir) {
+        let target = Target::read(&location).await?;
+        let backup = target
+            .add(request(context, is_serializable).await?, false)
+            .await?;
+        return Ok(target.file_of(&backup));
+    }
+    // An object with the name of a target would hide its backups from a restore.
+    ensure!(
+        location.path().is_some()
+            || !Target::read(&location)
+                .await
+                .is_ok_and(|target| !target.backups().is_empty()),
+        "{location} has backups: to add one, end the URL with /"
+    );
+    ensure!(
+        overwrite || !location.exists().await?,
+        "{location} exists: --overwrite replaces it"
+    );
+    location
+        .write(request(context, is_serializable).await?)
+        .await?;
+    Ok(location)
+}
+
+async fn request(
+    context: &Context,
+    is_serializable: bool,
+) -> Result<Parts<'static>, etcd_client::Error> {
     let snapshot = if is_serializable {
         context.client.serializable_snapshot().await?
     } else {
         context.client.snapshot().await?
     };
-    if path == "-" {
-        return receive(snapshot, write).await;
-    }
-    let temporary = PathBuf::from(format!("{path}.part"));
-    let saved = receive_file(snapshot, &temporary).await;
-    let saved = saved.and_then(|()| fs::rename(&temporary, path).map_err(|error| Exit::io(&error)));
-    if saved.is_err() {
-        // The first error is more useful than one of this cleanup.
-        let _ = fs::remove_file(&temporary);
-    }
-    saved?;
-    write(format!("Snapshot saved at {path}\n").as_bytes())
+    let download = Download {
+        snapshot,
+        hash: Sha256::new(),
+        tail: Vec::new(),
+        received: byte_counter("saving"),
+    };
+    Ok(stream::try_unfold(download, Download::next).boxed())
 }
 
-/// Writes all parts to a file, durably.
-async fn receive_file(snapshot: Snapshot, path: &Path) -> Result<(), Exit> {
-    let failed = |error: std::io::Error| Exit::io(&error);
-    // Only the owner may read the file: it has all values, and the hashes of passwords.
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)
-        .map_err(failed)?;
-    receive(snapshot, |part| file.write_all(part).map_err(failed)).await?;
-    file.sync_all().map_err(failed)
+/// A snapshot on its way from the member.
+struct Download {
+    snapshot: Snapshot,
+    hash: Sha256,
+    /// The last 32 bytes may be the checksum, so they are not hashed yet.
+    tail: Vec<u8>,
+    received: ProgressBar,
 }
 
-/// Passes all parts to `output`, and verifies the checksum in the last 32 bytes.
-async fn receive(
-    mut snapshot: Snapshot,
-    mut output: impl FnMut(&[u8]) -> Result<(), Exit>,
-) -> Result<(), Exit> {
-    let mut hash = Sha256::new();
-    let mut tail = Vec::new();
-    let mut length = 0_u64;
-    while let Some(part) = snapshot.next().await? {
-        output(&part.blob)?;
-        length += part.blob.len() as u64;
-        // The last 32 bytes may be the checksum, so they are not hashed yet.
-        tail.extend_from_slice(&part.blob);
-        let known = tail.len().saturating_sub(CHECKSUM_BYTES);
-        hash.update(&tail[..known]);
-        tail.drain(..known);
+impl Download {
+    /// Returns the next part. Verifies the checksum after the last one.
+    async fn next(mut self) -> anyhow::Result<Option<(Bytes, Self)>> {
+        let Some(part) = self.snapshot.next().await? else {
+            ensure!(
+                self.received.position() % BLOCK_BYTES == CHECKSUM_BYTES as u64
+                    && self.tail == self.hash.finalize()[..],
+                "the received snapshot is damaged: its checksum is wrong"
+            );
+            return Ok(None);
+        };
+        self.received.inc(part.blob.len() as u64);
+        self.tail.extend_from_slice(&part.blob);
+        let known = self.tail.len().saturating_sub(CHECKSUM_BYTES);
+        self.hash.update(self.tail.drain(..known));
+        Ok(Some((part.blob, self)))
     }
-    let checksum: [u8; CHECKSUM_BYTES] = hash.finalize().into();
-    if length % BLOCK_BYTES != CHECKSUM_BYTES as u64 || tail != checksum {
-        return Err(Exit::failed(
-            "the received snapshot is damaged: its checksum is wrong",
-        ));
+}
+
+fn exit_of(error: anyhow::Error) -> Exit {
+    let text = format!("{error:#}");
+    match error.downcast::<etcd_client::Error>() {
+        Ok(error) => error.into(),
+        Err(error) if error.is::<std::io::Error>() => Exit::io(&std::io::Error::other(text)),
+        Err(_) => Exit::failed(text),
     }
-    Ok(())
 }

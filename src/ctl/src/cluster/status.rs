@@ -38,6 +38,10 @@ fn lines(cluster: &Value) -> String {
         ));
     }
     let members = cluster["members"].as_array().into_iter().flatten();
+    let backups = members
+        .clone()
+        .filter_map(|member| member["last_backup_at"].as_str());
+    lines.extend(backups.max().map(|time| format!("Last backup: {time}")));
     let row = |member: &Value| COLUMNS.map(|column| summary(&member[column])).to_vec();
     let mut rows: Vec<_> = members.map(row).collect();
     rows.sort();

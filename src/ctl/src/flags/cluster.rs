@@ -101,13 +101,16 @@ pub(crate) struct Defrag {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     /// Saves all data of a member to a file
-    #[command(mut_arg("words", named("FILE", "File to write; - for the standard output")))]
+    #[command(mut_arg("words", named("FILE", "File, s3:// URL or -; with a final /, a target")))]
     Save {
         #[command(flatten)]
         file: Positional,
         /// l (linearizable: the leader confirms the data) or s (serializable: perhaps outdated)
         #[arg(long, default_value = "l", value_parser = ["l", "s"])]
         consistency: String,
+        /// Replaces FILE if it exists, as etcdctl always does
+        #[arg(long)]
+        overwrite: bool,
     },
 }
 

@@ -57,14 +57,10 @@ impl Table {
     }
 }
 
-/// Formats one row below its column names, as etcdctl draws tables.
+/// Formats rows below their column names, as etcdctl draws tables.
 #[must_use]
-pub fn table(head: Vec<&'static str>, row: Vec<String>) -> String {
-    Table {
-        head,
-        rows: vec![row],
-    }
-    .render()
+pub fn table(head: Vec<&'static str>, rows: Vec<Vec<String>>) -> String {
+    Table { head, rows }.render()
 }
 
 fn centred(text: &str, width: usize) -> String {

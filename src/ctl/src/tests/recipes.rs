@@ -29,6 +29,7 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
         out: Printer::new("simple", false).unwrap(),
         namespace,
         claim_flags: ClaimFlags::default(),
+        is_etcdctl: false,
         sdk: Default::default(),
     }
 }

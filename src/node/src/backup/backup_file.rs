@@ -1,8 +1,8 @@
 //! The file of a backup, as `Maintenance.Snapshot` streams it and `quorate snapshot` reads it.
 //!
 //! ```text
-//! file     = magic:8 (= "quorsnap") format:u32 (= 3) origin frame* end padding checksum:32
-//! origin   = cluster:u64 time_ms:u64
+//! file     = magic:8 (= "quorsnap") format:u32 (= 4) origin frame* end padding checksum:32
+//! origin   = cluster:u64 time_ms:u64 version:32       the version of the program, padded with spaces
 //! frame    = length:u32 (not 0) block                 an LZ4 block with one piece
 //! piece    = up to 262144 bytes of the state, in the form that one member sends another
 //! end      = 0:u32
@@ -23,7 +23,7 @@ use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 /// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for
 /// few of them.
@@ -34,6 +34,9 @@ const FRAME_BYTES_MAX: usize = block::get_maximum_output_size(CHUNK_BYTES_MAX);
 
 /// Block size of the file before its checksum, in bytes (etcd's figure).
 const BLOCK_BYTES: u64 = 512;
+
+/// Length of the version in bytes.
+const VERSION_BYTES: usize = 32;
 
 /// Length of the checksum in bytes.
 pub(crate) const CHECKSUM_BYTES: usize = 32;
@@ -67,21 +70,31 @@ pub enum BackupError {
 }
 
 /// Source of a backup.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupOrigin {
     /// The cluster whose data it has.
     pub cluster: ClusterId,
     /// Time at which it began, in milliseconds since 1970.
     pub time_ms: u64,
+    /// Version of the program that made it, such as `0.1.0`.
+    pub version: String,
 }
 
 impl BackupOrigin {
-    /// Its time in the form of RFC 3339, in whole seconds.
-    #[must_use]
-    pub fn time(self) -> String {
-        let time = jiff::Timestamp::from_second((self.time_ms / 1000).cast_signed());
-        time.unwrap_or(jiff::Timestamp::MAX).to_string()
+    pub(crate) fn new(cluster: ClusterId, time_ms: u64) -> Self {
+        Self {
+            cluster,
+            time_ms,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
     }
+}
+
+/// Formats the time of a backup as in RFC 3339, in UTC and whole seconds.
+#[must_use]
+pub fn rfc3339(time_ms: u64) -> String {
+    let time = jiff::Timestamp::from_second((time_ms / 1000).cast_signed());
+    time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
 /// The pieces of a state. They end with the first error.
@@ -155,6 +168,8 @@ impl Encoder {
         part.put_u32(FORMAT);
         part.put_u64(self.origin.cluster.get());
         part.put_u64(self.origin.time_ms);
+        let version = self.origin.version.bytes().chain(std::iter::repeat(b' '));
+        part.extend(version.take(VERSION_BYTES));
         self.put(part)
     }
 
@@ -206,6 +221,11 @@ impl<R: Read> Decoder<R> {
         let origin = BackupOrigin {
             cluster: ClusterId::new(u64::from_be_bytes(decoder.array()?)),
             time_ms: u64::from_be_bytes(decoder.array()?),
+            version: decoder
+                .array::<VERSION_BYTES>()?
+                .trim_ascii_end()
+                .escape_ascii()
+                .to_string(),
         };
         Ok((decoder, origin))
     }

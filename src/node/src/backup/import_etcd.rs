@@ -3,25 +3,36 @@
 //!
 //! Keys keep their revisions and versions, leases their ids and keys, users their passwords and
 //! roles. Authentication stays on if it was on. History begins where etcd has compacted it. Alarms
-//! are not imported, because they name members that no longer exist. Memory holds the whole
-//! snapshot.
+//! are not imported, because they name members that no longer exist. Leases begin with their
+//! full TTL, because their holders may have renewed them after the snapshot.
 
-use std::fs;
-use std::path::Path;
+use std::fs::File;
+use std::sync::Arc;
 
-use bolt::{BoltError, EtcdAccess, EtcdAuth, EtcdEvent, EtcdSnapshot};
+use bolt::{BoltError, EtcdAccess, EtcdAuth, EtcdEvent, EtcdKeyValue, EtcdSnapshot};
 use bytes::Bytes;
 use model::{
     Access, ClusterId, Event, EventKind, KEY_BYTES_MAX, KeyRange, KeyValue, LeaseId, LogId,
     LogIndex, Permission, Revision, Term,
 };
-use state::{Fault, Rebuild};
+use state::{Fault, FjallLocation, Machine, PageBounds, ReadError, Rebuild};
 
-use crate::backup::restore::{RestoreConfig, RestoreError, Source, check, make};
+use crate::backup::export_etcd::etcd_key_value;
+use crate::backup::restore::{
+    RestoreConfig, RestoreError, Source, Staged, check, scratch_folder, stage,
+};
 use crate::ids::hash;
+use crate::lifecycle::data_dir::STATE;
 
 /// Size of the pieces in which the state goes into the store, in bytes.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
+
+/// Size of a page of imported keys.
+const PAGE: PageBounds = PageBounds {
+    keys_max: 10_000,
+    bytes_max: 2 * 1024 * 1024,
+    keys_only: false,
+};
 
 /// Summary of an import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,66 +53,133 @@ pub struct EtcdImported {
     pub is_auth_enabled: bool,
 }
 
-/// Creates a data directory from a snapshot of etcd: a file of `etcdctl snapshot save`, or a copy
-/// of a member's `db`. Blocks on the disk.
-///
-/// # Errors
-///
-/// The snapshot cannot be used ([`RestoreError::Etcd`]), the list of members is invalid, or the
-/// directory is not empty or not writable. Nothing is left behind: fix the cause and retry.
-pub fn import_etcd(file: &Path, config: &RestoreConfig) -> Result<EtcdImported, RestoreError> {
-    let bootstrap = check(config)?;
-    let refused = |reason: String| RestoreError::Etcd {
-        path: file.to_owned(),
-        reason,
-    };
-    let content = fs::read(file).map_err(|error| refused(format!("it cannot be read: {error}")))?;
-    let digest = hash(&content);
-    let unusable = |error: BoltError| refused(error.to_string());
-    let snapshot = EtcdSnapshot::open(Bytes::from(content)).map_err(unusable)?;
-    let auth = snapshot.auth().map_err(unusable)?;
-    let (term, index) = snapshot.applied().map_err(unusable)?;
-    let last = LogId {
-        term: Term::new(term.max(1)),
-        index: LogIndex::new(index.max(1)),
-    };
-    let compact_revision = Revision::new(snapshot.compact_revision().map_err(unusable)?);
-    let leases = snapshot.leases().map_err(unusable)?;
-    let mut rebuild = Rebuild::new(compact_revision);
-    add_auth(&mut rebuild, &auth).map_err(|fault| refused(fault.to_string()))?;
-    for lease in &leases {
-        rebuild.lease(LeaseId::new(lease.id), lease.ttl, lease.remaining_ttl);
-    }
-    for event in snapshot.events().map_err(unusable)? {
-        let sub = event.sub;
-        let event = translate(event).map_err(refused)?;
-        rebuild
-            .event(event, sub)
-            .map_err(|fault| refused(fault.to_string()))?;
-    }
-    let imported = EtcdImported {
-        revision: rebuild.revision(),
-        compact_revision,
-        keys: rebuild.keys(),
-        leases: leases.len(),
-        users: auth.users.len(),
-        roles: auth.roles.len(),
-        is_auth_enabled: auth.is_enabled,
-    };
-    let source = Source {
-        digest,
-        // etcd's snapshots do not name their cluster.
-        cluster: ClusterId::new(digest),
-        last,
-        revision: imported.revision,
-    };
-    make(config, bootstrap, source, |restoration| {
-        for piece in rebuild.chunks(last, CHUNK_BYTES_MAX) {
-            restoration.write(piece.map_err(consensus::Error::State)?)?;
+/// An import whose directory still has a temporary name. Dropping it deletes the directory.
+pub struct EtcdImport {
+    summary: EtcdImported,
+    // Fields are dropped in order: the store closes before its files are deleted.
+    machine: Machine,
+    staged: Staged,
+}
+
+impl EtcdImport {
+    /// Imports a file of `etcdctl snapshot save`, or a copy of a member's `db`. Errors call it
+    /// `name`. `progress` gets the number of bytes of each step. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// The snapshot cannot be used ([`RestoreError::Etcd`]), the list of members is invalid, or the
+    /// directory is not empty or not writable. Nothing is left behind: fix the cause and retry.
+    pub fn stage(
+        name: &str,
+        file: File,
+        config: &RestoreConfig,
+        progress: &dyn Fn(usize),
+    ) -> Result<Self, RestoreError> {
+        let bootstrap = check(config)?;
+        let refused = |reason: String| RestoreError::Etcd {
+            path: name.into(),
+            reason,
+        };
+        let unusable = |error: BoltError| refused(error.to_string());
+        let failed = |fault: Fault| match fault {
+            Fault::Damaged(_) => refused(fault.to_string()),
+            _ => RestoreError::DataDir {
+                path: config.data_dir.clone(),
+                source: std::io::Error::other(fault),
+            },
+        };
+        let snapshot = EtcdSnapshot::open(file).map_err(unusable)?;
+        let digest = hash(snapshot.checksum());
+        let auth = snapshot.auth().map_err(unusable)?;
+        let (term, index) = snapshot.applied().map_err(unusable)?;
+        let last = LogId {
+            term: Term::new(term.max(1)),
+            index: LogIndex::new(index.max(1)),
+        };
+        let compact_revision = Revision::new(snapshot.compact_revision().map_err(unusable)?);
+        let leases = snapshot.leases().map_err(unusable)?;
+        let mut rebuild =
+            Rebuild::new(compact_revision, scratch_folder(&config.data_dir)).map_err(failed)?;
+        add_auth(&mut rebuild, &auth).map_err(failed)?;
+        for lease in &leases {
+            rebuild.lease(LeaseId::new(lease.id), lease.ttl);
         }
-        Ok(())
-    })?;
-    Ok(imported)
+        for event in snapshot.events().map_err(unusable)? {
+            let event = event.map_err(unusable)?;
+            progress(event.kv.key.len() + event.kv.value.len());
+            let sub = event.sub;
+            rebuild
+                .event(translate(event).map_err(refused)?, sub)
+                .map_err(failed)?;
+        }
+        // This frees the space of a temporary file.
+        drop(snapshot);
+        let mut rebuilt = rebuild.finish(last).map_err(failed)?;
+        let summary = EtcdImported {
+            revision: rebuilt.revision,
+            compact_revision,
+            keys: rebuilt.keys,
+            leases: leases.len(),
+            users: auth.users.len(),
+            roles: auth.roles.len(),
+            is_auth_enabled: auth.is_enabled,
+        };
+        let source = Source {
+            digest,
+            // etcd's snapshots do not name their cluster.
+            cluster: ClusterId::new(digest),
+            last,
+            revision: summary.revision,
+        };
+        let staged = stage(config, bootstrap, source, |restoration| {
+            while let Some(piece) = rebuilt.next_chunk(CHUNK_BYTES_MAX).map_err(failed)? {
+                progress(piece.len());
+                restoration.write(piece)?;
+            }
+            Ok(())
+        })?;
+        let location = FjallLocation::at(staged.path.join(STATE)).map_err(failed)?;
+        Ok(Self {
+            summary,
+            machine: Machine::open(Arc::new(location), state::Options::default())
+                .map_err(failed)?,
+            staged,
+        })
+    }
+
+    /// Its summary.
+    #[must_use]
+    pub const fn summary(&self) -> EtcdImported {
+        self.summary
+    }
+
+    /// Reads some live keys from `start` on. Also returns the start of the next page, if there is
+    /// one.
+    ///
+    /// # Errors
+    ///
+    /// The new store cannot be read. Drop the import.
+    pub fn page(&self, start: Bytes) -> Result<(Vec<EtcdKeyValue>, Option<Bytes>), ReadError> {
+        let page = self
+            .machine
+            .reader()
+            .page(&KeyRange::From(start), Revision::ZERO, PAGE)?;
+        Ok((
+            page.kvs.into_iter().map(etcd_key_value).collect(),
+            page.next,
+        ))
+    }
+
+    /// Makes it the data directory, durably.
+    ///
+    /// # Errors
+    ///
+    /// The directory is no longer empty, or is not writable. Fix the cause, and import again.
+    pub fn commit(self) -> Result<EtcdImported, RestoreError> {
+        drop(self.machine);
+        self.staged.commit()?;
+        Ok(self.summary)
+    }
 }
 
 fn add_auth(rebuild: &mut Rebuild, auth: &EtcdAuth) -> Result<(), Fault> {

@@ -5,6 +5,7 @@
 //! next piece while another one compresses the last. Dropping the backup ends it.
 
 pub(crate) mod backup_file;
+pub(crate) mod export_etcd;
 pub(crate) mod import_etcd;
 pub(crate) mod restore;
 pub(crate) mod stopped_member;
@@ -12,10 +13,11 @@ pub(crate) mod stopped_member;
 use bytes::Bytes;
 use consensus::Execution;
 use futures::future::try_join;
-use model::{Identity, Rejection, Rights};
+use model::{Identity, Rejection, Rights, Succession};
 
 use crate::backup::backup_file::{BackupOrigin, CHECKSUM_BYTES, Encoder, Pieces, pieces};
 use crate::error::{Error, Unavailable};
+use crate::metrics::BackupHealth;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Maintenance;
 
@@ -41,6 +43,21 @@ pub struct BackupPart {
 }
 
 impl Maintenance<'_> {
+    /// Sets the state of backups for the metrics and the cluster's health.
+    pub fn report_backups(self, health: BackupHealth) {
+        *self.handle.metrics().backups.lock() = health;
+    }
+
+    /// The restores and other recoveries that have led to this cluster.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Fault`]: the store is damaged. Use another member.
+    pub fn successions(self) -> Result<Vec<Succession>, Error> {
+        let successions = self.handle.context().reader.successions();
+        Ok(successions.map_err(state::ReadError::from)?)
+    }
+
     /// Begins a backup with every write that was acknowledged before. Only root may do that.
     ///
     /// # Errors
@@ -74,10 +91,7 @@ impl Maintenance<'_> {
         let export = context.reader.export().map_err(state::ReadError::from)?;
         let bytes_estimate = export.bytes_estimate();
         tracing::info!(last = ?export.applied(), bytes_estimate, "a backup begins");
-        let origin = BackupOrigin {
-            cluster: context.identity.cluster,
-            time_ms: context.proposer.wall_clock_ms(),
-        };
+        let origin = BackupOrigin::new(context.identity.cluster, context.proposer.wall_clock_ms());
         let work = Some((pieces(export), Encoder::new(origin)));
         Ok(Backup {
             work,

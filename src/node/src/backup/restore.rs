@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read, Seek};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,12 +22,9 @@ use crate::backup::backup_file::{BackupError, BackupOrigin, CHECKSUM_BYTES, Deco
 use crate::config::InitialCluster;
 use crate::ids::{cluster_id, hash, member_id};
 use crate::lifecycle::bootstrap::{check_list, sorted};
-use crate::lifecycle::data_dir::{LOG, STATE};
+use crate::lifecycle::data_dir::{DataDir, LOG, STAGING, STATE};
 use crate::lifecycle::failure::BootstrapError;
 use crate::lifecycle::log_dir;
-
-/// Temporary name of a data directory that is not complete yet.
-const STAGING: &str = "restoring";
 
 /// Settings of the restored member.
 #[derive(Clone, Debug)]
@@ -46,6 +43,25 @@ pub struct RestoreConfig {
     /// Increase of the revision, so that revisions that clients saw after the backup do not return
     /// with other changes. Without it, the new cluster chooses one by the clock.
     pub bump: Option<RevisionBump>,
+}
+
+impl RestoreConfig {
+    /// Checks the settings, before any long work.
+    ///
+    /// # Errors
+    ///
+    /// The list of members is invalid, a directory is not empty, or another restore uses it.
+    /// Correct the settings.
+    pub fn check(&self) -> Result<(), RestoreError> {
+        let staging = DataDir(&self.data_dir).staging();
+        if staging.exists() {
+            lock(&staging).map_err(|source| RestoreError::DataDir {
+                path: staging,
+                source,
+            })?;
+        }
+        check(self).map(drop)
+    }
 }
 
 /// Error of a restore or an inspection. No files are left behind.
@@ -90,7 +106,7 @@ pub enum RestoreError {
 }
 
 /// Summary of a backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupStatus {
     /// Its cluster and time.
     pub origin: BackupOrigin,
@@ -98,14 +114,18 @@ pub struct BackupStatus {
     pub checksum: [u8; CHECKSUM_BYTES],
     /// The last log entry whose effects are in it.
     pub last: LogId,
-    /// The newest revision.
-    pub revision: Revision,
-    /// The oldest revision that can be read; zero if history was never compacted.
-    pub compact_revision: Revision,
-    /// Keys that live at the newest revision.
-    pub keys: u64,
+    /// Its content.
+    pub state: SnapshotSummary,
     /// Size of the file.
     pub bytes: u64,
+}
+
+impl BackupStatus {
+    /// The checksum in hexadecimal.
+    #[must_use]
+    pub fn hash(&self) -> String {
+        self.checksum.map(|byte| format!("{byte:02x}")).concat()
+    }
 }
 
 /// The data from which a member is restored.
@@ -122,69 +142,80 @@ pub(crate) struct Source {
 ///
 /// # Errors
 ///
-/// [`RestoreError::Backup`]: the file is unreadable or damaged. Check the path, or use another
-/// backup.
-pub fn inspect(file: &Path) -> Result<BackupStatus, RestoreError> {
-    summarize(file).map_err(|source| RestoreError::Backup {
-        path: file.to_owned(),
-        source,
-    })
-}
-
-fn summarize(file: &Path) -> Result<BackupStatus, BackupError> {
-    let (mut backup, origin) = Decoder::open(BufReader::new(File::open(file)?))?;
-    let mut summarize = SnapshotCheck::default();
+/// The backup is unreadable or damaged. Use another one.
+pub fn verify(input: impl Read) -> Result<BackupStatus, BackupError> {
+    let (mut backup, origin) = Decoder::open(input)?;
+    let mut check = SnapshotCheck::default();
     while let Some(piece) = backup.piece()? {
-        summarize.read(&piece)?;
+        check.read(&piece)?;
     }
-    let SnapshotSummary {
-        applied,
-        revision,
-        compact_revision,
-        keys,
-    } = summarize.finish()?;
+    let state = check.finish()?;
     let (checksum, bytes) = backup.finish()?;
-    let last = applied.ok_or(BackupError::Damaged(
+    let last = state.applied.ok_or(BackupError::Damaged(
         "nothing was ever applied to its state",
     ))?;
     Ok(BackupStatus {
         origin,
         checksum,
         last,
-        revision,
-        compact_revision,
-        keys,
+        state,
         bytes,
     })
 }
 
-/// Checks a backup, then creates a data directory from it. Blocks on the disk.
+/// Verifies a backup in a file.
+pub(crate) fn inspect(file: &Path) -> Result<BackupStatus, RestoreError> {
+    let input = File::open(file).map_err(BackupError::Io);
+    input
+        .and_then(verify)
+        .map_err(|source| RestoreError::Backup {
+            path: file.to_owned(),
+            source,
+        })
+}
+
+/// The nearest existing folder at or above a path. Large temporary files belong there, because the
+/// system's folder for them may be in memory.
+#[must_use]
+pub fn scratch_folder(path: &Path) -> &Path {
+    path.ancestors()
+        .find(|folder| folder.is_dir())
+        .unwrap_or(Path::new("."))
+}
+
+/// Checks a backup, then creates a data directory from it. Errors call the backup `name`. Blocks on
+/// the disk.
 ///
 /// # Errors
 ///
 /// The backup cannot be used, the list of members is invalid, or the directory is not empty or not
 /// writable. Nothing is left behind: fix the cause and retry.
-pub fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, RestoreError> {
+pub fn restore(
+    name: &str,
+    mut input: impl Read + Seek,
+    config: &RestoreConfig,
+) -> Result<BackupStatus, RestoreError> {
     let bootstrap = check(config)?;
-    let status = inspect(file)?;
     let unreadable = |source| RestoreError::Backup {
-        path: file.to_owned(),
+        path: name.into(),
         source,
     };
+    let status = verify(&mut input).map_err(unreadable)?;
     let source = Source {
         digest: hash(status.checksum),
         cluster: status.origin.cluster,
         last: status.last,
-        revision: status.revision,
+        revision: status.state.revision,
     };
-    make(config, bootstrap, source, |restoration| {
-        let input = File::open(file).map_err(|error| unreadable(error.into()))?;
-        let (mut backup, _) = Decoder::open(BufReader::new(input)).map_err(unreadable)?;
+    let staged = stage(config, bootstrap, source, |restoration| {
+        input.rewind().map_err(|error| unreadable(error.into()))?;
+        let (mut backup, _) = Decoder::open(input).map_err(unreadable)?;
         while let Some(piece) = backup.piece().map_err(unreadable)? {
             restoration.write(piece)?;
         }
         Ok(())
     })?;
+    staged.commit()?;
     Ok(status)
 }
 
@@ -236,34 +267,77 @@ fn derive(config: &RestoreConfig) -> Result<Bootstrap, BootstrapError> {
     })
 }
 
-/// Creates the data directory of a member. `write` writes its state.
-pub(crate) fn make(
+/// A data directory under its temporary name. Dropping it deletes it.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    pub(crate) path: PathBuf,
+    config: RestoreConfig,
+    _lock: File,
+}
+
+impl Staged {
+    /// Makes it the data directory.
+    pub(crate) fn commit(self) -> Result<(), RestoreError> {
+        // Someone may have started a member there meanwhile.
+        check(&self.config)?;
+        let wal_dir = self.config.wal_dir.as_deref();
+        let link = |wal_dir| log_dir::link_dir(&self.path.join(LOG), wal_dir, log_dir::CURRENT);
+        let linked = wal_dir.map(link).transpose();
+        let committed = linked.and_then(|_| put(&self.path, &self.config.data_dir));
+        committed.map_err(|source| {
+            // The first failure explains more than one of the cleanup.
+            let _ = wal_dir.map(clear);
+            RestoreError::DataDir {
+                path: self.config.data_dir.clone(),
+                source,
+            }
+        })
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        // If this fails, the next attempt deletes it.
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}
+
+/// Creates the data directory of a member under its temporary name. `write` writes its state.
+pub(crate) fn stage(
     config: &RestoreConfig,
     bootstrap: Bootstrap,
     source: Source,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
-) -> Result<(), RestoreError> {
-    let data_dir = &config.data_dir;
+) -> Result<Staged, RestoreError> {
+    let path = DataDir(&config.data_dir).staging();
     let failed = |source| RestoreError::DataDir {
-        path: data_dir.clone(),
+        path: path.clone(),
         source,
     };
-    // An existing directory may be a mounted volume, which can be neither replaced nor filled by
-    // renaming from outside.
-    let staging = if data_dir.exists() {
-        data_dir.join(STAGING)
-    } else {
-        data_dir.with_added_extension(STAGING)
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&path)
+        .map_err(failed)?;
+    let lock = lock(&path).map_err(failed)?;
+    clear(&path).map_err(failed)?;
+    let staged = Staged {
+        path,
+        config: config.clone(),
+        _lock: lock,
     };
-    remove(&staging).map_err(failed)?;
-    let made = make_at(&staging, config, bootstrap, source, write)
-        .and_then(|()| put(&staging, data_dir).map_err(failed));
-    if made.is_err() {
-        // The first failure explains more than one of the clean-up.
-        let _ = remove(&staging);
-        let _ = config.wal_dir.as_deref().map(clear);
-    }
-    made
+    make_at(&staged.path, config, bootstrap, source, write)?;
+    Ok(staged)
+}
+
+/// Locks a temporary directory, so that no other restore takes it for that of an interrupted one.
+fn lock(staging: &Path) -> io::Result<File> {
+    let folder = File::open(staging)?;
+    folder.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::other("another restore or migration uses it"),
+        TryLockError::Error(error) => error,
+    })?;
+    Ok(folder)
 }
 
 fn make_at(
@@ -273,18 +347,6 @@ fn make_at(
     source: Source,
     write: impl FnOnce(&mut Restoration) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
-    let failed = |source| RestoreError::DataDir {
-        path: staging.to_owned(),
-        source,
-    };
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(staging)
-        .map_err(failed)?;
-    if let Some(wal_dir) = &config.wal_dir {
-        log_dir::link_dir(&staging.join(LOG), wal_dir, log_dir::CURRENT).map_err(failed)?;
-    }
     let location = FjallLocation::at(staging.join(STATE)).map_err(consensus::Error::State)?;
     let location: Arc<dyn StoreLocation> = Arc::new(location);
     let Bootstrap { identity, members } = bootstrap;
@@ -353,14 +415,7 @@ fn entries(path: &Path) -> io::Result<Vec<OsString>> {
         .collect())
 }
 
-fn remove(staging: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(staging) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-/// Deletes the content of a directory that was empty before the restore.
+/// Deletes the content of a directory that only restores have written to.
 fn clear(path: &Path) -> io::Result<()> {
     for name in entries(path)? {
         let path = path.join(name);

@@ -50,10 +50,8 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
         let salvaged = RecoveredState::of(&log, state, location(&copy)?)?;
         let mut output = File::create(&part).map_err(unwritable)?;
         let mut pieces = pieces(salvaged.export()?);
-        let mut encoder = Encoder::new(BackupOrigin {
-            cluster: salvaged.owner().cluster,
-            time_ms: wall_clock_ms(),
-        });
+        let mut encoder =
+            Encoder::new(BackupOrigin::new(salvaged.owner().cluster, wall_clock_ms()));
         let mut piece = None::<Bytes>;
         while !encoder.is_done() {
             output

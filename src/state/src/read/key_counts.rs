@@ -255,23 +255,29 @@ fn encode(size: DataSize) -> Bytes {
         .into()
 }
 
-/// The records for a store with these keys, which must be in ascending order.
-pub(crate) fn records<'a>(kvs: impl Iterator<Item = &'a KeyValue>) -> BTreeMap<Bytes, Bytes> {
-    let mut counts = KeyCounts::default();
-    let mut start = FIRST;
-    for kv in kvs {
-        let size = counts.blocks[&start] + DataSize::of(kv);
-        if size.keys > BLOCK_KEYS_MAX / 2 || size.kib > BLOCK_KIB_MAX / 2 {
-            start = kv.key.clone();
+/// The blocks of a new store, each half full.
+#[derive(Debug, Default)]
+pub(crate) struct NewBlocks(KeyCounts);
+
+impl NewBlocks {
+    /// Counts a key. Keys must come in ascending order.
+    pub(crate) fn add(&mut self, kv: &KeyValue) {
+        let blocks = &mut self.0.blocks;
+        if let Some(last) = blocks.values_mut().next_back() {
+            let size = *last + DataSize::of(kv);
+            if size.keys <= BLOCK_KEYS_MAX / 2 && size.kib <= BLOCK_KIB_MAX / 2 {
+                *last = size;
+                return;
+            }
         }
-        let size = counts.blocks.entry(start.clone()).or_default();
-        *size = *size + DataSize::of(kv);
+        // The key may share its memory with a large value.
+        blocks.insert(Bytes::copy_from_slice(&kv.key), DataSize::of(kv));
     }
-    counts
-        .blocks
-        .into_iter()
-        .map(|(start, size)| (format::key_count_key(&start), encode(size)))
-        .collect()
+
+    pub(crate) fn into_records(self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let blocks = self.0.blocks.into_iter();
+        blocks.map(|(start, size)| (format::key_count_key(&start), encode(size)))
+    }
 }
 
 /// Change of the number of keys by an event.

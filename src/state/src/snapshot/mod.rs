@@ -1,8 +1,10 @@
 //! Transfer of the whole state: exports to another member or a backup, and imports.
 
 pub(crate) mod chunk;
+pub(crate) mod event_dump;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod rebuild;
 pub(crate) mod resident;
+mod sorter;
 pub(crate) mod verify;

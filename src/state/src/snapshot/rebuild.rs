@@ -2,70 +2,82 @@
 //! revision.
 //!
 //! The result has the form that members send each other, for [`crate::Import`]. It has one applied
-//! entry, which stands for the whole past. Everything is held in memory.
+//! entry, which stands for the whole past. Leases, users and roles are held in memory. Events
+//! are sorted on the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use model::{
     AUTH_NAME_BYTES_MAX, ClusterVersion, Event, EventKind, KeyValue, LeaseId, LogId, Permission,
     Revision, Rights,
 };
 
-use crate::format::{self, Head, LeaseRecord, Position};
+use crate::format::{self, Head, HistoryKey, LeaseRecord, Position};
 use crate::history_bytes::{HistoryBytes, version_bytes};
 use crate::metadata::auth::{Role, User};
 use crate::metadata::auth_record::{self, ROLES, STORE, USERS};
-use crate::read::key_counts;
+use crate::read::key_counts::NewBlocks;
 use crate::snapshot::chunk::Encoder;
+use crate::snapshot::sorter::{Sorted, Sorter};
 use crate::{DataSize, Fault};
 
 /// A state under construction.
 #[derive(Debug)]
 pub struct Rebuild {
-    /// All records but those of newest versions.
-    records: BTreeMap<Bytes, Bytes>,
-    newest: BTreeMap<Bytes, KeyValue>,
+    /// The records of leases, users and roles.
+    resident: BTreeMap<Bytes, Bytes>,
+    /// All other records.
+    records: Sorter,
+    /// The events by key, then by revision.
+    by_key: Sorter,
+    /// The size of each superseded version, by the revision of its successor.
+    superseded: Sorter,
     leases: BTreeSet<LeaseId>,
     revision: Revision,
     compact_revision: Revision,
-    history: HistoryBytes,
     last: Position,
 }
 
 impl Rebuild {
-    /// Begins with the oldest readable revision; zero if history was never compacted.
-    #[must_use]
-    pub fn new(compact_revision: Revision) -> Self {
-        Self {
-            records: BTreeMap::new(),
-            newest: BTreeMap::new(),
+    /// Begins with the oldest readable revision; zero if history was never compacted. The disk of
+    /// the folder `scratch` needs space for three copies of the events.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::Storage`]: the folder is not writable.
+    pub fn new(compact_revision: Revision, scratch: &Path) -> Result<Self, Fault> {
+        Ok(Self {
+            resident: BTreeMap::new(),
+            records: Sorter::new(scratch)?,
+            by_key: Sorter::new(scratch)?,
+            superseded: Sorter::new(scratch)?,
             leases: BTreeSet::new(),
             revision: Revision::FIRST.max(compact_revision),
             compact_revision,
-            history: HistoryBytes::default(),
             last: Position::default(),
-        }
+        })
     }
 
-    /// Adds a lease. All leases come before the events. `remaining` is its last saved remaining
-    /// life, or 0.
-    pub fn lease(&mut self, id: LeaseId, ttl: i64, remaining: i64) {
+    /// Adds a lease. It begins with its full TTL.
+    pub fn lease(&mut self, id: LeaseId, ttl: i64) {
         let record = LeaseRecord {
             ttl,
-            remaining,
+            remaining: 0,
             key: b"",
             owner: "",
             charged_to: "",
             is_chosen: false,
+            namespace: b"",
         };
-        self.records.insert(format::lease_key(id), record.encode());
+        self.resident.insert(format::lease_key(id), record.encode());
         self.leases.insert(id);
     }
 
     /// Sets whether authentication is enabled, and the revision of the auth store.
     pub fn auth(&mut self, is_enabled: bool, revision: u64) {
-        self.records.insert(
+        self.resident.insert(
             format::metadata_key(STORE),
             auth_record::store_record(is_enabled, revision),
         );
@@ -119,7 +131,7 @@ impl Rebuild {
         if name.is_empty() || name.len() > AUTH_NAME_BYTES_MAX {
             return Err(Fault::Damaged("the name of a user or a role"));
         }
-        self.records.insert(
+        self.resident.insert(
             format::metadata_key(&auth_record::name_under(prefix, name)),
             record,
         );
@@ -131,7 +143,7 @@ impl Rebuild {
     ///
     /// # Errors
     ///
-    /// [`Fault::Damaged`]: it is out of order.
+    /// [`Fault::Damaged`]: it is out of order. [`Fault::Storage`]: the disk fails.
     pub fn event(&mut self, event: Event, sub: u32) -> Result<(), Fault> {
         let revision = event.kv.mod_revision;
         let position = Position { revision, sub };
@@ -140,97 +152,126 @@ impl Rebuild {
         }
         self.last = position;
         self.revision = self.revision.max(revision);
-        let key = &event.kv.key;
-        let before = self.newest.remove(key);
-        if let Some(before) = before.filter(|before| before.mod_revision < revision) {
-            self.history.add(revision, version_bytes(&before));
-            self.records.insert(
-                format::history_key(key, revision),
-                format::version_record(&before),
-            );
-        }
+        let record = format::event_record(&event);
         if revision >= self.compact_revision {
-            self.records
-                .insert(format::log_key(position), format::event_record(&event));
+            self.records.push(&format::log_key(position), &record)?;
         }
-        match event.kind {
-            EventKind::Put => _ = self.newest.insert(key.clone(), event.kv),
-            EventKind::Delete => {}
-        }
-        Ok(())
+        self.by_key
+            .push(&format::history_key(&event.kv.key, revision), &record)
     }
 
-    /// The newest revision so far.
-    #[must_use]
-    pub const fn revision(&self) -> Revision {
-        self.revision
-    }
-
-    /// Number of live keys at that revision.
-    #[must_use]
-    pub fn keys(&self) -> usize {
-        self.newest.len()
-    }
-
-    /// Completes the state and returns it in chunks of at most `bytes_max` bytes, with `applied` as
-    /// the last entry.
-    pub fn chunks(
-        self,
-        applied: LogId,
-        bytes_max: usize,
-    ) -> impl Iterator<Item = Result<Bytes, Fault>> + use<> {
-        let Self {
-            mut records,
-            newest,
-            leases,
-            revision,
-            compact_revision,
-            history,
-            last: _,
-        } = self;
-        let mut live_bytes = 0;
-        for (key, kv) in &newest {
-            live_bytes += version_bytes(kv);
-            if leases.contains(&kv.lease) {
-                records.insert(
-                    format::attachment_key(kv.lease, key),
-                    format::attachment_record(DataSize::of(kv)),
-                );
-            }
-            records.insert(format::current_key(key), format::version_record(kv));
+    /// Completes the state, with `applied` as its last entry.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::Storage`]: the disk fails.
+    pub fn finish(self, applied: LogId) -> Result<Rebuilt, Fault> {
+        let mut versions = Versions {
+            records: self.records,
+            superseded: self.superseded,
+            leases: self.leases,
+            blocks: NewBlocks::default(),
+            keys: 0,
+            live_bytes: 0,
+        };
+        versions.add_all(self.by_key.finish()?)?;
+        let mut records = versions.records;
+        for (key, record) in versions.blocks.into_records().chain(self.resident) {
+            records.push(&key, &record)?;
         }
-        records.extend(key_counts::records(newest.values()));
-        records.insert(format::HISTORY_BYTES_KEY, history.encode());
+        let mut history = HistoryBytes::default();
+        let mut superseded = versions.superseded.finish()?;
+        while let Some((mut revision, mut bytes)) = superseded.next()? {
+            history.add(Revision::new(revision.get_i64()), bytes.get_u64());
+        }
+        records.push(&format::HISTORY_BYTES_KEY, &history.encode())?;
         let head = Head {
             cluster_version: ClusterVersion::default(),
             applied: Some(applied),
-            revision,
-            compact_revision,
-            live_bytes,
+            revision: self.revision,
+            compact_revision: self.compact_revision,
+            live_bytes: versions.live_bytes,
         };
         for (key, record) in format::marks(&head) {
-            records.insert(key, record.unwrap_or_default());
+            records.push(&key, &record.unwrap_or_default())?;
         }
-        Chunks {
-            records: records.into_iter(),
+        Ok(Rebuilt {
+            revision: self.revision,
+            keys: versions.keys,
+            records: records.finish()?,
             encoder: Encoder::default(),
-            bytes_max,
             is_ended: false,
-        }
+        })
     }
 }
 
-struct Chunks {
-    records: std::collections::btree_map::IntoIter<Bytes, Bytes>,
+/// Derives the records of versions from the events of each key.
+struct Versions {
+    records: Sorter,
+    superseded: Sorter,
+    leases: BTreeSet<LeaseId>,
+    blocks: NewBlocks,
+    keys: usize,
+    live_bytes: u64,
+}
+
+impl Versions {
+    fn add_all(&mut self, mut by_key: Sorted) -> Result<(), Fault> {
+        let mut previous: Option<KeyValue> = None;
+        while let Some((key, record)) = by_key.next()? {
+            let revision = HistoryKey::decode(&key)?.successor;
+            let event = format::decode_event(revision, record)?;
+            match previous {
+                Some(kv) if kv.key != event.kv.key => self.add_live(&kv)?,
+                Some(kv) if kv.mod_revision < revision => {
+                    self.records.push(&key, &format::version_record(&kv))?;
+                    let bytes = version_bytes(&kv).to_be_bytes();
+                    self.superseded
+                        .push(&revision.get().to_be_bytes(), &bytes)?;
+                }
+                Some(_) | None => {}
+            }
+            previous = (event.kind == EventKind::Put).then_some(event.kv);
+        }
+        previous.map_or(Ok(()), |kv| self.add_live(&kv))
+    }
+
+    fn add_live(&mut self, kv: &KeyValue) -> Result<(), Fault> {
+        self.keys += 1;
+        self.live_bytes += version_bytes(kv);
+        self.blocks.add(kv);
+        if self.leases.contains(&kv.lease) {
+            self.records.push(
+                &format::attachment_key(kv.lease, &kv.key),
+                &format::attachment_record(DataSize::of(kv)),
+            )?;
+        }
+        self.records
+            .push(&format::current_key(&kv.key), &format::version_record(kv))
+    }
+}
+
+/// The complete state of a [`Rebuild`].
+#[derive(Debug)]
+pub struct Rebuilt {
+    /// The newest revision.
+    pub revision: Revision,
+    /// Number of live keys at that revision.
+    pub keys: usize,
+    records: Sorted,
     encoder: Encoder,
-    bytes_max: usize,
     is_ended: bool,
 }
 
-impl Chunks {
-    fn fill(&mut self) -> Result<(), Fault> {
-        while !self.is_ended && !self.encoder.fills(self.bytes_max) {
-            match self.records.next() {
+impl Rebuilt {
+    /// Returns the next chunk of at most `bytes_max` bytes, or `None` after the last.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::Storage`]: the disk fails. Abandon the state.
+    pub fn next_chunk(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Fault> {
+        while !self.is_ended && !self.encoder.fills(bytes_max) {
+            match self.records.next()? {
                 Some((key, record)) => self.encoder.push(&key, &record)?,
                 None => {
                     self.encoder.end();
@@ -238,18 +279,6 @@ impl Chunks {
                 }
             }
         }
-        Ok(())
-    }
-}
-
-impl Iterator for Chunks {
-    type Item = Result<Bytes, Fault>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Err(fault) = self.fill() {
-            (self.encoder, self.is_ended) = (Encoder::default(), true);
-            return Some(Err(fault));
-        }
-        self.encoder.cut(self.bytes_max).map(Ok)
+        Ok(self.encoder.cut(bytes_max))
     }
 }

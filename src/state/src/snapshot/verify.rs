@@ -1,10 +1,11 @@
 //! Validation of a state in chunks without storing it.
 
-use model::{LogId, Revision};
+use model::{LeaseId, LogId, Revision, Succession};
 
+use crate::metadata::cluster_record;
 use crate::snapshot::chunk::Decoder;
 use crate::snapshot::resident::ResidentLoader;
-use crate::{Fault, format};
+use crate::{Auth, Fault, format};
 
 /// A validation in progress. It holds one record and the leases in memory.
 #[derive(Debug, Default)]
@@ -15,7 +16,7 @@ pub struct SnapshotCheck {
 }
 
 /// Information about a valid snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotSummary {
     /// The last entry whose effects are included.
     pub applied: Option<LogId>,
@@ -25,6 +26,14 @@ pub struct SnapshotSummary {
     pub compact_revision: Revision,
     /// Number of live keys at the newest revision.
     pub keys: u64,
+    /// The leases, each with its TTL in seconds.
+    pub leases: Vec<(LeaseId, i64)>,
+    /// Users, roles and service tokens.
+    pub auth: Auth,
+    /// Number of namespaces with a quota.
+    pub quotas: usize,
+    /// The recoveries that have led to its cluster.
+    pub successions: Vec<Succession>,
 }
 
 impl SnapshotCheck {
@@ -50,19 +59,20 @@ impl SnapshotCheck {
     /// [`Fault::MalformedChunk`] when chunks are missing; [`Fault::Damaged`].
     pub fn finish(self) -> Result<SnapshotSummary, Fault> {
         self.decoder.finish()?;
-        let head = self.loader.finish()?.head;
-        let format::Head {
-            cluster_version: _,
-            applied,
-            revision,
-            compact_revision,
-            live_bytes: _,
-        } = head;
+        let resident = self.loader.finish()?;
+        let head = resident.head;
+        // A cleanup can be ahead of the flush that wrote the head.
+        let cleaned = resident.cursor.floor.min(head.revision);
+        let leases = resident.leases.all().into_iter();
         Ok(SnapshotSummary {
-            applied,
-            revision,
-            compact_revision,
+            applied: head.applied,
+            revision: head.revision,
+            compact_revision: head.compact_revision.max(cleaned),
             keys: self.keys,
+            leases: leases.map(|(id, ttl, _remaining)| (id, ttl)).collect(),
+            auth: Auth::load(&resident.metadata)?,
+            quotas: resident.tenants.all().count(),
+            successions: cluster_record::successions(&resident.metadata)?,
         })
     }
 }

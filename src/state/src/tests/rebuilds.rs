@@ -1,8 +1,9 @@
 //! A state built from the events and leases of another one. Clients cannot distinguish the two.
 
-use model::{LeaseId, Revision};
+use model::{Command, LeaseId, Revision};
 
-use super::harness::{Harness, delete, grant, log_id, put, put_leased};
+use super::harness::{Harness, delete, entry, grant, log_id, put, put_leased};
+use super::ownership::RECORDS;
 use crate::{Fault, Rebuild, RevisionBump};
 
 fn origin() -> Harness {
@@ -23,9 +24,9 @@ fn origin() -> Harness {
 
 /// A state built from everything that clients can read.
 fn retold(harness: &Harness) -> Rebuild {
-    let mut rebuild = Rebuild::new(Revision::ZERO);
+    let mut rebuild = Rebuild::new(Revision::ZERO, &std::env::temp_dir()).unwrap();
     for (id, ttl) in [(1, 10), (2, 10)] {
-        rebuild.lease(LeaseId::new(id), ttl, 0);
+        rebuild.lease(LeaseId::new(id), ttl);
     }
     for change in harness.everything().2 {
         for (sub, event) in (0..).zip(change.events.iter()) {
@@ -37,7 +38,8 @@ fn retold(harness: &Harness) -> Rebuild {
 
 fn taken_in(rebuild: Rebuild) -> Harness {
     let mut harness = Harness::on_disk();
-    let imported = harness.import(rebuild.chunks(log_id(9), 300));
+    let mut rebuilt = rebuild.finish(log_id(9)).unwrap();
+    let imported = harness.import(std::iter::from_fn(|| rebuilt.next_chunk(300).transpose()));
     harness.machine().install(imported).unwrap();
     harness
 }
@@ -76,7 +78,7 @@ fn to_clients_it_is_the_same() {
 #[test]
 fn events_out_of_order_and_without_a_key_are_refused() {
     let event = origin().everything().2[3].events[0].clone();
-    let mut rebuild = Rebuild::new(Revision::ZERO);
+    let mut rebuild = Rebuild::new(Revision::ZERO, &std::env::temp_dir()).unwrap();
     rebuild.event(event.clone(), 1).unwrap();
     for sub in [0, 1] {
         assert!(
@@ -111,4 +113,22 @@ fn a_revision_is_set_forward_in_the_store() {
         reader.get_at(b"k1", Revision::ZERO).unwrap().unwrap().value,
         "again"
     );
+}
+
+#[test]
+fn imported_leases_may_have_any_records_and_span_namespaces() {
+    let mut origin = Harness::in_memory();
+    origin.apply([grant(1), put_leased("/b/_sessions/1", 1)]);
+    origin.apply(RECORDS.map(|key| put_leased(key, 1)));
+    let mut harness = taken_in(retold(&origin));
+    harness.restart();
+    let id = LeaseId::new(1);
+    assert_eq!(harness.keys_of(id), origin.keys_of(id));
+    let expiry = Command::LeaseExpire {
+        id,
+        stay: LeaseId::new(9),
+        owner: String::new(),
+    };
+    let applied = harness.machine().apply(vec![entry(10, expiry)]).unwrap();
+    assert_eq!(applied.batch.changes[0].events.len(), RECORDS.len() + 1);
 }

@@ -6,9 +6,12 @@ use model::{Identity, KeyRange, LeaseId, PutRequest, RangeRequest, Rejection};
 use tempfile::TempDir;
 
 use super::*;
-use crate::lifecycle::data_dir::DataDir;
 use crate::testing::{URL, alone, start};
 use crate::{Error, Handle};
+
+fn restore(file: &Path, config: &RestoreConfig) -> Result<BackupStatus, RestoreError> {
+    super::restore("saved", File::open(file).unwrap(), config)
+}
 
 async fn put(handle: &Handle, key: &str, value: &str, lease: LeaseId) {
     let key = key.to_owned().into();
@@ -92,9 +95,9 @@ async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
     let status = inspect(&file).unwrap();
     assert_eq!(
         (
-            status.revision.get(),
-            status.compact_revision.get(),
-            status.keys
+            status.state.revision.get(),
+            status.state.compact_revision.get(),
+            status.state.keys
         ),
         (6, 4, 2)
     );
@@ -120,15 +123,15 @@ async fn a_restored_member_has_all_that_the_backup_had_and_is_another_one() {
         "no log id comes back with another entry"
     );
 
-    assert_eq!(new.revision(), status.revision);
+    assert_eq!(new.revision(), status.state.revision);
     assert_eq!(
         new.maintenance()
-            .hash_kv(status.revision)
+            .hash_kv(status.state.revision)
             .await
             .unwrap()
             .hash,
         old.maintenance()
-            .hash_kv(status.revision)
+            .hash_kv(status.state.revision)
             .await
             .unwrap()
             .hash
@@ -188,7 +191,7 @@ async fn a_backup_is_of_one_revision_while_writes_go_on() {
     assert!(handle.revision().get() > 8, "the backup had several parts");
     fs::write(&file, content).unwrap();
     let status = restore(&file, &into(data_dir.clone())).unwrap();
-    assert_eq!((status.revision.get(), status.keys), (4, 3));
+    assert_eq!((status.state.revision.get(), status.state.keys), (4, 3));
     node.stop().await.unwrap();
     let after = start(data_dir).await;
     assert_eq!(
@@ -212,7 +215,7 @@ async fn a_backup_of_text_is_smaller_than_its_values() {
     node.stop().await.unwrap();
     let status = inspect(&file).unwrap();
     assert!(
-        status.keys == 1 && status.bytes < value.len() as u64,
+        status.state.keys == 1 && status.bytes < value.len() as u64,
         "{status:?}"
     );
 }
@@ -269,12 +272,8 @@ async fn a_directory_that_exists_and_a_list_without_the_member_are_refused() {
         matches!(error, RestoreError::Bootstrap(BootstrapError::NotListed(_))),
         "{error}"
     );
-    let missing = restore(
-        &folder.path().join("missing"),
-        &into(folder.path().join("after")),
-    )
-    .unwrap_err();
-    assert!(missing.to_string().contains("cannot be read"), "{missing}");
+    let error = restore(folder.path(), &into(folder.path().join("after"))).unwrap_err();
+    assert!(error.to_string().contains("cannot be read"), "{error}");
     assert!(!folder.path().join("after").exists());
 }
 

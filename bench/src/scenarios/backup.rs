@@ -1,0 +1,115 @@
+//! Many keys on their way out and in: scheduled backups, an export and an import, and the
+//! migration of an etcd.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use tokio::process::Command;
+use tokio::time::sleep;
+
+use super::plan::Plan;
+use super::{kv, preload};
+use crate::keys::KeySpace;
+use crate::process::Usage;
+use crate::sample::{Failure, Metric, Sample};
+use crate::servers::Server;
+
+/// Concurrent clients.
+const CLIENTS: usize = 64;
+
+/// Interval at which a command or the folder of backups is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Measures the memory of a backup, an export and an import, and puts during backups.
+pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
+    let members = server.all_addresses().len() as f64;
+    let idle_kib = server.usage()?.rss_kib as f64 / members;
+    preload::load(server, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
+    let folder = server.folder().join("backups");
+    std::fs::create_dir(&folder)?;
+    let target = format!("--backup-to={}", folder.display());
+
+    // A new process has a new peak of memory.
+    server.restart_with(&[&target]).await?;
+    let begun = Instant::now();
+    while !has_manifest(&folder)? {
+        sleep(POLL_INTERVAL).await;
+    }
+    let backup_time = begun.elapsed();
+    let backup_kib = server.usage()?.peak_rss_kib as f64 / members;
+    let export = command(server, &["export", "etcd-snapshot", "backups", "etcd.db"]).await?;
+    let import = command(server, &["import", "etcd-snapshot", "etcd.db"]).await?;
+
+    server.restart_with(&[]).await?;
+    let usual = kv::put(server, plan, CLIENTS).await?;
+    // One backup follows the other, so they cover the whole window.
+    server
+        .restart_with(&[&target, "--backup-every=1s", "--backup-keep=1"])
+        .await?;
+    let mut sample = kv::put(server, plan, CLIENTS).await?;
+
+    let p99 = |sample: &Sample| sample.figures.get(&Metric::P99).copied();
+    if let Some((during, usual)) = p99(&sample).zip(p99(&usual)) {
+        sample.set(Metric::P99OfUsual, during / usual);
+    }
+    sample.set(Metric::BackupMemory, backup_kib - idle_kib);
+    sample.set(Metric::ExportMemory, export.peak_kib - idle_kib);
+    sample.set(Metric::ImportMemory, import.peak_kib - idle_kib);
+    sample.note = Some(format!(
+        "{} keys; backup {backup_time:.1?}, export {:.1?}, import {:.1?}",
+        plan.bulk_keys, export.time, import.time
+    ));
+    Ok(sample)
+}
+
+/// Measures the dry run of a migration, which does all the work of the pause.
+pub(super) async fn migrate(etcd: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    preload::load(etcd, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
+    let endpoint = etcd.address().to_string();
+    let migration = command(etcd, &["migrate", "from-etcd", &endpoint, "--dry-run"]).await?;
+    let mut sample = Sample::default();
+    sample.set(Metric::MigrationPause, migration.time.as_secs_f64());
+    sample.set(Metric::ImportMemory, migration.peak_kib);
+    sample.note = Some(format!(
+        "{} keys; the whole memory of the command",
+        plan.bulk_keys
+    ));
+    Ok(sample)
+}
+
+fn has_manifest(folder: &Path) -> Result<bool, Failure> {
+    let mut files = std::fs::read_dir(folder)?.flatten();
+    Ok(files.any(|file| file.path().extension().is_some_and(|end| end == "json")))
+}
+
+struct Cost {
+    time: Duration,
+    peak_kib: f64,
+}
+
+/// Runs a command of Quorate in the server's folder.
+async fn command(server: &Server, arguments: &[&str]) -> Result<Cost, Failure> {
+    let begun = Instant::now();
+    let mut child = Command::new(std::path::absolute(&server.programs().quorate)?)
+        .args(arguments)
+        .current_dir(server.folder())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let mut peak_kib = 0.0;
+    while let Some(Ok(usage)) = child.id().map(Usage::of) {
+        peak_kib = usage.peak_rss_kib as f64;
+        sleep(POLL_INTERVAL).await;
+        child.try_wait()?;
+    }
+    let output = child.wait_with_output().await?;
+    if !output.status.success() {
+        return Err(Failure::broken(String::from_utf8_lossy(&output.stderr)));
+    }
+    Ok(Cost {
+        time: begun.elapsed(),
+        peak_kib,
+    })
+}

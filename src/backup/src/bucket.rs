@@ -1,0 +1,166 @@
+//! Objects in a bucket of S3. The `AWS_*` variables have the endpoint and the credentials.
+
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow};
+use bytes::BytesMut;
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path;
+use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
+
+use crate::Parts;
+
+/// Bytes in one request, which has a timeout of its own. S3 allows 10,000 parts of an object.
+const REQUEST_BYTES: usize = 8 * 1024 * 1024;
+
+/// Retries of a request. They are few, so that an operator soon sees the error.
+const RETRIES_MAX: usize = 4;
+
+/// An object or a prefix in a bucket.
+#[derive(Clone)]
+pub(crate) struct Object {
+    store: Arc<AmazonS3>,
+    bucket: String,
+    key: Path,
+}
+
+impl Object {
+    /// Reads the variables. Sends no request.
+    pub(crate) fn new(bucket: &str, key: &str) -> Result<Self> {
+        tls::install_default_provider();
+        let store = AmazonS3Builder::from_env()
+            .with_bucket_name(bucket)
+            .with_retry(RetryConfig {
+                max_retries: RETRIES_MAX,
+                ..RetryConfig::default()
+            })
+            .build()
+            .map_err(describe)?;
+        Ok(Self {
+            store: Arc::new(store),
+            bucket: bucket.to_owned(),
+            key: Path::parse(key)?,
+        })
+    }
+
+    pub(crate) fn join(&self, name: &str) -> Self {
+        let mut child = self.clone();
+        child.key = child.key.join(name);
+        child
+    }
+
+    pub(crate) async fn exists(&self) -> Result<bool> {
+        if self.key.is_root() {
+            return Ok(false);
+        }
+        match self.store.head(&self.key).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(describe(error)),
+        }
+    }
+
+    /// Uploads the object. It appears only when it is complete.
+    pub(crate) async fn write(&self, parts: Parts<'_>) -> Result<()> {
+        let mut upload = self
+            .store
+            .put_multipart(&self.key)
+            .await
+            .map_err(describe)?;
+        let sent = send(&mut *upload, parts).await;
+        if sent.is_err() {
+            // The first error explains more than one of this cleanup.
+            let _ = upload.abort().await;
+        }
+        sent
+    }
+
+    pub(crate) async fn read(&self) -> Result<Parts<'static>> {
+        let size = self.store.head(&self.key).await.map_err(describe)?.size;
+        let object = self.clone();
+        let parts = stream::iter((0..size).step_by(REQUEST_BYTES)).then(move |start| {
+            let Self { store, key, .. } = object.clone();
+            let end = size.min(start + REQUEST_BYTES as u64);
+            async move { store.get_range(&key, start..end).await.map_err(describe) }
+        });
+        Ok(parts.boxed())
+    }
+
+    /// Returns the names of the objects directly below this prefix.
+    pub(crate) async fn list(&self) -> Result<Vec<String>> {
+        let listed = self.store.list_with_delimiter(Some(&self.key)).await;
+        let objects = listed.map_err(describe)?.objects;
+        let names = objects
+            .iter()
+            .filter_map(|object| object.location.filename());
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    pub(crate) async fn delete(&self) -> Result<()> {
+        self.store.delete(&self.key).await.map_err(describe)
+    }
+}
+
+impl std::fmt::Display for Object {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "s3://{}/{}", self.bucket, self.key)
+    }
+}
+
+async fn send(upload: &mut dyn MultipartUpload, mut parts: Parts<'_>) -> Result<()> {
+    let mut buffer = BytesMut::new();
+    while let Some(part) = parts.try_next().await? {
+        buffer.extend_from_slice(&part);
+        // Some servers insist on parts of equal size.
+        while buffer.len() > REQUEST_BYTES {
+            let full = buffer.split_to(REQUEST_BYTES).freeze();
+            upload.put_part(full.into()).await.map_err(describe)?;
+        }
+    }
+    upload
+        .put_part(buffer.freeze().into())
+        .await
+        .map_err(describe)?;
+    upload.complete().await.map_err(describe)?;
+    Ok(())
+}
+
+/// Returns an error in one line, with its root cause.
+fn describe(error: object_store::Error) -> anyhow::Error {
+    let error = anyhow::Error::new(error);
+    let mut text = error.to_string();
+    let cause = error.root_cause().to_string();
+    if !text.contains(&cause) {
+        text = format!("{text}: {cause}");
+    }
+    if cause == "URL scheme is not allowed" {
+        text.push_str("; an http:// endpoint needs AWS_ALLOW_HTTP=true");
+    }
+    anyhow!(redact(&text))
+}
+
+/// Removes the queries of URLs, and all of a response but its code. Both can hold credentials, and
+/// each reader of the cluster's status sees the text.
+fn redact(text: &str) -> String {
+    let (request, response) = text.split_once('<').unwrap_or((text, ""));
+    let code = response
+        .split_once("<Code>")
+        .and_then(|(_, rest)| rest.split('<').next());
+    let words = request
+        .split_whitespace()
+        .filter_map(|word| word.split('?').next());
+    words.chain(code).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_shows_no_credentials() {
+        let text = "POST https://sts/?WebIdentityToken=secret failed: <?xml?>\n<Error>\
+                    <Code>ExpiredToken</Code><Token-0>secret</Token-0></Error>";
+        assert_eq!(redact(text), "POST https://sts/ failed: ExpiredToken");
+    }
+}

@@ -1,0 +1,25 @@
+//! Backups outside of the cluster: in a folder, or in a bucket of S3.
+//!
+//! A [`Location`] names a file or an object. A [`Target`] is a folder or prefix with verified
+//! backups, and the [`Scheduler`] fills it. Nothing about backups is replicated: a member decides
+//! by what the target holds. Errors are texts for an operator, because no caller can correct them.
+//!
+//! Leaves to `node`: the format of a backup, and restores.
+
+mod bucket;
+mod folder;
+mod lineage;
+mod location;
+mod manifest;
+mod retention;
+mod scheduler;
+mod target;
+
+pub use location::Location;
+pub use manifest::Manifest;
+pub use retention::Retention;
+pub use scheduler::{Schedule, Scheduler};
+pub use target::Target;
+
+/// The content of a file in parts. It ends with the first error.
+pub type Parts<'a> = futures::stream::BoxStream<'a, anyhow::Result<bytes::Bytes>>;

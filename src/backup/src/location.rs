@@ -1,0 +1,176 @@
+//! A path or an `s3://` URL, with the same operations for both.
+
+use std::fmt;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::{Buf, Bytes};
+use futures::StreamExt;
+use node::BackupStatus;
+use tokio::sync::mpsc;
+
+use crate::bucket::Object;
+use crate::{Parts, folder};
+
+/// Number of parts that are read ahead. The download then waits.
+const READ_AHEAD_PARTS: usize = 1;
+
+/// A file or a folder, or an object or a prefix in a bucket.
+#[derive(Clone)]
+pub struct Location(Kind);
+
+#[derive(Clone)]
+enum Kind {
+    Local(PathBuf),
+    S3(Object),
+}
+
+impl Location {
+    /// Parses a path, or `s3://BUCKET/KEY`. Sends no request.
+    ///
+    /// # Errors
+    ///
+    /// The text or an `AWS_*` variable is invalid. Correct it.
+    pub fn parse(text: &str) -> Result<Self> {
+        ensure!(!text.is_empty(), "the location is empty");
+        match text.split_once("://") {
+            None => Ok(Self(Kind::Local(text.into()))),
+            Some(("s3", rest)) => {
+                let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+                let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+                ensure!(
+                    !bucket.is_empty() && bucket.chars().all(is_allowed),
+                    "the name of the bucket is invalid: use s3://BUCKET/PREFIX"
+                );
+                Ok(Self(Kind::S3(Object::new(bucket, key)?)))
+            }
+            Some((scheme, _)) => {
+                bail!("{scheme}:// is not supported: use a path or s3://BUCKET/PREFIX")
+            }
+        }
+    }
+
+    /// Its path, if it is local.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        match &self.0 {
+            Kind::Local(path) => Some(path),
+            Kind::S3(_) => None,
+        }
+    }
+
+    /// Whether something has exactly this name. A prefix is no object, so it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// The disk or the server fails or refuses. A retry is safe.
+    pub async fn exists(&self) -> Result<bool> {
+        let exists = match &self.0 {
+            Kind::Local(path) => tokio::fs::try_exists(path).await.map_err(Into::into),
+            Kind::S3(object) => object.exists().await,
+        };
+        exists.with_context(|| format!("cannot read {self}"))
+    }
+
+    /// Creates or replaces the file, atomically and durably.
+    ///
+    /// # Errors
+    ///
+    /// `parts`, the disk or the server fails. No partial file remains, and a retry is safe.
+    pub async fn write(&self, parts: Parts<'_>) -> Result<()> {
+        let written = match &self.0 {
+            Kind::Local(path) => folder::write(path, parts).await,
+            Kind::S3(object) => object.write(parts).await,
+        };
+        written.with_context(|| format!("cannot write {self}"))
+    }
+
+    /// Opens the file. The reader blocks, so use it outside of asynchronous tasks.
+    ///
+    /// # Errors
+    ///
+    /// The file is missing, or the disk or the server fails or refuses. A retry is safe.
+    pub async fn reader(&self) -> Result<impl Read + Send + use<>> {
+        let mut parts = self.read().await?;
+        let (sender, receiver) = mpsc::channel(READ_AHEAD_PARTS);
+        tokio::spawn(async move {
+            while let Some(part) = parts.next().await
+                && sender.send(part).await.is_ok()
+            {}
+        });
+        Ok(BlockingReader {
+            receiver,
+            part: Bytes::new(),
+        })
+    }
+
+    /// Reads a backup to its end, and checks it.
+    pub(crate) async fn verify(&self) -> Result<BackupStatus> {
+        let reader = self.reader().await?;
+        let verified = tokio::task::spawn_blocking(|| node::verify(reader)).await?;
+        verified.with_context(|| format!("snapshot {self}"))
+    }
+
+    pub(crate) async fn read(&self) -> Result<Parts<'static>> {
+        let parts = match &self.0 {
+            Kind::Local(path) => folder::read(path).await,
+            Kind::S3(object) => object.read().await,
+        };
+        parts.with_context(|| format!("cannot read {self}"))
+    }
+
+    pub(crate) async fn list(&self) -> Result<Vec<String>> {
+        let names = match &self.0 {
+            Kind::Local(path) => folder::list(path).await,
+            Kind::S3(object) => object.list().await,
+        };
+        names.with_context(|| format!("cannot list {self}"))
+    }
+
+    pub(crate) async fn delete(&self) -> Result<()> {
+        let deleted = match &self.0 {
+            Kind::Local(path) => folder::delete(path).await,
+            Kind::S3(object) => object.delete().await,
+        };
+        deleted.with_context(|| format!("cannot delete {self}"))
+    }
+
+    pub(crate) fn join(&self, name: &str) -> Self {
+        Self(match &self.0 {
+            Kind::Local(path) => Kind::Local(path.join(name)),
+            Kind::S3(object) => Kind::S3(object.join(name)),
+        })
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Kind::Local(path) => path.display().fmt(f),
+            Kind::S3(object) => object.fmt(f),
+        }
+    }
+}
+
+impl fmt::Debug for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+struct BlockingReader {
+    receiver: mpsc::Receiver<Result<Bytes>>,
+    part: Bytes,
+}
+
+impl Read for BlockingReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty()
+            && let Some(part) = self.receiver.blocking_recv()
+        {
+            self.part = part.map_err(io::Error::other)?;
+        }
+        (&mut self.part).reader().read(buffer)
+    }
+}

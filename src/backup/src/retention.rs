@@ -1,0 +1,62 @@
+//! Chooses the backups to delete.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+
+use crate::Manifest;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The scheduled backups that stay. It counts backups and days with backups, so a long outage or a
+/// jump of the clock expires nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// Number of newest backups.
+    pub newest: NonZeroUsize,
+    /// Number of days, in UTC, whose last backup stays too.
+    pub daily: usize,
+}
+
+impl Retention {
+    /// Returns the backups to delete, of those that are sorted from old to new.
+    pub(crate) fn expired<'a>(
+        self,
+        backups: impl DoubleEndedIterator<Item = &'a Manifest>,
+    ) -> Vec<&'a Manifest> {
+        let mut days = BTreeSet::new();
+        let mut expired = Vec::new();
+        for (newer, backup) in backups.rev().filter(|backup| backup.scheduled).enumerate() {
+            let is_daily = days.len() < self.daily && days.insert(backup.time_ms / DAY_MS);
+            if newer >= self.newest.get() && !is_daily {
+                expired.push(backup);
+            }
+        }
+        expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_the_daily_and_the_manual_backups_stay() {
+        let backups: Vec<_> = (0..)
+            .zip([1, 1, 2, 2, 70, 70, 71, 71, 71])
+            .map(|(sequence, day)| Manifest {
+                sequence,
+                time_ms: day * DAY_MS + sequence,
+                scheduled: sequence > 0,
+                ..Manifest::default()
+            })
+            .collect();
+        let expired = |newest, daily| -> Vec<u64> {
+            let newest = NonZeroUsize::new(newest).unwrap();
+            let expired = Retention { newest, daily }.expired(backups.iter());
+            expired.iter().map(|backup| backup.sequence).collect()
+        };
+        assert_eq!(expired(2, 3), [6, 4, 2, 1]);
+        assert_eq!(expired(1, 0), [7, 6, 5, 4, 3, 2, 1]);
+        assert!(expired(8, 0).is_empty());
+    }
+}

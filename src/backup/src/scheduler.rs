@@ -1,0 +1,206 @@
+//! Makes a member's backups at an interval, deletes old ones, and reports the outcome.
+//!
+//! The work has its own threads with a low priority. So neither checksums nor a target that hangs
+//! delay the member's clients.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::{StreamExt, stream};
+use model::Identity;
+use node::{BackupHealth, Handle};
+use tokio::runtime::{self, Runtime};
+use tokio::time::{Instant, sleep};
+
+use crate::lineage::Lineage;
+use crate::{Location, Parts, Retention, Target};
+
+/// Interval at which a member checks whether it has gained or lost the leadership.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Bounds of the backoff after a failure. It doubles, and never exceeds the schedule's interval.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
+
+/// Settings of scheduled backups.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    /// A folder, which each member fills, or a prefix in a bucket, which the leader fills.
+    pub target: Location,
+    /// Age of the target's newest backup at which the next one begins.
+    pub interval: Duration,
+    /// The backups that stay.
+    pub retention: Retention,
+}
+
+/// The running schedule. Dropping it abandons a backup in progress.
+#[derive(Debug)]
+pub struct Scheduler(Option<Runtime>);
+
+impl Scheduler {
+    /// Starts the schedule. Call it on the member's runtime.
+    ///
+    /// # Errors
+    ///
+    /// The operating system refuses the resources of a runtime. Fail the start.
+    pub fn start(member: Handle, schedule: Schedule) -> std::io::Result<Self> {
+        let runtime = runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("backup")
+            .on_thread_start(lower_priority)
+            .enable_all()
+            .build()?;
+        let task = Task {
+            member,
+            member_runtime: runtime::Handle::current(),
+            schedule,
+        };
+        runtime.spawn(task.run());
+        Ok(Self(Some(runtime)))
+    }
+}
+
+impl Drop for Scheduler {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+fn lower_priority() {
+    const NICENESS: i32 = 10;
+    // On other systems, this would affect all threads.
+    if cfg!(target_os = "linux") {
+        // It fails if the priority is lower already.
+        let _ = rustix::process::setpriority_process(None, NICENESS);
+    }
+}
+
+struct Task {
+    member: Handle,
+    /// Calls into consensus run there, because they may start tasks that clients share.
+    member_runtime: runtime::Handle,
+    schedule: Schedule,
+}
+
+impl Task {
+    async fn run(self) {
+        loop {
+            if self.member.status().leader.is_some() && self.is_responsible() {
+                self.run_while_responsible().await;
+                self.member
+                    .maintenance()
+                    .report_backups(BackupHealth::default());
+            }
+            sleep(LEADER_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn is_responsible(&self) -> bool {
+        self.schedule.target.path().is_some()
+            || self.member.status().leader == Some(self.member.header().member_id)
+    }
+
+    async fn run_while_responsible(&self) {
+        let mut health = BackupHealth {
+            interval: self.schedule.interval,
+            newest_ms: None,
+            error: None,
+        };
+        // If the first round hangs, the metrics then show that no backup is known.
+        self.member.maintenance().report_backups(health.clone());
+        let mut backoff = BACKOFF_MIN;
+        while self.is_responsible() {
+            let pause = match self.round(&mut health).await {
+                Ok(pause) => {
+                    health.error = None;
+                    backoff = BACKOFF_MIN;
+                    pause
+                }
+                Err(error) => {
+                    let error = format!("{error:#}");
+                    tracing::error!(to = %self.schedule.target, error, "a backup failed");
+                    health.error = Some(error);
+                    backoff = BACKOFF_MAX.min(backoff * 2);
+                    backoff.min(self.schedule.interval)
+                }
+            };
+            self.member.maintenance().report_backups(health.clone());
+            let begun = Instant::now();
+            while begun.elapsed() < pause && self.is_responsible() {
+                sleep(LEADER_CHECK_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Deletes expired backups, and makes a new one if it is due. Returns the time until the next
+    /// round.
+    async fn round(&self, health: &mut BackupHealth) -> Result<Duration> {
+        let target = Target::read(&self.schedule.target).await?;
+        // Read after the target, so that no backup of this cluster has a higher revision.
+        let lineage = self.lineage().await?;
+        lineage.check(target.backups())?;
+        // A target that refuses deletions still gets new backups.
+        let pruned = self.prune(&target, &lineage).await;
+        let newest = target
+            .backups()
+            .last()
+            .filter(|newest| newest.is_of(lineage.cluster));
+        health.newest_ms = newest.map(|newest| newest.time_ms);
+        if let Some(newest) = newest {
+            // A backup from a clock that was far ahead must not stop the schedule.
+            let age = Duration::from_millis(self.member.wall_clock_ms().abs_diff(newest.time_ms));
+            if age < self.schedule.interval {
+                return pruned.map(|()| self.schedule.interval - age);
+            }
+        }
+        let backup = target.add(self.begin().await?, true).await?;
+        tracing::info!(
+            file = %target.file_of(&backup),
+            revision = backup.revision,
+            bytes = backup.bytes,
+            "saved and verified a backup"
+        );
+        health.newest_ms = Some(backup.time_ms);
+        pruned.map(|()| Duration::ZERO)
+    }
+
+    async fn prune(&self, target: &Target, lineage: &Lineage) -> Result<()> {
+        let own = target
+            .backups()
+            .iter()
+            .filter(|backup| lineage.owns(backup));
+        let expired = self.schedule.retention.expired(own);
+        for backup in expired {
+            target.delete(backup).await?;
+        }
+        Ok(())
+    }
+
+    async fn lineage(&self) -> Result<Lineage> {
+        let member = self.member.clone();
+        let confirmation = self
+            .member_runtime
+            .spawn(async move { member.confirm_reads().await });
+        confirmation
+            .await?
+            .context("no leader confirms this member's data")?;
+        Ok(Lineage {
+            cluster: self.member.header().cluster_id,
+            revision: self.member.revision(),
+            successions: self.member.maintenance().successions()?,
+        })
+    }
+
+    async fn begin(&self) -> Result<Parts<'static>> {
+        let member = self.member.clone();
+        let begin = async move { member.maintenance().backup(&Identity::cluster()).await };
+        let backup = self.member_runtime.spawn(begin).await??;
+        let parts = stream::try_unfold(backup, |mut backup| async move {
+            let part = backup.next().await?;
+            Ok(part.map(|part| (part.bytes, backup)))
+        });
+        Ok(parts.boxed())
+    }
+}

@@ -1,0 +1,68 @@
+//! Flags of scheduled backups.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use backup::{Location, Retention, Schedule};
+use clap::Args;
+use model::go_duration;
+
+/// Flags of scheduled backups.
+#[derive(Clone, Debug, Args)]
+pub(super) struct BackupFlags {
+    /// Target of scheduled backups: a folder, or `s3://BUCKET/PREFIX` with the AWS_* variables
+    #[arg(long, env = "QUORATE_BACKUP_TO", value_name = "TARGET")]
+    backup_to: Option<String>,
+    /// Interval of scheduled backups
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_EVERY",
+        value_name = "DURATION",
+        default_value = "1h"
+    )]
+    backup_every: String,
+    /// Number of newest backups to keep
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_KEEP",
+        value_name = "NUMBER",
+        default_value_t = 24
+    )]
+    backup_keep: usize,
+    /// Number of days whose last backup is kept too
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_KEEP_DAILY",
+        value_name = "NUMBER",
+        default_value_t = 14
+    )]
+    backup_keep_daily: usize,
+}
+
+impl BackupFlags {
+    /// Returns the schedule. None without a target.
+    ///
+    /// # Errors
+    ///
+    /// One sentence with the flag and its defect.
+    pub(super) fn schedule(&self) -> Result<Option<Schedule>> {
+        let interval = go_duration(&self.backup_every).context("--backup-every")?;
+        ensure!(
+            interval >= Duration::from_secs(1),
+            "--backup-every: the minimum is 1s"
+        );
+        let retention = Retention {
+            newest: NonZeroUsize::new(self.backup_keep).context("--backup-keep must be above 0")?,
+            daily: self.backup_keep_daily,
+        };
+        let Some(target) = &self.backup_to else {
+            return Ok(None);
+        };
+        Ok(Some(Schedule {
+            target: Location::parse(target).context("--backup-to")?,
+            interval,
+            retention,
+        }))
+    }
+}

@@ -1,0 +1,180 @@
+//! Command `migrate`: fences a running etcd, imports its snapshot, and compares the keys.
+//!
+//! The fence stops no keepalives. A holder could renew its lease at etcd while Quorate grants its
+//! lock again. So the data directory gets its name only after all members of etcd have stopped.
+
+mod etcd;
+
+use std::io::{IsTerminal, Write};
+use std::time::Instant;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use clap::{Args, Subcommand};
+use node::{EtcdImport, RestoreConfig, RevisionBump};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::convert_command::{print_imported, stage};
+use crate::restore_flags::MemberFlags;
+use crate::snapshot_source::{runtime, scratch_file};
+use etcd::{Etcd, EtcdFlags};
+
+const FENCE_WARNING: &str = "The migration raises etcd's CORRUPT alarm. etcd then refuses writes, \
+    no lease expires, and its /health and /readyz fail. During the alarm, etcd may let any client \
+    change users and roles without a password: keep untrusted clients away from it.";
+
+/// Sources of a migration.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrateTask {
+    /// Stops the writes of etcd, and copies its data into the first member of a new cluster. Ends
+    /// when you have stopped etcd.
+    FromEtcd(MigrateFlags),
+}
+
+/// Flags of a migration.
+#[derive(Debug, Args)]
+pub(crate) struct MigrateFlags {
+    #[command(flatten)]
+    etcd: EtcdFlags,
+    #[command(flatten)]
+    pub(crate) member: MemberFlags,
+    /// Leaves etcd writable, keeps no data, and reports the pause to expect
+    #[arg(long)]
+    dry_run: bool,
+    /// Stops the writes of etcd without asking
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+/// Runs a migration.
+///
+/// # Errors
+///
+/// The reason for a failure, and whether etcd accepts writes again.
+pub(crate) fn run(task: &MigrateTask) -> Result<()> {
+    let MigrateTask::FromEtcd(flags) = task;
+    let config = flags.member.config(Some(RevisionBump(0)))?;
+    ensure!(
+        config.initial_cluster.members.len() == 1,
+        "a migration makes one member, which the others join: leave out --initial-cluster"
+    );
+    let runtime = runtime()?;
+    let etcd = runtime.block_on(Etcd::connect(&flags.etcd))?;
+    if !flags.dry_run {
+        confirm(flags.yes)?;
+    }
+    let migrated = runtime.block_on(run_until_signal(&etcd, &config, flags.dry_run));
+    // An interrupted import may still run. The next attempt deletes its files.
+    runtime.shutdown_background();
+    migrated
+}
+
+fn confirm(is_confirmed: bool) -> Result<()> {
+    report(FENCE_WARNING);
+    if is_confirmed {
+        return Ok(());
+    }
+    ensure!(
+        std::io::stdin().is_terminal(),
+        "confirm this with --yes, or try --dry-run"
+    );
+    report("Continue? [y/N]");
+    let mut response = String::new();
+    std::io::stdin().read_line(&mut response)?;
+    ensure!(
+        matches!(response.trim(), "y" | "Y" | "yes"),
+        "cancelled: etcd is unchanged"
+    );
+    Ok(())
+}
+
+async fn run_until_signal(etcd: &Etcd, config: &RestoreConfig, is_dry_run: bool) -> Result<()> {
+    let interrupted = interruption()?;
+    if is_dry_run {
+        return tokio::select! {
+            rehearsed = rehearse(etcd, config) => rehearsed,
+            error = interrupted => Err(error),
+        };
+    }
+    let migration = async {
+        // No signal cancels this request: it could arrive after the one that lifts the fence.
+        etcd.fence().await?;
+        let import = tokio::select! {
+            import = copy_fenced(etcd, config) => import?,
+            error = interrupted => return Err(error),
+        };
+        Ok(import.commit()?)
+    };
+    match Box::pin(migration).await {
+        Ok(imported) => {
+            print_imported(imported, config)?;
+            report("Start this member now, then the others. Do not start etcd again.");
+            Ok(())
+        }
+        Err(error) => match etcd.lift_fence().await {
+            Ok(()) => Err(error.context("the migration failed, and etcd accepts writes again")),
+            Err(cause) => bail!(
+                "{error:#}. etcd may still refuse writes ({cause:#}): run `etcdctl alarm disarm`"
+            ),
+        },
+    }
+}
+
+async fn rehearse(etcd: &Etcd, config: &RestoreConfig) -> Result<()> {
+    let begun = Instant::now();
+    let import = copy(etcd, config).await?;
+    writeln!(
+        std::io::stdout().lock(),
+        "dry run: {} keys are equal; expect a pause of {:.1} s, plus your time to stop etcd and to \
+         start Quorate",
+        import.summary().keys,
+        begun.elapsed().as_secs_f64()
+    )?;
+    Ok(())
+}
+
+async fn copy_fenced(etcd: &Etcd, config: &RestoreConfig) -> Result<EtcdImport> {
+    let begun = Instant::now();
+    let import = copy(etcd, config).await?;
+    let summary = import.summary();
+    ensure!(
+        etcd.revision().await? == summary.revision.get(),
+        "etcd has accepted writes after its snapshot"
+    );
+    report(&format!(
+        "All {} keys are equal, after a pause of {:.1} s. Stop every etcd member now.",
+        summary.keys,
+        begun.elapsed().as_secs_f64()
+    ));
+    let waiting = |urls: &[&str]| report(&format!("Waiting for {} to stop.", urls.join(", ")));
+    etcd.stopped(summary.revision.get(), waiting).await?;
+    Ok(import)
+}
+
+async fn copy(etcd: &Etcd, config: &RestoreConfig) -> Result<EtcdImport> {
+    let mut file = scratch_file(&config.data_dir)?;
+    etcd.save_snapshot(&mut file).await?;
+    let config = config.clone();
+    let import = tokio::task::spawn_blocking(move || stage("of etcd", file, &config)).await??;
+    etcd.compare(&import).await?;
+    Ok(import)
+}
+
+/// Catches the signals that would end the process. The future waits for the first one.
+fn interruption() -> Result<impl Future<Output = anyhow::Error>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hang_up.recv() => {}
+        }
+        anyhow!("interrupted")
+    })
+}
+
+fn report(text: &str) {
+    // `eprintln!` would panic at a closed terminal, and leave etcd fenced.
+    let _ = writeln!(std::io::stderr(), "{text}");
+}

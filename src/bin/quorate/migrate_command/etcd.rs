@@ -1,0 +1,256 @@
+//! The etcd cluster that a migration leaves.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use clap::Args;
+use etcd_client::pb::alarm_request::AlarmAction;
+use etcd_client::pb::{AlarmRequest, AlarmType, MemberListRequest, RangeRequest};
+use etcd_client::{Client, Config, Credentials, Tls, request};
+use node::EtcdImport;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{sleep, timeout};
+
+/// The member that the fence names. It tells the fence from a real alarm.
+const FENCE_MEMBER: u64 = u64::from_be_bytes(*b"\0quorate");
+
+/// Timeout of a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Time without a connection after which a member counts as stopped.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval of the checks whether etcd has stopped.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// As a key, the lowest one. As the end of a range, no end.
+const UNBOUNDED: Bytes = Bytes::from_static(b"\0");
+
+// The connection to etcd. These flags read no variables, which may be those for Quorate.
+#[derive(Debug, Args)]
+pub(super) struct EtcdFlags {
+    /// Client URLs of etcd's members, not of a proxy
+    #[arg(required = true, value_delimiter = ',')]
+    endpoints: Vec<String>,
+    /// CA certificates for etcd's certificates, PEM
+    #[arg(long)]
+    cacert: Option<PathBuf>,
+    /// Client certificate for etcd, PEM
+    #[arg(long, requires = "key")]
+    cert: Option<PathBuf>,
+    /// Private key of --cert, PEM
+    #[arg(long, requires = "cert")]
+    key: Option<PathBuf>,
+    /// USER[:PASSWORD] with etcd's role root; without a password, the program asks for it
+    #[arg(long)]
+    user: Option<String>,
+}
+
+impl EtcdFlags {
+    fn config(&self) -> Result<Config> {
+        let tls = Tls {
+            trusted_ca: self.cacert.clone(),
+            identity: self.cert.clone().zip(self.key.clone()),
+            ..Tls::default()
+        };
+        Ok(Config {
+            user: self.user.as_deref().map(credentials).transpose()?,
+            tls: (self.cacert.is_some() || self.cert.is_some()).then_some(tls),
+            request_timeout: REQUEST_TIMEOUT,
+            ..Config::at(&self.endpoints)
+        })
+    }
+}
+
+fn credentials(user: &str) -> Result<Credentials> {
+    let (name, password) = match user.split_once(':') {
+        Some((name, password)) => (name, password.to_owned()),
+        None => (user, rpassword::prompt_password("Password: ")?),
+    };
+    Ok(Credentials {
+        name: name.to_owned(),
+        password,
+    })
+}
+
+/// A cluster whose members have all responded.
+pub(super) struct Etcd {
+    any_member: Client,
+    /// It gets the fence and sends the snapshot, so it has applied all writes by then.
+    source: Client,
+    /// A client URL of each member.
+    urls: Vec<String>,
+}
+
+impl Etcd {
+    /// Finds all members. One that is silent now could later be taken for stopped, so that is an
+    /// error.
+    pub(super) async fn connect(flags: &EtcdFlags) -> Result<Self> {
+        let config = flags.config()?;
+        let client = Client::new(config.clone())?;
+        let listed = client.member_list(MemberListRequest::default()).await;
+        let members = listed.context("cannot list the members of etcd")?.members;
+        let mut responding = BTreeMap::new();
+        let advertised = members.iter().flat_map(|member| &member.client_ur_ls);
+        for url in flags.endpoints.iter().chain(advertised) {
+            if members
+                .iter()
+                .any(|member| !responding.contains_key(&member.id))
+                && accepts_connections(url).await
+                && let Ok(status) = client.only(url)?.status().await
+            {
+                let id = status.header.unwrap_or_default().member_id;
+                responding.entry(id).or_insert(url);
+            }
+        }
+        let mut urls = Vec::new();
+        let mut voters = Vec::new();
+        for member in &members {
+            let Some(&url) = responding.get(&member.id) else {
+                bail!(
+                    "etcd's member {:x} ({}) does not respond: add its URL to the endpoints, or \
+                     remove the member",
+                    member.id,
+                    member.name
+                );
+            };
+            urls.push(url.clone());
+            voters.extend((!member.is_learner).then_some(url));
+        }
+        let etcd = Self {
+            source: client.only(voters.first().context("etcd has no voter")?)?,
+            any_member: Client::new(Config {
+                endpoints: voters.into_iter().cloned().collect(),
+                ..config
+            })?,
+            urls,
+        };
+        let listed = etcd.source.alarm(fence(AlarmAction::Get)).await;
+        let alarms = listed.context("cannot list the alarms of etcd")?.alarms;
+        ensure!(
+            alarms.iter().all(|alarm| alarm.member_id == FENCE_MEMBER),
+            "etcd has a CORRUPT alarm: repair it first"
+        );
+        Ok(etcd)
+    }
+
+    /// Makes etcd refuse writes of keys and leases, also after its restart.
+    pub(super) async fn fence(&self) -> Result<()> {
+        let raised = self.source.alarm(fence(AlarmAction::Activate)).await;
+        raised.map(drop).context("cannot raise the alarm")
+    }
+
+    pub(super) async fn lift_fence(&self) -> Result<()> {
+        self.any_member
+            .alarm(fence(AlarmAction::Deactivate))
+            .await?;
+        Ok(())
+    }
+
+    /// Returns the revision of the last acknowledged write.
+    pub(super) async fn revision(&self) -> Result<i64> {
+        let response = self.any_member.range(request::get(UNBOUNDED)).await?;
+        Ok(response.header.unwrap_or_default().revision)
+    }
+
+    pub(super) async fn save_snapshot(&self, file: &mut File) -> Result<()> {
+        const FAILED: &str = "cannot save a snapshot of etcd";
+        let mut output = ctl::byte_counter("receiving").wrap_write(file);
+        let mut snapshot = self.source.snapshot().await.context(FAILED)?;
+        while let Some(part) = snapshot.next().await.context(FAILED)? {
+            output.write_all(&part.blob).context(FAILED)?;
+        }
+        Ok(())
+    }
+
+    /// Compares each key, with its value, revisions and lease, at the revision of the import.
+    pub(super) async fn compare(&self, import: &EtcdImport) -> Result<()> {
+        let counter = ctl::byte_counter("comparing");
+        let mut next = Some(UNBOUNDED);
+        while let Some(key) = next {
+            let (imported, end) = import.page(key.clone())?;
+            // Without an end, etcd would count all remaining keys for each page.
+            let request = RangeRequest {
+                key: key.clone(),
+                range_end: end.clone().unwrap_or(UNBOUNDED),
+                limit: i64::try_from(imported.len())? + 1,
+                revision: import.summary().revision.get(),
+                ..RangeRequest::default()
+            };
+            let original = self
+                .source
+                .range(request)
+                .await
+                .context("cannot read etcd's keys")?;
+            ensure!(
+                original.kvs == imported,
+                "the imported keys differ from etcd's, at or after \"{}\"",
+                key.escape_ascii()
+            );
+            counter.inc(imported.iter().map(|kv| kv.value.len() as u64).sum());
+            next = end;
+        }
+        Ok(())
+    }
+
+    /// Waits until no member accepts connections. Calls `report` when the running ones change.
+    /// Fails if etcd passes `revision` meanwhile, because someone has disarmed the alarm.
+    pub(super) async fn stopped(&self, revision: i64, report: impl Fn(&[&str])) -> Result<()> {
+        let stopped = async {
+            let mut reported = Vec::new();
+            loop {
+                let running = self.running().await;
+                if running.is_empty() {
+                    return;
+                }
+                if running != reported {
+                    report(&running);
+                    reported = running;
+                }
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let written = async {
+            while !self.revision().await.is_ok_and(|newest| newest != revision) {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = stopped => Ok(()),
+            () = Box::pin(written) => bail!("etcd has accepted writes after its snapshot"),
+        }
+    }
+
+    async fn running(&self) -> Vec<&str> {
+        let mut running = Vec::new();
+        for url in &self.urls {
+            if accepts_connections(url).await {
+                running.push(url.as_str());
+            }
+        }
+        running
+    }
+}
+
+fn fence(action: AlarmAction) -> AlarmRequest {
+    AlarmRequest {
+        action: action.into(),
+        member_id: FENCE_MEMBER,
+        alarm: AlarmType::Corrupt.into(),
+    }
+}
+
+/// A request would not do: it also fails at a member that is paused, or that has no quorum.
+async fn accepts_connections(url: &str) -> bool {
+    if let Some((path, _is_tls)) = node::unix_path(url) {
+        return UnixStream::connect(path).await.is_ok();
+    }
+    let address = url.split_once("://").map_or(url, |(_, address)| address);
+    let connection = TcpStream::connect(address.trim_end_matches('/'));
+    matches!(timeout(CONNECT_TIMEOUT, connection).await, Ok(Ok(_)))
+}

@@ -1,0 +1,132 @@
+//! Flags of the commands that create a data directory. They include those of etcdutl.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::{ArgAction, Args};
+use node::{ClusterState, InitialCluster, RestoreConfig, RevisionBump};
+
+use crate::config::{DEFAULT_PEER_URL, ServerFlags, is_peer_url_secured, parse_members};
+
+/// Flags of a restore.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RestoreFlags {
+    /// File, `s3://` URL, or - for the standard input; of a folder or prefix, the newest backup
+    pub(crate) snapshot: String,
+    #[command(flatten)]
+    pub(crate) member: MemberFlags,
+    /// Number to add to the revision. The sum must be above every revision and fencing token that
+    /// clients have seen, also after an earlier restore of this snapshot. Older revisions count as
+    /// compacted. 0: unchanged [default: the new cluster chooses it by the clock; 0 for an import]
+    #[arg(long)]
+    bump_revision: Option<u64>,
+    /// Accepted for etcdctl; --bump-revision includes it
+    #[arg(long)]
+    mark_compacted: bool,
+    /// Accepted for etcdctl; the hash is always checked
+    #[arg(long)]
+    skip_hash_check: bool,
+    /// Accepted for etcdctl; has no effect
+    #[arg(short = 'w', long, hide = true)]
+    write_out: Option<String>,
+}
+
+// The new member. clap would take a doc comment here for the description of a command.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct MemberFlags {
+    /// Settings file of the member, for the defaults of its name, directories, peer URLs and token.
+    /// Its other members join later
+    #[arg(long)]
+    pub(crate) config_file: Option<PathBuf>,
+    /// Name of the member [default: default]
+    #[arg(long, env = "ETCD_NAME")]
+    name: Option<String>,
+    /// New data directory, empty or missing [default: NAME.quorate]
+    #[arg(long, env = "ETCD_DATA_DIR")]
+    data_dir: Option<PathBuf>,
+    /// New directory of the write-ahead log, empty or missing [default: wal in the data directory]
+    #[arg(long, env = "ETCD_WAL_DIR")]
+    wal_dir: Option<PathBuf>,
+    /// URLs at which the other members reach this one; the member's id is derived from them
+    /// [default: its URLs in --initial-cluster, or <http://localhost:2380>]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        env = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
+    )]
+    initial_advertise_peer_urls: Vec<String>,
+    /// Members of the new cluster as NAME=URL,..., including this one [default: this member alone]
+    #[arg(long, env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
+    initial_cluster: Vec<String>,
+    /// Name of the new cluster; the same on every member [default: etcd-cluster]
+    #[arg(long, env = "ETCD_INITIAL_CLUSTER_TOKEN")]
+    initial_cluster_token: Option<String>,
+}
+
+impl RestoreFlags {
+    /// Returns the settings of a restore. `usual` is the increase of the revision if the flag is
+    /// not set.
+    pub(crate) fn config(&self, usual: Option<RevisionBump>) -> Result<RestoreConfig> {
+        let bump = self.bump_revision.map(RevisionBump).or(usual);
+        ensure!(
+            bump != Some(RevisionBump(0)) || !self.mark_compacted,
+            "--mark-compacted needs a --bump-revision above 0"
+        );
+        self.member.config(bump)
+    }
+}
+
+impl MemberFlags {
+    /// Returns the checked settings of the member. Its directories are missing or empty.
+    pub(crate) fn config(&self, bump: Option<RevisionBump>) -> Result<RestoreConfig> {
+        let flags = self.clone();
+        let name = flags.name.unwrap_or_else(|| "default".to_owned());
+        ensure!(
+            !name.is_empty() && !name.contains(['=', ',']),
+            "--name must be set and hold no '=' or ','"
+        );
+        let mut members = parse_members(&flags.initial_cluster)?;
+        let mut peer_urls = flags.initial_advertise_peer_urls;
+        if peer_urls.is_empty() {
+            let listed = members.get(&name).cloned();
+            peer_urls = listed.unwrap_or_else(|| vec![DEFAULT_PEER_URL.to_owned()]);
+        }
+        if members.is_empty() {
+            members.insert(name.clone(), peer_urls.clone());
+        }
+        for url in members.values().flatten().chain(&peer_urls) {
+            is_peer_url_secured(url)?;
+        }
+        let config = RestoreConfig {
+            data_dir: flags
+                .data_dir
+                .unwrap_or_else(|| format!("{name}.quorate").into()),
+            wal_dir: flags.wal_dir,
+            name,
+            peer_urls,
+            initial_cluster: InitialCluster {
+                members,
+                token: flags
+                    .initial_cluster_token
+                    .unwrap_or_else(|| "etcd-cluster".to_owned()),
+                state: ClusterState::New,
+            },
+            bump,
+        };
+        config.check()?;
+        Ok(config)
+    }
+
+    /// Fills the unset flags from a member's settings file.
+    pub(crate) fn fill_from(&mut self, server: ServerFlags) {
+        if self.initial_advertise_peer_urls.is_empty() {
+            self.initial_advertise_peer_urls = server.advertised_peer_urls();
+        }
+        self.name.get_or_insert(server.name);
+        self.initial_cluster_token
+            .get_or_insert(server.initial_cluster_token);
+        self.data_dir = self.data_dir.take().or(server.data_dir);
+        self.wal_dir = self.wal_dir.take().or(server.wal_dir);
+    }
+}

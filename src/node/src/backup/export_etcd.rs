@@ -1,0 +1,109 @@
+//! Export to etcd, without a running member: converts a backup into a snapshot of etcd.
+//!
+//! Revisions, history, leases, users and roles stay. The events are sorted on the disk.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::path::Path;
+
+use bolt::{
+    EtcdAccess, EtcdAuth, EtcdKeyValue, EtcdLease, EtcdPermission, EtcdRole, EtcdUser, EtcdWriter,
+};
+use model::{Access, EventKind, KeyValue, Permission};
+use state::{Auth, EventDump, Fault};
+use thiserror::Error;
+
+use crate::backup::backup_file::{BackupError, Decoder};
+use crate::backup::restore::{BackupStatus, verify};
+
+/// Error of an export. Discard its output.
+#[derive(Debug, Error)]
+pub enum ExportError {
+    /// The backup cannot be used.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// Its events cannot be sorted.
+    #[error(transparent)]
+    Sort(#[from] Fault),
+    /// The output cannot be written.
+    #[error(transparent)]
+    Output(#[from] io::Error),
+}
+
+/// Checks a backup, then writes it to the empty file `output` as a snapshot of etcd. The disk of
+/// the folder `scratch` needs as much space again. Blocks on the disk.
+///
+/// # Errors
+///
+/// The backup is damaged, or a disk fails or is full. Fix the cause and retry.
+pub fn export_etcd(
+    mut input: impl Read + Seek,
+    output: &File,
+    scratch: &Path,
+) -> Result<BackupStatus, ExportError> {
+    let status = verify(&mut input)?;
+    let state = &status.state;
+    input.rewind().map_err(BackupError::Io)?;
+    let (mut backup, _) = Decoder::open(input)?;
+    let mut dump = EventDump::new(state.compact_revision, scratch)?;
+    while let Some(piece) = backup.piece()? {
+        dump.read(&piece)?;
+    }
+    let mut writer = EtcdWriter::new(output)?;
+    for event in dump.finish()? {
+        let event = event?;
+        writer.event(etcd_key_value(event.kv), event.kind == EventKind::Delete)?;
+    }
+    let leases = state
+        .leases
+        .iter()
+        .map(|&(id, ttl)| EtcdLease { id: id.get(), ttl });
+    writer.finish(state.compact_revision.get(), leases, etcd_auth(&state.auth))?;
+    output.sync_all()?;
+    Ok(status)
+}
+
+pub(crate) fn etcd_key_value(kv: KeyValue) -> EtcdKeyValue {
+    EtcdKeyValue {
+        key: kv.key,
+        value: kv.value,
+        create_revision: kv.create_revision.get(),
+        mod_revision: kv.mod_revision.get(),
+        version: kv.version,
+        lease: kv.lease.get(),
+    }
+}
+
+fn etcd_auth(auth: &Auth) -> EtcdAuth {
+    let user = |name: &str| {
+        auth.user(name).map(|user| EtcdUser {
+            name: name.to_owned(),
+            password: user.password().cloned(),
+            roles: user.roles().map(str::to_owned).collect(),
+        })
+    };
+    let role = |name: &str| {
+        auth.role(name).map(|role| EtcdRole {
+            name: name.to_owned(),
+            permissions: role.permissions().map(etcd_permission).collect(),
+        })
+    };
+    EtcdAuth {
+        is_enabled: auth.is_enabled(),
+        revision: auth.revision(),
+        users: auth.users().filter_map(user).collect(),
+        roles: auth.roles().filter_map(role).collect(),
+    }
+}
+
+fn etcd_permission(Permission { access, range }: Permission) -> EtcdPermission {
+    EtcdPermission {
+        access: match access {
+            Access::Read => EtcdAccess::Read,
+            Access::Write => EtcdAccess::Write,
+            Access::ReadWrite => EtcdAccess::Readwrite,
+        },
+        key: range.start().clone(),
+        range_end: range.range_end(),
+    }
+}

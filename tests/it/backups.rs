@@ -1,0 +1,267 @@
+//! Scheduled and manual backups, in a folder and in a real S3 server, and restores from there.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+
+use backup::Manifest;
+use etcd_client::request::{get, put};
+use etcd_client::{Client, Config};
+use testkit::Poller;
+
+use crate::cluster::http;
+use crate::cluster::members::Cluster;
+use crate::commands::{Outcome, quorate};
+use crate::s3::S3;
+use crate::server::{self, Server, fresh};
+use crate::small_disk::SmallDisk;
+
+const SAVED: &str = "saved and verified a backup";
+
+fn client(url: &str) -> Client {
+    let config = Config {
+        request_timeout: testkit::TIMEOUT,
+        ..Config::at([url])
+    };
+    Client::new(config).expect("a client")
+}
+
+/// Writes a mebibyte that cannot be compressed. Returns the revision.
+async fn put_noise(url: &str, key: &str) -> i64 {
+    let mut value = vec![0; 1 << 20];
+    let mut source = std::fs::File::open("/dev/urandom").expect("random bytes");
+    std::io::Read::read_exact(&mut source, &mut value).expect("random bytes");
+    let poller = Poller::start();
+    loop {
+        match client(url).put(put(key.to_owned(), value.clone())).await {
+            Ok(response) => return response.header.expect("a header").revision,
+            Err(error) => poller.wait(&error.to_string()).await,
+        }
+    }
+}
+
+fn listed(list: &mut Command) -> Vec<Manifest> {
+    serde_json::from_str(&list.succeeds()).expect("a list of manifests")
+}
+
+/// Repeats a `snapshot list` until its backups meet a condition.
+async fn wait_for(list: &mut Command, condition: impl Fn(&[Manifest]) -> bool) {
+    let poller = Poller::start();
+    loop {
+        let backups = listed(list);
+        if condition(&backups) {
+            return;
+        }
+        poller.wait(&format!("{backups:?}")).await;
+    }
+}
+
+async fn wait_for_metric(server: &Server, line: &str) {
+    let poller = Poller::start();
+    loop {
+        let page = http::exchange(&server.url, "GET", "/metrics", "", "").await;
+        if String::from_utf8_lossy(page.expect("a page").as_ref()).contains(line) {
+            return;
+        }
+        poller.wait(line).await;
+    }
+}
+
+#[tokio::test]
+async fn retention_deletes_only_old_scheduled_backups() {
+    let (folder, data) = fresh();
+    let target = folder.path().join("backups");
+    let run = |line: &str| quorate(folder.path(), line);
+    let server = Server::start(&data, &[]);
+    run(&format!(
+        "snapshot save backups/ --endpoints {}",
+        server.url
+    ))
+    .succeeds();
+    server.terminate().await;
+    std::fs::write(target.join("notes"), "").expect("a file");
+
+    let to = format!("--backup-to={}", target.display());
+    let server = Server::start(
+        &data,
+        &[
+            &to,
+            "--backup-every=1s",
+            "--backup-keep=1",
+            "--backup-keep-daily=0",
+        ],
+    );
+    let mut list = run("snapshot list backups -w json");
+    wait_for(&mut list, |backups| {
+        backups.last().is_some_and(|newest| newest.sequence > 2)
+            && backups.iter().all(|backup| backup.sequence != 2)
+    })
+    .await;
+    server.terminate().await;
+    let manual = &listed(&mut list)[0];
+    assert_eq!((manual.sequence, manual.scheduled), (1, false));
+    assert!(target.join("notes").exists());
+    let file = target.join(&manual.file).metadata().expect("a file");
+    assert_eq!(file.permissions().mode() & 0o777, 0o600);
+}
+
+#[tokio::test]
+async fn a_full_target_is_reported_until_it_has_space() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
+    let (folder, data) = fresh();
+    let target = folder.path().join("backups");
+    let disk = SmallDisk::mount(&target, 4);
+    disk.fill();
+    let server = Server::start(&data, &[&format!("--backup-to={}", target.display())]);
+    let mut status = quorate(folder.path(), &format!("status --endpoints {}", server.url));
+    let mut wait_for_status = async |text: &str| {
+        let poller = Poller::start();
+        while !String::from_utf8_lossy(&status.output().expect("it runs").stdout).contains(text) {
+            poller.wait(text).await;
+        }
+    };
+    server.logged("a backup failed").await;
+    wait_for_metric(&server, "quorate_backup_failed 1").await;
+    wait_for_status("the disk is almost full").await;
+    client(&server.url)
+        .put(put("k", "v"))
+        .await
+        .expect("a write");
+
+    disk.empty();
+    wait_for_metric(&server, "quorate_backup_failed 0").await;
+    wait_for_status("Last backup: ").await;
+    let files = std::fs::read_dir(target).expect("a folder");
+    assert_eq!(files.count(), 2, "a backup and its manifest");
+}
+
+#[tokio::test]
+async fn a_snapshot_passes_through_a_pipe_and_replaces_no_file() {
+    let (folder, data) = fresh();
+    let run = |line: &str| quorate(folder.path(), line);
+    let server = Server::start(&data, &[]);
+    let save = |to| {
+        run(&format!(
+            "snapshot save --endpoints {0},{0} {to}",
+            server.url
+        ))
+    };
+    let settings = "name: n1\ndata-dir: restored\ninitial-advertise-peer-urls: http://a:1\n\
+                    initial-cluster: n1=http://a:1,n2=http://b:1\n";
+    std::fs::write(folder.path().join("n1.yaml"), settings).expect("a file");
+    for (line, end) in [
+        ("snapshot status -", env!("CARGO_PKG_VERSION")),
+        (
+            "snapshot restore - --config-file n1.yaml",
+            "restored; members of the new cluster: n1",
+        ),
+    ] {
+        let mut saving = save("-").stdout(Stdio::piped()).spawn().expect("it runs");
+        let output = run(line)
+            .stdin(saving.stdout.take().expect("a pipe"))
+            .succeeds();
+        assert!(saving.wait().expect("it ends").success());
+        assert!(output.trim_end().ends_with(end), "{output}");
+    }
+    save("n1.yaml").fails_with("--overwrite replaces it");
+    save("n1.yaml --overwrite").succeeds();
+    run("snapshot status n1.yaml").succeeds();
+    run("snapshot restore .").fails_with("there is no verified backup");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs minio; `make test` runs it"]
+async fn only_a_restored_cluster_continues_a_bucket() {
+    let s3 = S3::start().await;
+    let (folder, _) = fresh();
+    let run = |line: &str| {
+        let mut command = quorate(folder.path(), line);
+        command.envs(s3.variables());
+        command
+    };
+    let start = |name: &str, variables: &[(&str, &str)]| {
+        let data = folder.path().join(name);
+        let mut command =
+            server::command(&data, &["--backup-to=s3://backups/prod", "--backup-keep=1"]);
+        command.envs(s3.variables()).envs(variables.iter().copied());
+        Server::start_by(command, &data)
+    };
+    let save =
+        |server: &Server, url| run(&format!("snapshot save {url} --endpoints {}", server.url));
+    let mut list = run("snapshot list s3://backups/prod -w json");
+
+    let refused = start("first", &[("AWS_SECRET_ACCESS_KEY", "wrong")]);
+    refused.logged("SignatureDoesNotMatch").await;
+    refused.terminate().await;
+    let first = start("first", &[]);
+    first.logged(SAVED).await;
+    // The upload and the download then need several requests.
+    for key in ["a", "b", "c", "d", "e"] {
+        put_noise(&first.url, key).await;
+    }
+    save(&first, "s3://backups/prod").fails_with("end the URL with /");
+    save(&first, "s3://backups/prod/").succeeds();
+    let expected = client(&first.url).range(get("e")).await.expect("a read");
+    first.kill();
+    let backups = listed(&mut list);
+
+    let empty = start("empty", &[]);
+    empty.logged("is of another cluster").await;
+    save(&empty, "s3://backups/prod/").fails_with("is of another cluster");
+    save(&empty, "s3://backups/single").succeeds();
+    save(&empty, "s3://backups/single").fails_with("--overwrite replaces it");
+    run("snapshot status s3://backups/single").succeeds();
+    empty.kill();
+    assert_eq!(listed(&mut list), backups);
+
+    run("snapshot restore s3://backups/prod --data-dir second").succeeds();
+    let second = start("second", &[("QUORATE_BACKUP_KEEP_DAILY", "0")]);
+    let found = client(&second.url).range(get("e")).await.expect("a read");
+    assert!(found.kvs == expected.kvs);
+    wait_for(&mut list, |backups| {
+        backups.iter().map(|backup| backup.sequence).eq([2, 3])
+    })
+    .await;
+
+    let newest = listed(&mut list).remove(1).file;
+    s3.overwrite(&format!("s3://backups/prod/{newest}"), "quorsnap");
+    run("snapshot restore s3://backups/prod --data-dir third")
+        .fails_with(&format!("{newest}: it is cut off"));
+    assert!(!folder.path().join("third").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs minio; `make test` runs it"]
+async fn a_new_leader_makes_the_backup_whose_upload_broke() {
+    let flags = [
+        "--backup-to=s3://backups",
+        "--backup-every=1s",
+        "--backup-keep=2",
+    ];
+    let mut cluster = Cluster::prepare(3, 0, &flags).await;
+    let s3 = S3::start().await;
+    s3.break_uploads(true);
+    for number in 0..3 {
+        cluster.members[number].variables.extend(s3.variables());
+        cluster.start_member(number);
+    }
+    let revision = put_noise(&cluster.members[0].client_url, "k").await;
+    let failure_at_follower = async || {
+        let known = cluster.known((cluster.leader().await + 1) % 3).await?;
+        known["health"]
+            .to_string()
+            .contains("cannot write s3://")
+            .then_some(())
+    };
+    cluster.until("a failed upload", failure_at_follower).await;
+    let mut list = quorate(&std::env::temp_dir(), "snapshot list s3://backups -w json");
+    list.envs(s3.variables());
+    let has_write = |backups: &[Manifest]| backups.iter().any(|backup| backup.revision >= revision);
+    assert!(!has_write(&listed(&mut list)));
+
+    let leader = cluster.leader().await;
+    cluster.members[leader].kill();
+    s3.break_uploads(false);
+    wait_for(&mut list, has_write).await;
+}

@@ -1,0 +1,228 @@
+//! The way from a running etcd to Quorate and back, with real etcd and etcdutl.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use etcd_client::pb::{CompactionRequest, Event, PutRequest, RangeRequest, WatchCreateRequest};
+use etcd_client::request::{delete_prefix, get, put, then_put, txn, watch_prefix};
+use etcd_client::{Client, Config, Credentials};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::commands::{Outcome, quorate};
+use crate::differential::target::{Etcd, Release};
+use crate::import::{fill, keys_at};
+use crate::server::{Server, fresh, refused};
+
+fn client(url: &str, user: Option<&str>) -> Client {
+    let config = Config {
+        user: user.map(|name| Credentials {
+            name: name.to_owned(),
+            password: "secret".to_owned(),
+        }),
+        request_timeout: testkit::TIMEOUT,
+        ..Config::at([url])
+    };
+    Client::new(config).expect("a client")
+}
+
+/// Waits until the server responds, and returns its revision.
+async fn revision(client: &Client) -> i64 {
+    let response = client.range(get("a")).await.expect("a read");
+    response.header.expect("a header").revision
+}
+
+/// Starts a migration into `data`, and returns when it waits for etcd to stop.
+fn migrate(folder: &Path, etcd: &Etcd) -> Child {
+    let line = format!("migrate from-etcd {} --data-dir data --yes", etcd.url);
+    let mut child = quorate(folder, &line)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("it runs");
+    let mut stderr = BufReader::new(child.stderr.as_mut().expect("a pipe"));
+    let mut output = String::new();
+    while !output.contains("Waiting for") {
+        assert_ne!(stderr.read_line(&mut output).expect("text"), 0, "{output}");
+    }
+    child
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd; `make test` runs it"]
+async fn there_is_no_data_directory_while_a_holder_can_renew_at_etcd() {
+    for release in Release::installed() {
+        let (folder, data) = fresh();
+        let etcd = Etcd::start_release(release, &data.with_extension("etcd"));
+        let there = client(&etcd.url, None);
+        revision(&there).await;
+        let lease = there.lease_grant(600, 0).await.expect("a lease").id;
+        // The comparison needs several pages for these.
+        for key in ["a", "b", "c", "lock"] {
+            let request = PutRequest {
+                lease,
+                ..put(key, vec![0; 1 << 20])
+            };
+            there.put(request).await.expect("a write");
+        }
+        let expected = keys_at(&there, 0).await;
+
+        let unrelated = data.with_extension("restoring");
+        std::fs::create_dir(&unrelated).expect("a folder");
+        let migration = migrate(folder.path(), &etcd);
+        for flag in ["--dry-run", "--yes"] {
+            let second = format!("migrate from-etcd {} --data-dir data {flag}", etcd.url);
+            quorate(folder.path(), &second).fails_with("another restore or migration uses it");
+        }
+        let (_, output) = refused(&data, &[]);
+        assert!(output.contains("migration has not finished"), "{output}");
+        let refusal = there.put(put("late", "")).await.expect_err("the fence");
+        assert_eq!(refusal.to_string(), "etcdserver: corrupt cluster");
+        let renew = format!("lease keep-alive --once {lease:x} --endpoints {}", etcd.url);
+        quorate(folder.path(), &renew).succeeds();
+        assert!(!data.exists());
+        drop(etcd);
+        let output = migration.wait_with_output().expect("it ends");
+        assert!(output.status.success(), "{output:?}");
+        assert!(unrelated.exists());
+
+        let server = Server::start(&data, &[]);
+        let here = client(&server.url, None);
+        assert!(keys_at(&here, 0).await == expected);
+        here.lease_revoke(lease).await.expect("the holder's lease");
+        assert!(keys_at(&here, 0).await.is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd; `make test` runs it"]
+async fn a_migration_that_does_not_finish_leaves_etcd_writable() {
+    let (folder, data) = fresh();
+    let etcd = Etcd::start_release(Release::V3_5, &data.with_extension("etcd"));
+    let there = client(&etcd.url, None);
+    revision(&there).await;
+    let run = |line: &str| quorate(folder.path(), &format!("{line} {}", etcd.url));
+    let is_unchanged = async || there.put(put("k", "v")).await.is_ok() && !data.exists();
+
+    run("migrate from-etcd --data-dir data").fails_with("confirm this with --yes");
+    run("migrate from-etcd --data-dir data").fails_with("keep untrusted clients away");
+    run("migrate from-etcd --data-dir data.etcd --yes").fails_with("is not empty");
+    let report = run("migrate from-etcd --data-dir data --dry-run").succeeds();
+    assert!(report.contains("expect a pause of"), "{report}");
+    assert!(is_unchanged().await);
+
+    // The second run finds the fence and the files of the first.
+    for signal in [Signal::KILL, Signal::INT] {
+        let mut migration = migrate(folder.path(), &etcd);
+        kill_process(Pid::from_child(&migration), signal).expect("the process exists");
+        assert!(!migration.wait().expect("it ends").success());
+    }
+    assert!(is_unchanged().await);
+
+    let mut migration = migrate(folder.path(), &etcd);
+    run("alarm disarm --endpoints").succeeds();
+    let too_long = vec![b'k'; model::KEY_BYTES_MAX + 1];
+    there.put(put(too_long, "")).await.expect("a write");
+    assert!(
+        !migration.wait().expect("it ends").success(),
+        "a write is missing"
+    );
+
+    run("migrate from-etcd --data-dir data --yes").fails_with("etcd accepts writes again");
+    assert!(is_unchanged().await);
+}
+
+/// Returns the events from one revision to another.
+async fn events(client: &Client, first: i64, last: i64) -> Vec<Event> {
+    let request = WatchCreateRequest {
+        start_revision: first,
+        ..watch_prefix("")
+    };
+    let mut watcher = client.watch(request).await.expect("a watch");
+    let mut events: Vec<Event> = Vec::new();
+    while events
+        .last()
+        .and_then(|event| event.kv.as_ref())
+        .is_none_or(|kv| kv.mod_revision < last)
+    {
+        events.extend(watcher.next().await.expect("events").events);
+    }
+    events
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd and etcdutl; `make test` runs it"]
+async fn etcd_serves_an_export_with_its_history_leases_and_users() {
+    let (folder, data) = fresh();
+    let run = |line: &str| quorate(folder.path(), line);
+    let server = Server::start(&data, &["--bcrypt-cost=4"]);
+    let here = client(&server.url, None);
+    // They fill more leaves than one branch has, and share a compacted revision.
+    let puts: Vec<_> = (0..120)
+        .map(|number| then_put(put(format!("wide/{number}"), vec![1; 3500])))
+        .collect();
+    here.txn(txn([], puts, [])).await.expect("a transaction");
+    let lease = fill(&here).await;
+    let newest = revision(&here).await;
+    let compacted = newest - 3;
+    for line in [
+        "role add reader",
+        "role grant-permission reader read --prefix keys/",
+        "user add ann:secret",
+        "user grant-role ann reader",
+        "user add root:secret",
+        "user grant-role root root",
+        "auth enable",
+        "snapshot save backup --user root:secret",
+    ] {
+        run(line).env("QUORATE", &server.url).succeeds();
+    }
+    let here = client(&server.url, Some("root"));
+    let report = run("export etcd-snapshot backup etcd.db").succeeds();
+    assert!(
+        report.starts_with("exported 323 keys, 1 leases, 2 users"),
+        "{report}"
+    );
+    run("export etcd-snapshot backup etcd.db").fails_with("--overwrite replaces it");
+    let etcdutl = |line: &str| {
+        Command::new("etcdutl")
+            .args(line.split(' '))
+            .current_dir(folder.path())
+            .succeeds()
+    };
+    // This runs bbolt's check of all pages.
+    etcdutl("snapshot status etcd.db");
+
+    for (number, release) in Release::installed().enumerate() {
+        etcdutl(&format!("snapshot restore etcd.db --data-dir {number}"));
+        let etcd = Etcd::start_release(release, &folder.path().join(number.to_string()));
+        let there = client(&etcd.url, Some("root"));
+        assert_eq!(revision(&there).await, newest);
+        for revision in compacted..=newest {
+            assert!(
+                keys_at(&there, revision).await == keys_at(&here, revision).await,
+                "at {revision}"
+            );
+        }
+        let older = RangeRequest {
+            revision: compacted - 1,
+            ..get("a")
+        };
+        there.range(older).await.expect_err("it is compacted");
+        assert!(events(&there, compacted, newest).await == events(&here, compacted, newest).await);
+        let ann = client(&etcd.url, Some("ann"));
+        ann.range(get("keys/001")).await.expect("her key");
+        ann.range(get("a")).await.expect_err("another key");
+        there.lease_revoke(lease).await.expect("the lease");
+        assert_eq!(keys_at(&there, 0).await.len(), 323 - 20);
+
+        // bbolt now merges and frees all exported pages.
+        there.delete(delete_prefix("")).await.expect("a deletion");
+        let compaction = CompactionRequest {
+            revision: newest + 2,
+            physical: true,
+        };
+        there.compact(compaction).await.expect("a compaction");
+        there.defragment().await.expect("a defragmentation");
+    }
+}

@@ -1,0 +1,126 @@
+//! A real S3 server, MinIO, behind a proxy that can break uploads.
+
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tempfile::TempDir;
+use testkit::{Poller, free_port};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::cluster::http;
+
+/// Bytes from the client after which a broken proxy closes a connection.
+const BREAK_AFTER_BYTES: usize = 256 * 1024;
+
+/// A server with the bucket `backups`. It is killed on drop.
+pub(crate) struct S3 {
+    process: Child,
+    proxy_url: String,
+    is_broken: Arc<AtomicBool>,
+    _folder: TempDir,
+}
+
+impl S3 {
+    pub(crate) async fn start() -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        std::fs::create_dir_all(folder.path().join("data/backups")).expect("a folder");
+        let address = format!("127.0.0.1:{}", free_port());
+        let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let server = Self {
+            process: Command::new("minio")
+                .args(["server", "--address", &address, "--certs-dir", "certs"])
+                .arg(folder.path().join("data"))
+                .current_dir(folder.path())
+                .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")])
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .expect("`make test` puts minio on the PATH"),
+            proxy_url: format!("http://{}", proxy.local_addr().expect("an address")),
+            is_broken: Arc::default(),
+            _folder: folder,
+        };
+        let url = format!("http://{address}");
+        let health = || http::request(&url, "GET", "/minio/health/cluster", "", "");
+        let poller = Poller::start();
+        while !health().await.is_ok_and(|reply| reply.status == 200) {
+            poller.wait("MinIO does not start").await;
+        }
+        let is_broken = Arc::clone(&server.is_broken);
+        tokio::spawn(async move {
+            while let Ok((client, _)) = proxy.accept().await {
+                tokio::spawn(forward(client, address.clone(), Arc::clone(&is_broken)));
+            }
+        });
+        server
+    }
+
+    /// The variables of its clients.
+    pub(crate) fn variables(&self) -> [(&'static str, String); 4] {
+        [
+            ("AWS_ACCESS_KEY_ID", "minioadmin"),
+            ("AWS_SECRET_ACCESS_KEY", "minioadmin"),
+            ("AWS_ENDPOINT_URL", &self.proxy_url),
+            ("AWS_ALLOW_HTTP", "true"),
+        ]
+        .map(|(name, value)| (name, value.to_owned()))
+    }
+
+    /// Sets whether large uploads lose their connections.
+    pub(crate) fn break_uploads(&self, is_broken: bool) {
+        self.is_broken.store(is_broken, Ordering::Relaxed);
+    }
+
+    /// Replaces an object, with curl as an independent client.
+    pub(crate) fn overwrite(&self, url: &str, content: &str) {
+        let output = Command::new("curl")
+            .args([
+                "--silent",
+                "--fail-with-body",
+                "--user",
+                "minioadmin:minioadmin",
+            ])
+            .args(["--aws-sigv4", "aws:amz:us-east-1:s3"])
+            .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
+            .args(["--header", "content-type: text/plain"])
+            .args(["--request", "PUT", "--data-binary", content])
+            .arg(url.replace("s3:/", &self.proxy_url))
+            .output()
+            .expect("curl runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+impl Drop for S3 {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+async fn forward(
+    client: TcpStream,
+    server: String,
+    is_broken: Arc<AtomicBool>,
+) -> std::io::Result<()> {
+    let (mut from_server, mut to_server) = TcpStream::connect(server).await?.into_split();
+    let (mut from_client, mut to_client) = client.into_split();
+    let requests = async {
+        let mut buffer = vec![0; 64 * 1024];
+        let mut sent = 0;
+        loop {
+            let length = from_client.read(&mut buffer).await?;
+            sent += length;
+            if length == 0 || sent > BREAK_AFTER_BYTES && is_broken.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            to_server.write_all(&buffer[..length]).await?;
+        }
+    };
+    tokio::select! {
+        ended = requests => ended,
+        ended = tokio::io::copy(&mut from_server, &mut to_client) => ended.map(drop),
+    }
+}
