@@ -8,7 +8,7 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 WITH_TOOLS := . tests/clients/tools.sh &&
 
 .PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: test-portable round-trip sdk-build scenarios restarts
+.PHONY: docs reference test-portable round-trip sdk-build scenarios restarts
 .PHONY: sim bugs kills overload soak fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench bench-sdk dist dist-check clean
 
 help: ## Lists the targets
@@ -19,10 +19,10 @@ build: ## Builds target/release/quorate
 
 # Downloads mostly wait, so they run beside the build. The two kinds of tests run one after the
 # other: on two cores, the clusters of the Rust tests starve the browser.
-test: ## All that must pass: installs its tools, then lints, Rust tests and real clients
+test: ## All that must pass: installs its tools, then lints, the site, Rust tests and real clients
 	$(MAKE) --jobs=2 sdk-build test-build
 	$(MAKE) lint
-	$(MAKE) --keep-going test-rust clients
+	$(MAKE) --keep-going docs test-rust clients
 
 test-long: ## The long campaigns, and the check for macOS
 	$(MAKE) --keep-going macos upgrade round-trip scenarios restarts kills overload soak fuzz sim bugs SEEDS=2000
@@ -111,6 +111,12 @@ round-trip: tools $(if $(PROGRAM),,test-build) ## Moves kube-apiserver from etcd
 
 proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(CARGO) test -p quorate-proto --test generated
+
+docs: ## Builds the documentation site in target/site, and checks its links
+	tests/site/build.sh "$(TARGET_DIR)/site"
+
+reference: $(if $(PROGRAM),,test-build) ## Writes docs/reference from the program; takes PROGRAM
+	tests/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 limits: ## Writes the table in docs/limits.md
 	QUORATE_WRITE_LIMITS=1 $(CARGO) test -p admission page_of_limits

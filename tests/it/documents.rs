@@ -69,7 +69,9 @@ const OF_OTHERS: &[&str] = &[
 const VARIABLES_OF_OTHERS: &[&str] = &[
     "ETCDCTL_API",
     "ETCD_LOCK_REV",
+    "ETCD_WATCH_EVENT_TYPE",
     "ETCD_WATCH_KEY",
+    "ETCD_WATCH_REVISION",
     "ETCD_WATCH_VALUE",
     // the simulation
     "QUORATE_SIM_SEED",

@@ -21,7 +21,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
 
 # Sections that need a setting other than one member: the command that creates it, and its expected output, which has the ids of the page.
 ENDPOINTS = "export ETCDCTL_ENDPOINTS=127.0.0.1:2379,127.0.0.1:2381,127.0.0.1:2383"
-CLUSTER = f"{ENDPOINTS}; deploy/local/cluster.sh start >cluster.log && etcdctl put greeting hello && etcdctl member list"
+CLUSTER = f"{ENDPOINTS}; deploy/local/cluster.sh start >cluster.log && quorate put greeting hello && quorate member list"
 MEMBERS = "42b4c95db84f2660, started, n3, …\n9e85cc091d4d15bb, started, n2, …\nb71f75320dc06a6c, started, n1, …"
 LOST_MAJORITY = f"""{CLUSTER} && deploy/local/cluster.sh stop n1 n2
 until command curl -s 127.0.0.1:2383/health | grep 'NO LEADER'; do sleep 0.1; done"""
@@ -114,7 +114,7 @@ INSTEAD = {
     # Its test write times out on a stalled machine.
     "quorate status": "retry quorate status",
     "sleep 20": "true",
-    "quorate member list": "quorate member list | sort -t, -k3 -r",
+    "member list": "member list | sort -t, -k3 -r",
     "quorate member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3
 ETCD_INITIAL_CLUSTER_STATE=existing deploy/local/cluster.sh start n3 >cluster.log; quorate member promote b401cad4bf803041""",
     "quorate member promote": "retry quorate member promote",

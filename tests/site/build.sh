@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Builds the documentation site, and checks its links and anchors: build.sh FOLDER
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+. tests/clients/tools.sh
+
+tests/clients/install.sh mdbook
+# mdBook only warns about text that it drops, such as an unclosed HTML tag.
+if ! warnings=$(MDBOOK_LOG=warn mdbook build --dest-dir "$1" 2>&1) || [ -n "$warnings" ]; then
+    echo "$warnings" >&2
+    exit 1
+fi
+tests/site/links.py "$1"
+echo "The site is at $1/index.html"
