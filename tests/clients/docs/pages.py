@@ -118,7 +118,9 @@ INSTEAD = {
     "quorate member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3
 ETCD_INITIAL_CLUSTER_STATE=existing deploy/local/cluster.sh start n3 >cluster.log; quorate member promote b401cad4bf803041""",
     "quorate member promote": "retry quorate member promote",
-    "quorate move-leader b71f75320dc06a6c": "quorate move-leader $(etcdctl endpoint status | awk -F', ' '$5 == \"false\" { print $2; exit }')",
+    # The leader refuses these while a voter is slow to respond.
+    "quorate member remove": "retry quorate member remove",
+    "quorate move-leader b71f75320dc06a6c": "retry quorate move-leader $(etcdctl endpoint status | awk -F', ' '$5 == \"false\" { print $2; exit }')",
 }
 
 # Beginnings of blocks and commands that do not run here, with the reasons.

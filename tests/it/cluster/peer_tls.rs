@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use proto::etcdserverpb::MemberUpdateRequest;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::SanType;
 use testkit::{Ca, Validity, self_signed};
@@ -204,5 +205,60 @@ async fn members_with_separate_server_and_client_certificates_form_a_cluster() {
         file("trusted-ca", "ca.pem"),
     ];
     let cluster = Cluster::start(3, 0, &flags.each_ref().map(String::as_str)).await;
+    cluster.agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_member_with_a_wrong_allowed_hostname_reports_it_and_no_loss() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let ca = Ca::generate();
+    ca.sign_for_host("member", "127.0.0.1");
+    let file = |flag: &str, name: &str| format!("--peer-{flag}-file={}", ca.path(name).display());
+    let flags = [
+        file("cert", "member.pem"),
+        file("key", "member.key"),
+        file("trusted-ca", "ca.pem"),
+    ];
+    let mut cluster = Cluster::prepare(3, 0, &flags.each_ref().map(String::as_str)).await;
+    cluster.start_member(0);
+    cluster.start_member(1);
+    let wrong = "--peer-cert-allowed-hostname=example.org";
+    cluster.flags.push(wrong.to_owned());
+    cluster.start_member(2);
+    cluster.wait_for_log(2, "cannot reach this member").await;
+    assert_eq!(cluster.members[2].has_logged("lost their data"), 0);
+}
+
+/// Follows the procedure of docs/operations/peer-tls.md.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_change_to_a_cluster_secret_one_by_one() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let secret = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&secret, "secret".repeat(8)).expect("written");
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    let mut ids = Vec::new();
+    for number in 0..3 {
+        cluster.votes(number).await;
+        ids.push(cluster.id_of(number).await);
+    }
+    cluster.flags = vec![format!("--cluster-secret-file={}", secret.path().display())];
+    cluster.initial = cluster.initial.replace("http://", "https://");
+    for (number, id) in ids.into_iter().enumerate() {
+        cluster.members[number].use_peer_tls();
+        let peer_ur_ls = vec![cluster.members[number].peer_url.clone()];
+        let update = MemberUpdateRequest { id, peer_ur_ls };
+        let updated = async || {
+            let mut membership = cluster.membership(cluster.leader().await);
+            membership.member_update(update.clone()).await.ok()
+        };
+        cluster.until("an update", updated).await;
+        cluster.members[number].kill();
+        cluster.start_member(number);
+    }
+    cluster.hand_over(2).await;
     cluster.agree().await;
 }

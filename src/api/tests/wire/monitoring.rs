@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use api::{Audit, AuditScope, AuditTarget, Options};
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -41,34 +41,46 @@ async fn page(member: &Member) -> String {
         .await
 }
 
+/// A path in this repository.
+fn path_of_ours(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(path)
+}
+
 /// A file of this repository.
 fn file_of_ours(path: &str) -> String {
-    fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../..")
-            .join(path),
-    )
-    .expect("a file")
+    fs::read_to_string(path_of_ours(path)).expect(path)
 }
 
 #[test]
-fn every_alert_has_a_section_in_the_manual() {
+fn every_alert_links_to_its_runbook() {
     let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
-    let manual = file_of_ours("docs/operations.md");
-    let names: BTreeSet<&str> = alerts
-        .lines()
-        .filter_map(|line| line.trim_start().strip_prefix("- alert: "))
+    let index = file_of_ours("docs/runbooks/README.md");
+    let mut expected = BTreeSet::from(["README.md".to_owned()]);
+    for rule in alerts.split("- alert: ").skip(1) {
+        let name = rule.lines().next().expect("a name");
+        // The two severities of one condition share a runbook.
+        let file = format!("{}.md", name.trim_end_matches("Critical"));
+        let path = format!("docs/runbooks/{file}");
+        assert!(rule.contains(" description: "), "{name} has no description");
+        assert!(
+            rule.contains(&format!(" runbook: {path}\n")),
+            "{name} has no link to {path}"
+        );
+        let runbook = file_of_ours(&path);
+        for part in [name, "## Meaning", "## Diagnosis", "## Remedy"] {
+            assert!(runbook.contains(part), "{path} lacks {part}");
+        }
+        assert!(index.contains(&file), "the index lacks {file}");
+        expected.insert(file);
+    }
+    let files: BTreeSet<String> = fs::read_dir(path_of_ours("docs/runbooks"))
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").file_name())
+        .map(|name| name.into_string().expect("UTF-8"))
         .collect();
-    let sections = manual
-        .lines()
-        .filter_map(|line| line.strip_prefix("#### "))
-        .flat_map(|names| names.split(", "));
-    assert_eq!(names, sections.collect());
-    assert_eq!(
-        alerts.matches(" description: ").count(),
-        names.len(),
-        "each has a description"
-    );
+    assert_eq!(files, expected, "each runbook has an alert");
 }
 
 #[test]
