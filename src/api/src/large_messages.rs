@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use admission::Share;
+use admission::{Limit, Share};
 use bytes::Bytes;
 use http_body::Body;
 use model::{Event, KeyValue};
@@ -22,9 +22,10 @@ use node::{Selection, WatchEvents};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
-use tonic::{Extensions, Response, Status};
+use tonic::{Code, Extensions, Response, Status};
 
 use crate::ResponsePermit;
+use crate::connection::account::{Account, report_refusal};
 use crate::encoding_limiter::{self, INLINE_BYTES_MAX};
 use crate::gateway::JsonLines;
 
@@ -76,13 +77,23 @@ struct Shared {
 struct Protobuf<M>(PhantomData<M>);
 
 impl LargeResponse {
-    /// Marks the response if its message is large.
-    pub(crate) fn mark(response: &mut Response<impl Message>) {
+    /// Marks the response if its message is large. It counts in its client's memory from now on,
+    /// because it can wait for the encoding limiter.
+    ///
+    /// # Errors
+    ///
+    /// `Unavailable`: the account is full. A write has happened by now.
+    pub(crate) fn mark(response: &mut Response<impl Message>) -> Result<(), Status> {
         let bytes = response.get_ref().encoded_len();
         if bytes > INLINE_BYTES_MAX {
+            if !Account::current().reserve_next_frame(bytes) {
+                let refusal = report_refusal(Limit::ClientMemory);
+                return Err(refusal.status(Code::Unavailable, refusal.to_string()));
+            }
             let is_slow_to_encode = bytes >= LONG_ENCODING_BYTES;
             response.extensions_mut().insert(Self { is_slow_to_encode });
         }
+        Ok(())
     }
 }
 

@@ -264,10 +264,8 @@ impl Routes {
                 let inflater = Inflater::new(account.share(), encoding.clone());
                 let response = self
                     .grpc
-                    .call(request.map(|body| inbound(body).inflating(inflater.clone())));
+                    .call(request.map(|body| inbound(body).inflating(inflater)));
                 Box::pin(async move {
-                    // The inflated request counts until the service has responded.
-                    let _counted = inflater;
                     let Ok(response) = response.await;
                     Ok(compress(response, &encoding).await)
                 })

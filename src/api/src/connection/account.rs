@@ -73,6 +73,8 @@ pub(super) struct RequestState {
     /// Empty while the request is anonymous.
     client: OnceLock<Arc<Client>>,
     admission: Mutex<Admission>,
+    /// The memory of a body that has arrived. The handler keeps it in decoded form.
+    body: Mutex<Option<MemoryReservation>>,
 }
 
 /// A refused request has neither memory nor a pass.
@@ -145,6 +147,7 @@ impl ConnectionAccounts {
             unsent: Unsent::default(),
             client: client.map_or_else(OnceLock::new, OnceLock::from),
             admission: Mutex::new(Admission { memory, pass }),
+            body: Mutex::default(),
         }))
     }
 
@@ -238,6 +241,21 @@ impl Account {
                 memory: Some(memory),
                 pass: None,
             };
+            if let Some(body) = &mut *self.0.body.lock() {
+                *body = self.memory().count(self.0.purpose, body.bytes());
+            }
+        }
+    }
+
+    /// Counts the memory of a body until the request ends. Of several forms of the body, such as a
+    /// compressed and a plain one, the largest counts.
+    pub(super) fn keep_body(&self, memory: MemoryReservation) {
+        let mut body = self.0.body.lock();
+        if body
+            .as_ref()
+            .is_none_or(|kept| kept.bytes() < memory.bytes())
+        {
+            *body = Some(memory);
         }
     }
 }
@@ -319,8 +337,12 @@ pub(crate) mod tests {
         let connection = connect(&server());
         let requests = flood(&connection, None, Purpose::Requests);
         let with_pass = requests.last().unwrap();
+        with_pass.keep_body(with_pass.memory().count(Purpose::Requests, 2000));
         with_pass.move_to(&user("a"));
-        assert_eq!(with_pass.memory().used(Purpose::Requests), REQUEST_BYTES);
+        assert_eq!(
+            with_pass.memory().used(Purpose::Requests),
+            REQUEST_BYTES + 2000
+        );
         assert_eq!(flood(&connection, None, Purpose::Requests).len(), 1);
     }
 }

@@ -22,7 +22,8 @@ const SMALL_BYTES_MAX: usize = 8 * 1024;
 /// Longest time for a complete body to arrive. A longer one is a stream, whose parts are not kept.
 pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
 
-/// The bytes in one buffer of a request. Dropping it frees them.
+/// The bytes in one buffer of a request. Dropping it passes them to the request, which can still
+/// wait for permits or for a lock.
 #[derive(Debug)]
 pub(crate) struct MemoryShare {
     account: Account,
@@ -30,7 +31,7 @@ pub(crate) struct MemoryShare {
     reserved: Option<MemoryReservation>,
 }
 
-/// The body of an HTTP request. It counts until it is dropped, and fails with
+/// The body of an HTTP request. It counts until the request ends, and fails with
 /// [`RequestMemoryExceeded`] at the limit.
 #[derive(Debug)]
 pub(crate) struct CountedBody<B> {
@@ -136,6 +137,14 @@ impl MemoryShare {
     }
 }
 
+impl Drop for MemoryShare {
+    fn drop(&mut self) {
+        if let Some(reserved) = self.reserved.take() {
+            self.account.keep_body(reserved);
+        }
+    }
+}
+
 impl<B> Body for CountedBody<B>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn StdError + Send + Sync>>> + Unpin,
@@ -183,11 +192,13 @@ mod tests {
     use crate::connection::account::tests::{request, server};
 
     #[tokio::test]
-    async fn large_bodies_count_until_they_are_dropped() {
-        let account = request(&server(), admission::Purpose::Requests);
+    async fn large_bodies_count_until_their_request_ends() {
+        let server = server();
+        let account = request(&server, admission::Purpose::Requests);
         let body = |bytes: usize| account.counted(Full::new(Bytes::from(vec![7; bytes])));
-        let mut large = body(1 << 20);
-        assert!(large.frame().await.unwrap().is_ok());
+        let large = request(&server, admission::Purpose::Requests);
+        let large_body = large.counted(Full::new(Bytes::from(vec![7; 1 << 20])));
+        assert!(large_body.collect().await.is_ok());
         assert!(body(SMALL_BYTES_MAX).collect().await.is_ok());
         let error = body(SMALL_BYTES_MAX + 1).collect().await.unwrap_err();
         assert!(RequestMemoryExceeded::is_cause_of(&axum::Error::new(error)));

@@ -135,16 +135,29 @@ impl Account {
         if let Some(permit) = &mut memory {
             permit.set(bytes.len());
         } else if unsent > INCLUDED_BYTES {
-            // A burst of large reads keeps the part for responses full.
-            let account = self.memory();
-            memory = [Purpose::Responses, self.0.purpose]
-                .into_iter()
-                .find_map(|purpose| account.reserve(purpose, bytes.len()).ok());
+            memory = self.reserve_response(bytes.len());
             if memory.is_none() && unsent > SMALL_BYTES_MAX {
                 return None;
             }
         }
         Some(Sending::new(self, bytes, memory))
+    }
+
+    /// Takes the memory for the next frame, unless the request has it. Returns whether it has now.
+    pub(crate) fn reserve_next_frame(&self, bytes: usize) -> bool {
+        let mut permit = self.0.unsent.permit.lock();
+        if permit.is_none() {
+            *permit = self.reserve_response(bytes);
+        }
+        permit.is_some()
+    }
+
+    fn reserve_response(&self, bytes: usize) -> Option<MemoryReservation> {
+        // A burst of large reads keeps the part for responses full.
+        let account = self.memory();
+        [Purpose::Responses, self.0.purpose]
+            .into_iter()
+            .find_map(|purpose| account.reserve(purpose, bytes).ok())
     }
 }
 

@@ -159,7 +159,7 @@ async fn methods_for_small_messages_refuse_large_ones() {
 }
 
 #[tokio::test]
-async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
+async fn the_largest_message_counts_until_its_call_ends() {
     let used = |account: &Account| account.memory().used(admission::Purpose::Requests);
     for sent in [message(100_000), gzipped(100_000, Compression::fast())] {
         let memory = Account::default();
@@ -168,7 +168,10 @@ async fn the_largest_message_of_a_stream_counts_until_the_stream_ends() {
         read_only(&mut body, 100_000 + 2 * PREFIX_BYTES).await;
         assert!(used(&memory) >= before + 100_000);
         drop(body);
-        assert_eq!(used(&memory), before);
+        assert!(used(&memory) >= before + 100_000);
+        let client = memory.memory();
+        drop(memory);
+        assert_eq!(client.used(admission::Purpose::Requests), 0);
     }
 }
 

@@ -38,8 +38,8 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 /// and releases are that small. Crafted data take about a microsecond for each byte.
 const SMALL_BYTES_MAX: usize = 512;
 
-/// Inflates the requests of one call. The largest one counts in the client's memory until the last
-/// clone is dropped.
+/// Inflates the requests of one call. The largest one counts in the client's memory until the call
+/// ends.
 #[derive(Clone, Debug)]
 pub(crate) struct Inflater {
     memory: Arc<Mutex<MemoryShare>>,

@@ -26,7 +26,7 @@ impl<'a> Unary<'a> {
     ) -> Result<Response<T>, Status> {
         self.entry.end_call(&result);
         let mut response = self.call.respond(result)?;
-        LargeResponse::mark(&mut response);
+        LargeResponse::mark(&mut response)?;
         Ok(response)
     }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn send(member: &Member, path: &str, headers: &str, body: &str)
 }
 
 /// The whole response.
-async fn post(member: &Member, path: &str, body: &str) -> String {
+pub(crate) async fn post(member: &Member, path: &str, body: &str) -> String {
     read_to_end(send(member, path, "", body).await).await
 }
 

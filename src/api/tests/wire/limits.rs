@@ -1,6 +1,6 @@
 //! Refusals name their limit, and full memory accounts leave small requests alone.
 
-use admission::Purpose;
+use admission::{Purpose, Tenant};
 use api::Options;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -11,6 +11,7 @@ use testkit_member::Member;
 use tonic::{Code, Status};
 
 use crate::auth::{get, log_in, secured_with, with};
+use crate::gateway::post;
 use crate::support::put;
 
 fn txn(ops: impl IntoIterator<Item = Op>) -> pb::TxnRequest {
@@ -138,6 +139,34 @@ async fn a_large_read_waits_for_memory_while_small_requests_pass() {
     drop(others);
     while Purpose::ALL.iter().any(|purpose| memory.used(*purpose) > 0) {
         poller.wait("memory stays reserved").await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn messages_count_while_they_wait_for_the_encoding_limiter() {
+    let member = Member::start().await;
+    let memory = member.handle().memory().clone();
+    let encoding = member.handle().limiters().encoding.share(Tenant::Trusted);
+    let large_request = format!(r#"{{"key":"Yg==","value":"{}"}}"#, "A".repeat(200_000));
+    let large_response = r#"{"key":"Yg==","prev_kv":true}"#;
+    for (body, purpose, bytes) in [
+        (large_request.as_str(), Purpose::Requests, 200_000),
+        (large_response, Purpose::Responses, 150_000),
+    ] {
+        let busy: Vec<_> = std::iter::from_fn(|| encoding.try_acquire(1)).collect();
+        let waits = || member.handle().limiters().encoding.waits();
+        let before = waits();
+        let check = async {
+            let poller = Poller::start();
+            while waits() == before {
+                poller.wait("the message does not wait").await;
+            }
+            assert!(memory.used(purpose) >= bytes, "{purpose:?}");
+            drop(busy);
+        };
+        let (response, ()) = tokio::join!(post(&member, "/v3/kv/put", body), check);
+        assert!(response.starts_with("HTTP/1.1 200"), "{purpose:?}");
     }
     member.stop().await;
 }
