@@ -205,11 +205,7 @@ mod tests {
             sequence: 7,
             ..Manifest::default()
         };
-        let deleted = [
-            "a.snapshot",
-            "a.snapshot.json",
-            "c.snapshotXyz.part",
-        ];
+        let deleted = ["a.snapshot", "a.snapshot.json", "c.snapshotXyz.part"];
         let kept = [
             "notes.txt".to_owned(),
             name(7, "a-copy.snapshot"),

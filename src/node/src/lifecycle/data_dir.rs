@@ -4,6 +4,7 @@
 //! wal, state       the member's log and state
 //! id               the id of a member without a log (consensus)
 //! restored         marks a restored state that belongs to no cluster yet (consensus)
+//! quorate-restore/ an unfinished restore; beside a missing directory, it is DIR.quorate-restore
 //! left             marks log and state as useless: the next start sets them aside
 //! gone/            log and state that were set aside; deleted once the member has caught up without them
 //! next/            log and state of a new cluster that this member begins alone; valid once it contains a file `complete`
@@ -24,6 +25,7 @@ use crate::lifecycle::log_dir::{CURRENT, move_dir, sync_folder_of};
 pub(crate) const LOG: &str = "wal";
 pub(crate) const STATE: &str = "state";
 pub(crate) const NEXT: &str = "next";
+pub(crate) const STAGING: &str = "quorate-restore";
 const GONE: &str = "gone";
 const COMPLETE: &str = "complete";
 const LEFT: &str = "left";
@@ -39,12 +41,28 @@ impl DataDir<'_> {
         self.0.join(name)
     }
 
+    /// The folder in which a restore prepares the content.
+    pub(crate) fn staging(self) -> PathBuf {
+        // An existing directory may be a mounted volume, which can be neither replaced nor filled
+        // by renaming from outside.
+        if self.0.exists() {
+            self.at(STAGING)
+        } else {
+            self.0.with_added_extension(STAGING)
+        }
+    }
+
     /// Creates the directory, readable only by its owner.
     pub(crate) fn create(self) -> Result<(), Failure> {
         if self.at("member").exists() {
             return Err(Failure::EtcdData {
                 path: self.0.to_owned(),
             });
+        }
+        // The member would serve an empty store, and grant the locks of the missing data again.
+        let staging = self.staging();
+        if staging.exists() && !self.at(STATE).exists() {
+            return Err(Failure::UnfinishedRestore { path: staging });
         }
         let made = fs::DirBuilder::new()
             .recursive(true)

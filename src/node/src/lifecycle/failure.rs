@@ -35,6 +35,16 @@ pub enum Failure {
         /// Its path.
         path: PathBuf,
     },
+    /// A restore into the data directory still runs, or was interrupted.
+    #[error(
+        "a restore or migration has not finished: wait for it, or run it again; to start without \
+         its data, delete {path}",
+        path = path.display()
+    )]
+    UnfinishedRestore {
+        /// Its temporary folder.
+        path: PathBuf,
+    },
     /// Another process uses the data directory.
     #[error(
         "data directory {path} is in use by another process: end that, or name another with \
