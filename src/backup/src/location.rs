@@ -35,6 +35,10 @@ impl Location {
     pub fn parse(text: &str) -> Result<Self> {
         ensure!(!text.is_empty(), "the location is empty");
         match text.split_once("://") {
+            // A missing slash must not leave the backups on the disk that they protect.
+            None if ["s3:", "s3//"].iter().any(|typo| text.starts_with(typo)) => {
+                bail!("{text} is not a URL: use s3://BUCKET/PREFIX, or ./{text} for a path")
+            }
             None => Ok(Self(Kind::Local(text.into()))),
             Some(("s3", rest)) => {
                 let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -172,5 +176,20 @@ impl Read for BlockingReader {
             self.part = part.map_err(io::Error::other)?;
         }
         (&mut self.part).reader().read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Location;
+
+    #[test]
+    fn a_mistyped_url_is_not_a_path() {
+        for text in ["s3:/bucket/prod", "s3:bucket", "s3//bucket"] {
+            assert!(Location::parse(text).is_err(), "{text}");
+        }
+        for text in ["./s3:/bucket", "s3/prod", "12:00.snapshot"] {
+            assert!(Location::parse(text).unwrap().path().is_some(), "{text}");
+        }
     }
 }

@@ -19,6 +19,9 @@ const WITH_CHILD_PROCESS: u8 = 125;
 /// Exit code if the arguments cannot be used.
 const BAD_ARGS: u8 = 128;
 
+/// Error for a request without credentials, while authentication is on.
+pub(crate) const ANONYMOUS: &str = "etcdserver: user name is empty";
+
 /// The exit code of a failed command, and the text to print.
 #[derive(Debug, Default)]
 pub(crate) struct Exit {
@@ -100,7 +103,7 @@ impl Exit {
         } else {
             ""
         };
-        let text = format!("{}{errors}{hint}", problem.detail);
+        let text = format!("{}{errors}{hint}", for_command_line(&problem.detail));
         match problem.status {
             404 => Self::absent(text),
             409 | 412 => Self::conflict(text),
@@ -176,7 +179,7 @@ impl From<Error> for Exit {
     fn from(error: Error) -> Self {
         let text = text_of(&error);
         match &error {
-            Error::Problem(problem) => Self::failed(problem.detail()),
+            Error::Problem(problem) => Self::failed(for_command_line(problem.detail())),
             // etcdctl logs in while it connects, so a refused login counts as a failed connection.
             Error::Config(_) | Error::LeaseExpired => Self::bad_connection(text),
             Error::Status { .. } if text.starts_with("etcdserver: authentication failed") => {
@@ -214,5 +217,32 @@ pub(crate) fn text_of(error: &Error) -> String {
             format!("rpc error: code = {code:?} desc = {message}")
         }
         _ => error.to_string(),
+    }
+}
+
+/// Returns the detail of a problem, with flags in place of advice about HTTP headers.
+fn for_command_line(detail: &str) -> String {
+    if detail.starts_with(ANONYMOUS) {
+        format!("{ANONYMOUS}; pass --user NAME, or set QUORATE_TOKEN")
+    } else {
+        detail.to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcd_client::http::StatusCode;
+    use etcd_client::{Error, Problem};
+    use serde_json::json;
+
+    use super::{ANONYMOUS, Exit};
+
+    #[test]
+    fn an_anonymous_user_is_told_the_flag() {
+        let exit = Exit::from(Error::Problem(Problem {
+            status: StatusCode::UNAUTHORIZED,
+            document: json!({"detail": format!("{ANONYMOUS}; send a header")}),
+        }));
+        assert!(exit.text.unwrap().contains("--user"));
     }
 }

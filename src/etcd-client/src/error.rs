@@ -14,7 +14,7 @@ pub enum Error {
     /// The settings of the client are invalid. Nothing was sent.
     #[error("{0}")]
     Config(String),
-    /// A member responded with an error.
+    /// A member responded with an error, or the request is too large to send.
     #[error("{message}")]
     Status {
         /// Status code of gRPC.
@@ -142,7 +142,7 @@ pub(crate) enum Failure {
     NeverSent(String),
     /// The connection was lost after the request was sent.
     Lost(String),
-    /// A member responded with an error.
+    /// A member responded with an error, or the request is too large to send.
     Status(Status),
 }
 

@@ -1,24 +1,36 @@
 //! Requests for keys: reads, writes, deletions, transactions and compaction.
 
+use prost::Message;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
+use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::{Client, Error};
 
 impl Client {
     fn kv(&self) -> impl Fn(Channel) -> KvClient<Channel> + use<> {
-        let request_max = self.caller.config.request_bytes_max;
         let response_max = self.caller.config.response_bytes_max;
-        move |channel| {
-            KvClient::new(channel)
-                .max_encoding_message_size(request_max)
-                .max_decoding_message_size(response_max)
+        move |channel| KvClient::new(channel).max_decoding_message_size(response_max)
+    }
+
+    /// Refuses a request above the client's limit. tonic's own check resets the stream, which
+    /// looks like a lost connection.
+    fn check_size(&self, request: &impl Message) -> Result<(), Error> {
+        let size = request.encoded_len();
+        let max = self.caller.config.request_bytes_max;
+        if size <= max {
+            return Ok(());
         }
+        Err(Error::Status {
+            code: Code::ResourceExhausted,
+            message: format!("the request has {size} bytes, and this client sends at most {max}"),
+            limit: None,
+        })
     }
 
     /// Reads keys. The read is linearizable unless `serializable` is set. It is repeated if a
@@ -31,6 +43,7 @@ impl Client {
     pub async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
         self.namespace
             .range(&mut request.key, &mut request.range_end);
+        self.check_size(&request)?;
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);
@@ -49,6 +62,7 @@ impl Client {
     /// may still take effect: check before a retry.
     pub async fn put(&self, mut request: PutRequest) -> Result<PutResponse, Error> {
         self.namespace.key(&mut request.key);
+        self.check_size(&request)?;
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);
@@ -71,6 +85,7 @@ impl Client {
     ) -> Result<DeleteRangeResponse, Error> {
         self.namespace
             .range(&mut request.key, &mut request.range_end);
+        self.check_size(&request)?;
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);
@@ -91,6 +106,7 @@ impl Client {
     pub async fn txn(&self, mut request: TxnRequest) -> Result<TxnResponse, Error> {
         let is_read = request.success.iter().chain(&request.failure).all(is_read);
         self.namespace.txn(&mut request);
+        self.check_size(&request)?;
         let kv = self.kv();
         let send = |channel, request| {
             let mut kv = kv(channel);

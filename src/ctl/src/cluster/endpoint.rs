@@ -9,13 +9,10 @@ use etcd_client::request::get;
 use etcd_client::{Client, Code, Error};
 
 use crate::context::Context;
-use crate::exit::{Exit, text_of};
+use crate::exit::{ANONYMOUS, Exit, text_of};
 use crate::flags::{Endpoint, EndpointTask};
 use crate::show::{Format, Hashes, Health, Healths, Statuses};
 use crate::spinner;
-
-/// Error for a request without credentials, while authentication is on.
-const ANONYMOUS: &str = "etcdserver: user name is empty";
 
 pub(crate) async fn run(context: &Context, flags: &Endpoint) -> Result<(), Exit> {
     let endpoints = endpoints(context, flags.cluster).await?;

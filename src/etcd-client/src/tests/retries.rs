@@ -138,3 +138,18 @@ async fn settings_that_cannot_be_used_are_refused_at_once() {
     assert_eq!(refusal(Config::at::<String>([])), "no endpoints are given");
     assert!(refusal(Config::at(["nowhere"])).contains("\"nowhere\" is not an endpoint"));
 }
+
+#[tokio::test]
+async fn a_request_above_the_size_limit_is_not_sent() {
+    let mock = Mock::default();
+    let client = Client::new(Config {
+        request_bytes_max: 8,
+        ..Config::at([mock.serve().await.to_string()])
+    })
+    .unwrap();
+    client.put(put("k", "v")).await.unwrap();
+    let error = client.put(put("k", "a long value")).await.unwrap_err();
+    assert_eq!(error.code(), Some(Code::ResourceExhausted));
+    assert!(!error.may_have_happened());
+    assert_eq!(mock.count("put"), 1);
+}
