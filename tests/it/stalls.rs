@@ -83,6 +83,12 @@ async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
     let says_why = async || get(url, "/readyz").await.contains(reason).then_some(());
     cluster.until("the reason", says_why).await;
     assert!(metric(url, r#"quorate_storage_wait_seconds{stage="log"}"#).await >= 2.0);
+    let names_stall = async || {
+        let reply = request(url, "GET", "/v1/cluster", "", "").await.ok()?;
+        let health = reply.body["health"].to_string();
+        health.contains("a sync of the log").then_some(())
+    };
+    cluster.until("the stall in the verdict", names_stall).await;
     for url in cluster.client_urls() {
         let renewed = async || {
             let reply = exchange(&url, "POST", "/v3/lease/keepalive", "", &lease).await;

@@ -244,13 +244,17 @@ impl Cluster {
         found.await
     }
 
+    /// Returns the id of a running member.
+    pub(crate) async fn id_of(&self, number: usize) -> u64 {
+        self.until("a member's id", async || {
+            Some(self.status(number).await?.header?.member_id)
+        })
+        .await
+    }
+
     /// Transfers the leadership to a member, unless it is the leader.
     pub(crate) async fn hand_over(&self, next: usize) {
-        let target_id = self
-            .until("a member's id", async || {
-                Some(self.status(next).await?.header?.member_id)
-            })
-            .await;
+        let target_id = self.id_of(next).await;
         let moved = async || {
             // The leader may have changed by itself, or the response to an earlier attempt was
             // lost.

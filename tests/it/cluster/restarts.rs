@@ -27,6 +27,9 @@ async fn a_rolling_restart_fails_no_request_that_is_retried() {
         // etcd ends with the status of the signal.
         let clean = status.success() || Program::chosen() == Program::Etcd;
         assert!(clean, "a member that was asked to end ended with {status}");
+        let member = &run.cluster.members[number];
+        let errors = member.has_logged("RaftCore stopped");
+        assert_eq!(errors, 0, "{}", member.output());
         run.progress(30).await;
         if number == leader {
             hand_overs.push((from, run.now()));
