@@ -12,7 +12,8 @@ use proto::etcdserverpb::{
 };
 
 use super::kv::{Shape, run_over};
-use super::{Plan, preload};
+use super::plan::Plan;
+use super::preload;
 use crate::connection::Connections;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 
-use super::{Plan, preload};
+use super::plan::Plan;
+use super::preload;
 use crate::connection::Connections;
 use crate::keys::KeySpace;
 use crate::sample::{Failure, Metric, Sample};

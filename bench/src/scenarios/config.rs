@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::Plan;
+use super::plan::Plan;
 use crate::connection::Rest;
 use crate::load::{Latencies, Operation, drive};
 use crate::process;

@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use proto::etcdserverpb::HashKvRequest;
 use tokio::task::JoinSet;
 
-use super::{Plan, kv, preload};
+use super::plan::Plan;
+use super::{kv, preload};
 use crate::connection::Connections;
 use crate::keys::KeySpace;
 use crate::sample::{Failure, Sample};

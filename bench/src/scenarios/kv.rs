@@ -2,7 +2,8 @@
 
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::{Consistency, Plan, preload};
+use super::plan::Plan;
+use super::{Consistency, preload};
 use crate::connection::{Connection, Connections};
 use crate::keys::{KeySpace, Picker};
 use crate::load::{Operation, drive};

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::Plan;
+use super::plan::Plan;
 use crate::connection::{Connection, Connections};
 use crate::load::{Operation, drive};
 use crate::sample::{Failure, Sample};

@@ -14,7 +14,8 @@ use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use serde::Deserialize;
 
-use super::{LockApi, Plan, lease};
+use super::plan::Plan;
+use super::{LockApi, lease};
 use crate::connection::{Connection, Connections, Rest};
 use crate::load::{Latencies, Operation, drive};
 use crate::sample::{Failure, Metric, Sample};

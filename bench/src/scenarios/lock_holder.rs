@@ -15,7 +15,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
-use super::Plan;
+use super::plan::Plan;
 use crate::load::Latencies;
 use crate::redis::Redis;
 use crate::sample::{Failure, Metric, Sample};

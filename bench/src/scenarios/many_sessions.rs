@@ -16,8 +16,8 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Plan;
 use super::lock::{SESSIONS, Session, parse, unexpected};
+use super::plan::Plan;
 use crate::connection::RestStreams;
 use crate::load::Latencies;
 use crate::sample::{Failure, Metric, Sample};

@@ -15,7 +15,8 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::{Plan, lease, preload};
+use super::plan::Plan;
+use super::{lease, preload};
 use crate::connection::Connections;
 use crate::keys::KeySpace;
 use crate::load::Latencies;

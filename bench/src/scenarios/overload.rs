@@ -7,9 +7,9 @@ use proto::etcdserverpb::StatusRequest;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Plan;
 use super::kv::{Shape, run_over};
 use super::lease::Keeper;
+use super::plan::Plan;
 use crate::connection::Connections;
 use crate::load::Operation as _;
 use crate::sample::{Failure, Metric, Sample};

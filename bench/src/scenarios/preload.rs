@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proto::etcdserverpb::PutRequest;
 use tokio::task::JoinSet;
 
-use super::Plan;
+use super::plan::Plan;
 use crate::keys::KeySpace;
 use crate::sample::Failure;
 use crate::servers::{Server, ServerKind};

@@ -6,7 +6,8 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 
-use super::{Plan, preload};
+use super::plan::Plan;
+use super::preload;
 use crate::connection::Connection;
 use crate::keys::KeySpace;
 use crate::load::{Operation, drive};

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::Plan;
+use super::plan::Plan;
 use crate::connection::{Connection, Connections};
 use crate::keys::{KeySpace, Picker};
 use crate::load::{Latencies, Operation, drive};
