@@ -79,8 +79,8 @@ spec:
             - { name: QUORATE_BACKUP_KEEP_DAILY, value: {{ .Values.backup.keepDaily | quote }} }
             {{- end }}
             # For `kubectl exec`. Whoever may run that can read the mounted secrets anyway.
-            - { name: QUORATE_ENDPOINTS, value: $(QUORATE_ADVERTISE_CLIENT_URLS) }
-            - { name: QUORATE_CACERT, value: /etc/quorate/tls/ca.crt }
+            - { name: QUORATE, value: $(QUORATE_ADVERTISE_CLIENT_URLS) }
+            - { name: QUORATE_CA_FILE, value: /etc/quorate/tls/ca.crt }
             - { name: QUORATE_USER, value: root }
             - name: QUORATE_PASSWORD
               valueFrom:

@@ -469,7 +469,8 @@ fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response
     if let Some(refusal) = refusal {
         let text = Sending::new(&body.account, refusal.to_string().into(), None);
         body.next = Some(Ok(Frame::data(text)));
-        *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+        // Not 429, which would say that nothing was written.
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         *response.headers_mut() = refusal.headers();
     }
     response
@@ -633,7 +634,10 @@ mod tests {
             status
         };
         let [first, _second] = [2 << 20; 2].map(response);
-        assert_eq!(read(response(20_000)).await, StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(
+            read(response(20_000)).await,
+            StatusCode::SERVICE_UNAVAILABLE
+        );
         assert_eq!(read(response(10_000)).await, StatusCode::OK);
         assert_eq!(read(first).await, StatusCode::OK);
         assert_eq!(read(response(20_000)).await, StatusCode::OK);

@@ -101,7 +101,10 @@ pub(crate) struct Defrag {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     /// Saves all data of a member to a file
-    #[command(mut_arg("words", named("FILE", "File, s3:// URL or -; with a final /, a target")))]
+    #[command(mut_arg(
+        "words",
+        named("FILE", "File, s3:// URL or -; with a final /, a target")
+    ))]
     Save {
         #[command(flatten)]
         file: Positional,

@@ -294,6 +294,17 @@ async fn revoked(member: &RestMember) -> String {
     token
 }
 
+/// Adds commands to the log that none of the callers may send.
+async fn create_and_revoke_a_token(member: &RestMember) {
+    let root = log_in(member, ROOT).await;
+    let send = async |method, path: &str, document| {
+        crate::access::call(member.client, &root, method, path, document).await
+    };
+    let created = send(Method::POST, "/v1/tokens", r#"{"name":"billing"}"#).await;
+    let path = format!("/v1/tokens/{}", text_of(&created.expect(201)["id"]));
+    assert_eq!(send(Method::DELETE, &path, "").await.status, 204);
+}
+
 #[tokio::test]
 async fn every_operation_is_for_the_callers_that_it_names() {
     let issuer = Issuer::of("default");
@@ -357,6 +368,7 @@ async fn every_operation_is_for_the_callers_that_it_names() {
         wrong.extend(trial.attempt(CallerKind::Owner, &owner, attempt).await);
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    create_and_revoke_a_token(&trial.member).await;
     let data = trial.member.stop().await;
     cluster_version_logs::keep(&data.path().join("member/wal"));
 }
