@@ -59,11 +59,15 @@ pub(crate) async fn claimant(
 }
 
 /// The status for `error`. A refusal is Unknown, because etcd's services pass on the errors of
-/// their own client. An unavailable member keeps its code, so that clients try another.
+/// their own client. An unavailable member keeps its code, so that clients try another. So does a
+/// request that exceeds a limit, because the gateway would report Unknown as a server error.
 pub(crate) fn status(error: impl Into<Error>) -> Status {
+    let error: Error = error.into();
+    let exceeds_limit = error.limit().is_some();
     let status = error::status(error);
     match status.code() {
         Code::Unavailable | Code::PermissionDenied | Code::Unauthenticated => status,
+        Code::InvalidArgument if exceeds_limit => status,
         _ => Status::with_metadata(Code::Unknown, status.message(), status.metadata().clone()),
     }
 }

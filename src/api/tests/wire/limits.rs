@@ -104,11 +104,10 @@ async fn a_refusal_has_the_text_of_etcd_and_names_its_limit() {
     };
     let refused = LockClient::new(member.channel().await)
         .lock(with(Some(&user), lock))
-        .await;
-    assert_eq!(
-        metadata(&refused.expect_err("too deep"), "quorate-limit"),
-        "name-depth"
-    );
+        .await
+        .expect_err("too deep");
+    assert_eq!(refused.code(), Code::InvalidArgument);
+    assert_eq!(metadata(&refused, "quorate-limit"), "name-depth");
     member.stop().await;
 }
 

@@ -310,7 +310,11 @@ async fn a_lock_without_a_name_does_not_read_a_large_store() {
             .expect("a transaction");
     }
     let refused = lock(&member).await.lock(LockRequest::default()).await;
-    assert_refused(refused, Code::Unknown, "etcdserver: request is too large");
+    assert_refused(
+        refused,
+        Code::InvalidArgument,
+        "etcdserver: request is too large",
+    );
     let leases = member
         .lease()
         .await
