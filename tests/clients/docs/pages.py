@@ -36,7 +36,7 @@ set -o pipefail; quorate init prod --member n1=10.0.0.1 && etcdctl --endpoints O
 CERTIFICATES = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=n1 -addext subjectAltName=IP:127.0.0.1 \
 -keyout n1.key -out n1.pem && cp n1.pem ca.pem"""
 # Each member has its own machine on the page. Here they run in the background, and later commands wait for them.
-PRODUCTION = """export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s QUORATE_ELECTION_TIMEOUT=5000; mkdir backups
+PRODUCTION = """export QUORATE_ELECTION_TIMEOUT=5000; mkdir backups
 member() { "$WORK/bin/quorate" "$@" >>member.log 2>&1 & }
 lose_all_disks() { kill -KILL $(jobs -p); wait; rm -r prod/n?/data; }"""
 FIRST_RELEASE = """member && curl localhost:2379/v1/configs/shop/prod/releases --json '{"changes": {"pool.size": 40}}'"""
@@ -107,7 +107,7 @@ INSTEAD = {
     "quorate watch": "until_stopped quorate watch",
     "quorate unlock": "curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}' >claim.json; quorate unlock",
     "quorate queue take emails.dead": "quorate queue send emails.dead ann@example.com; quorate queue take emails.dead",
-    "quorate config follow": "until_stopped quorate config follow",
+    "quorate config follow": "until_output quorate config follow",
     "quorate config publish shop/prod --steps canary=yes,10": "until_stopped quorate config publish shop/prod --steps canary=yes,10",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",

@@ -36,6 +36,14 @@ END = "-- end of the command, with status "
 SHELL = r"""
 cd "$WORK" && ip link set lo up && ip address add 10.0.0.1/32 dev lo
 exec 2>&1
+# A busy machine can stall for seconds.
+export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s
+until_output() {
+    : >stream.out
+    env "$@" >stream.out & local stream=$!
+    until [ -s stream.out ]; do kill -0 "$stream" || return; sleep 0.05; done
+    kill "$stream"; wait "$stream"; cat stream.out
+}
 until_stopped() { timeout 2 "$@"; [ $? = 124 ]; }
 retry() { local said; until said=$("$@"); do sleep 0.1; done; echo "$said"; }
 curl() {
