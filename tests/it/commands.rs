@@ -9,6 +9,8 @@ pub(crate) fn quorate(folder: &Path, line: &str) -> Command {
     command
         .args(line.split(' '))
         .current_dir(folder)
+        .env("ETCDCTL_DIAL_TIMEOUT", "60s")
+        .env("ETCDCTL_COMMAND_TIMEOUT", "60s")
         .stdin(Stdio::null());
     command
 }

@@ -145,7 +145,8 @@ async fn events(client: &Client, first: i64, last: i64) -> Vec<Event> {
         .and_then(|event| event.kv.as_ref())
         .is_none_or(|kv| kv.mod_revision < last)
     {
-        events.extend(watcher.next().await.expect("events").events);
+        let next = tokio::time::timeout(testkit::TIMEOUT, watcher.next()).await;
+        events.extend(next.expect("in time").expect("events").events);
     }
     events
 }
