@@ -102,7 +102,10 @@ async fn every_member_begins_with_authentication_and_follows_the_tokens() {
     ))
     .await;
     for number in 0..3 {
-        assert_eq!(status(&cluster, number, LOCK, &bearer).await, 401);
+        // A follower may apply the revocation a moment later.
+        let is_refused =
+            async || (status(&cluster, number, LOCK, &bearer).await == 401).then_some(());
+        cluster.until("a refused token", is_refused).await;
     }
     assert!(is_cancelled().await);
 }

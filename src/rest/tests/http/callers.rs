@@ -296,7 +296,15 @@ async fn revoked(member: &RestMember) -> String {
 
 /// Adds commands to the log that none of the callers may send.
 async fn create_and_revoke_a_token(member: &RestMember) {
-    let root = log_in(member, ROOT).await;
+    let handle = member.handle();
+    let auth = handle.auth();
+    let grant = AuthCommand::UserGrantRole {
+        user: "nobody".to_owned(),
+        role: ROOT.to_owned(),
+    };
+    let identity = Identity::of_user(ROOT.to_owned(), auth.current().revision());
+    auth.change(identity, grant).await.expect("root may");
+    let root = log_in(member, "nobody").await;
     let send = async |method, path: &str, document| {
         crate::access::call(member.client, &root, method, path, document).await
     };
