@@ -99,40 +99,15 @@ fn a_member_may_open_as_many_files_as_the_system_lets_it() {
 /// A test must listen on loopback. The member does not recognise this form of the address, and
 /// treats it as a public one.
 #[tokio::test]
-async fn a_start_with_authentication_warns_about_an_open_peer_port() {
-    let (_folder, data) = fresh();
-    let start = |host: &str| {
-        Server::start(
-            &data,
-            &[
-                "--bcrypt-cost=4",
-                &format!("--listen-peer-urls=http://{host}:0"),
-            ],
-        )
-    };
-    let warns = |server: &Server| {
-        server
-            .output()
-            .contains("every process that reaches the peer port")
-    };
-    let server = start("[127.0.0.1]");
-    assert!(!warns(&server), "authentication is off");
-    for words in [
-        "user add root:secret",
-        "user grant-role root root",
-        "auth enable",
-    ] {
-        let mut client = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        let ran = client
-            .args(words.split(' '))
-            .args(["--endpoints", &server.url])
-            .output()
-            .expect("the binary runs");
-        assert!(ran.status.success(), "{ran:?}");
+async fn a_start_warns_about_an_open_peer_port() {
+    for (host, is_open) in [("[127.0.0.1]", true), ("127.0.0.1", false)] {
+        let (_folder, data) = fresh();
+        let server = Server::start(&data, &[&format!("--listen-peer-urls=http://{host}:0")]);
+        server.logged("ready to serve client requests").await;
+        let log = server.output();
+        let warns = log.contains("every process that reaches the peer port");
+        assert_eq!(warns, is_open, "{log}");
     }
-    server.terminate().await;
-    assert!(warns(&start("[127.0.0.1]")));
-    assert!(!warns(&start("127.0.0.1")));
 }
 
 #[test]

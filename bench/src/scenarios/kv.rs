@@ -3,12 +3,21 @@
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::plan::Plan;
-use super::{Consistency, preload};
+use super::preload;
 use crate::connection::{Connection, Connections};
 use crate::keys::{KeySpace, Picker};
 use crate::load::{Operation, drive};
 use crate::sample::{Failure, Sample};
 use crate::servers::Server;
+
+/// Guarantee of a get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consistency {
+    /// The newest value.
+    Linearizable,
+    /// The value in the store of the member that responds. It can be older.
+    Serializable,
+}
 
 type Kv = proto::etcdserverpb::kv_client::KvClient<Connection>;
 

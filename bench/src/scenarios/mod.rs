@@ -21,6 +21,7 @@ mod watch;
 
 use std::fmt;
 
+pub(crate) use kv::Consistency;
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
 pub(crate) use plan::Plan;
@@ -28,15 +29,6 @@ use users::UserLoad;
 
 use crate::sample::{Failure, Sample};
 use crate::servers::{Server, ServerKind};
-
-/// Guarantee of a get.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Consistency {
-    /// The newest value.
-    Linearizable,
-    /// The value in the store of the member that responds. It can be older.
-    Serializable,
-}
 
 /// API for locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use proto::etcdserverpb::{
 use tokio::task::JoinSet;
 
 use super::auth::{USERS, add_users, log_in, token_of};
-use super::kv::{Shape, run_over};
+use super::kv::{Consistency, Shape, run_over};
 use super::plan::Plan;
-use super::{Consistency, preload, watch};
+use super::{preload, watch};
 use crate::connection::{Connection, Connections, Rest};
 use crate::keys::KeySpace;
 use crate::load::{Operation, Window, drive};
