@@ -46,7 +46,7 @@ pub(super) struct EtcdFlags {
     /// Private key of --cert, PEM
     #[arg(long, requires = "cert")]
     key: Option<PathBuf>,
-    /// USER[:PASSWORD] with etcd's role root; without a password, the program asks for it
+    /// USER or USER:PASSWORD with etcd's role root; without a password, the program asks for it
     #[arg(long)]
     user: Option<String>,
 }
