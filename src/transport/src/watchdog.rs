@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
+use proto::quoratepb::AppendRequest;
 use tokio::time::{Instant, sleep_until};
+
+use crate::{Requests, is_commit_notice};
 
 /// Number of outstanding responses of the other side, and the time since when it is silent. Clones
 /// share both.
@@ -27,13 +30,17 @@ struct State {
 }
 
 impl Watchdog {
-    /// Expects one response for each item of `requests`, from the moment when the item is sent.
-    pub(crate) fn expect_responses<T>(
+    /// Expects one response for each request but commit notices, from the moment when it is sent.
+    pub(crate) fn expect_responses(
         &self,
-        requests: impl Stream<Item = T> + Send + 'static,
-    ) -> impl Stream<Item = T> + Send + 'static {
+        requests: Requests<AppendRequest>,
+    ) -> impl Stream<Item = AppendRequest> + Send + 'static {
         let watchdog = self.clone();
-        requests.inspect(move |_| watchdog.record_request())
+        requests.inspect(move |request| {
+            if !is_commit_notice(request) {
+                watchdog.record_request();
+            }
+        })
     }
 
     /// Expects after each item of `pieces` that the receiver reads the next one.

@@ -46,6 +46,18 @@ pub(crate) struct LogView {
 }
 
 impl LogView {
+    /// The newest vote that Raft has begun to save. Raft saves a vote before it acts on it, so this
+    /// member has supported no later candidate or leader.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        let state = *self.state.lock();
+        let vote = if state.is_vote_committed {
+            Vote::new_committed
+        } else {
+            Vote::new
+        };
+        state.voted_for.map(|member| vote(state.term, member))
+    }
+
     /// Whether exactly this entry was written. Between two groups of the writer, all written
     /// entries are also synced.
     pub(crate) fn is_on_disk(&self, id: RaftLogId) -> bool {
@@ -151,15 +163,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        let state = *self.shared.state.lock();
-        Ok(state.voted_for.map(|member| {
-            let vote = if state.is_vote_committed {
-                Vote::new_committed
-            } else {
-                Vote::new
-            };
-            vote(state.term, member)
-        }))
+        Ok(self.shared.vote())
     }
 
     /// The last entry of each term in the range, from the index instead of openraft's binary search

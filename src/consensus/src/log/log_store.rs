@@ -41,7 +41,7 @@ const APPENDS_MAX: u64 = wal::QUEUE_LENGTH as u64 - 64;
 
 /// The log store.
 pub(crate) struct LogStore {
-    view: Arc<LogView>,
+    pub(crate) view: Arc<LogView>,
     pub(crate) writer: Arc<LogWriter>,
     pub(crate) completions: Completions,
     flushed: watch::Receiver<Flushed>,

@@ -28,15 +28,15 @@ pub(crate) fn read(fs: &dyn Fs, path: &Path) -> Result<Option<Vec<u8>>, Error> {
 /// Creates or replaces a file.
 pub(crate) fn write(fs: &dyn Fs, path: &Path, content: &[u8]) -> Result<(), Error> {
     let folder = folder(path);
-    let aside = path.with_added_extension("new");
+    let temporary = path.with_added_extension("new");
     let written = || {
         fs.create_dir(folder)?;
-        let file = fs.create(&aside)?;
+        let file = fs.create(&temporary)?;
         if file.write_at(0, content)? != content.len() {
             return Err(io::ErrorKind::WriteZero.into());
         }
         file.fdatasync()?;
-        fs.rename(&aside, path)?;
+        fs.rename(&temporary, path)?;
         fs.fsync_dir(folder)
     };
     written().map_err(failed("write", path))

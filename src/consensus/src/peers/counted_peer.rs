@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use prost::Message;
 use proto::quoratepb as pb;
@@ -251,6 +252,10 @@ impl Peer for CountedPeer {
     /// Passes the call without counting it, because the caller may not be a member yet.
     fn probe(&self, timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
         self.inner.probe(timeout)
+    }
+
+    fn down(&self) -> BoxFuture<'static, ()> {
+        self.inner.down()
     }
 
     fn snapshot(

@@ -308,6 +308,7 @@ pub(crate) fn member(member: &Member) -> pb::Member {
         voting_role: match member.info.voting_role {
             VotingRole::Spare => pb::VotingRole::Spare,
             VotingRole::Learner => pb::VotingRole::Learner,
+            VotingRole::Replica => pb::VotingRole::Replica,
             VotingRole::Voter => pb::VotingRole::Voter,
         }
         .into(),
@@ -319,6 +320,7 @@ pub(crate) fn read_member(member: pb::Member) -> Member {
     let voting_role = match member.voting_role() {
         pb::VotingRole::Spare => VotingRole::Spare,
         pb::VotingRole::Learner => VotingRole::Learner,
+        pb::VotingRole::Replica => VotingRole::Replica,
         pb::VotingRole::Voter => VotingRole::Voter,
     };
     Member {

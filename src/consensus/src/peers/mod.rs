@@ -1,5 +1,6 @@
 //! Connections to the other members, opened on first use, and the header of every call.
 
+mod commit_notices;
 pub(crate) mod counted_peer;
 pub(crate) mod frames;
 mod heartbeat_failures;

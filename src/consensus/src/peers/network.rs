@@ -29,6 +29,7 @@ use transport::{CallError, Peer};
 
 use crate::leader::known_commit::KnownCommit;
 use crate::peers::Peers;
+use crate::peers::commit_notices::coalesce;
 use crate::peers::frames::{self, Malformed};
 use crate::peers::heartbeat_failures::HeartbeatFailures;
 use crate::peers::read_ahead::read_ahead;
@@ -122,9 +123,8 @@ impl Link {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let mut header = Some(self.network.peers.header(self.target));
-        let requests = read_ahead(input)
-            .map(move |request| frames::append(header.take(), request))
-            .boxed();
+        let requests = read_ahead(input).map(move |request| frames::append(header.take(), request));
+        let requests = coalesce(requests).boxed();
         let opened = self.peer().append(requests, self.network.idle).await;
         let responses = self.log_refusal(opened).map_err(rpc_error)?;
         let results = responses.map(move |response| {

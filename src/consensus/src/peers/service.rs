@@ -22,13 +22,14 @@ use crate::apply::machine;
 use crate::error::MembersError;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
-use crate::leader::confirm_leader::vote_of;
+use crate::leader::failover;
 use crate::leader::keepalives::RETRY_BACKOFF;
 use crate::leader::known_commit::KnownCommit;
 use crate::leader::lease_source::{LeaseSource, NotLeading};
 use crate::membership::join_requests::{JoiningMember, NotAdmitted};
 use crate::membership::members::{self, MemberRequest};
 use crate::membership::roster::members_of;
+use crate::peers::commit_notices::without_repeats;
 use crate::peers::frames::{self, Malformed};
 use crate::peers::key_hashes::KeysHash;
 use crate::propose::forward;
@@ -192,12 +193,11 @@ impl Service {
 
     async fn pre_vote(self, request: pb::VoteRequest) -> Result<pb::VoteResponse, CallError> {
         let request = self.read_vote_request(request)?;
-        let response = self
-            .handle
-            .raft
-            .pre_vote(request)
-            .await
-            .map_err(|_stopped| CallError::NotServing)?;
+        let response = match request.leadership_transfer_from {
+            Some(leader) => failover::own_report(&self.handle, leader).await,
+            None => self.handle.raft.pre_vote(request).await.ok(),
+        };
+        let response = response.ok_or(CallError::NotServing)?;
         #[cfg(feature = "seeded-bugs")]
         let response = openraft::raft::VoteResponse {
             vote_granted: response.vote_granted
@@ -241,9 +241,7 @@ impl Service {
                 index,
             }),
             None => {
-                let vote = vote_of(&self.handle.raft)
-                    .await
-                    .ok_or(CallError::NotServing)?;
+                let vote = self.handle.log.vote().ok_or(CallError::NotServing)?;
                 Outcome::Vote(frames::vote(&vote))
             }
         };
@@ -411,7 +409,7 @@ impl Service {
         let end = stream::once(async move { unreadable.lock().take() })
             .filter_map(future::ready)
             .map(Err);
-        Ok(responses.chain(end).boxed())
+        Ok(without_repeats(responses).chain(end).boxed())
     }
 
     async fn heartbeat_now(

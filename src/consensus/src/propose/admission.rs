@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(
             fill(ProposalKind::Ordinary).len(),
             3,
-            "releases occupy ordinary places too"
+            "releases occupy ordinary permits too"
         );
     }
 

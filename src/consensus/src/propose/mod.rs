@@ -32,6 +32,9 @@ use crate::{Committed, Leadership, ProposeError, ReadIndexError};
 /// Interval of retries with a leader that has lost its quorum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// First backoff of a proposal. A new leader refuses proposals until a quorum has responded to it.
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
+
 /// Timeout of one attempt to catch up. It is longer than the backlog of a busy member.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -78,6 +81,7 @@ impl Handle {
         permit: Option<&Arc<Permit>>,
     ) -> Result<Committed, ProposeError> {
         let mut leadership = self.leadership();
+        let mut backoff = RETRY_BACKOFF_MIN;
         loop {
             let known = *leadership.borrow_and_update();
             if known == Leadership::None && self.is_stalled_follower() {
@@ -99,7 +103,12 @@ impl Handle {
             };
             match response {
                 Err(ProposeError::NoLeader | ProposeError::NotLeader(_)) => {
-                    wait_for_change(&mut leadership, deadline).await?;
+                    wait_for_change(&mut leadership, backoff, deadline).await?;
+                    backoff = if *leadership.borrow() == known {
+                        RETRY_INTERVAL.min(2 * backoff)
+                    } else {
+                        RETRY_BACKOFF_MIN
+                    };
                 }
                 response => return response,
             }
@@ -120,7 +129,7 @@ impl Handle {
             let deadline = || Instant::now() + CATCH_UP_TIMEOUT;
             while let Err(error) = handle.read_index(deadline()).await {
                 if error == ReadIndexError::Stopped
-                    || wait_for_change(&mut leadership, deadline()).await
+                    || wait_for_change(&mut leadership, RETRY_INTERVAL, deadline()).await
                         == Err(ProposeError::Stopped)
                 {
                     return;
@@ -155,7 +164,7 @@ impl Handle {
     ///
     /// # Cancel safety
     ///
-    /// As [`Handle::propose`].
+    /// Dropping the future does not revoke the entry, which may be applied.
     pub async fn propose_as_leader(
         &self,
         term: Term,
@@ -326,14 +335,10 @@ fn classify(outcome: Outcome) -> Result<Committed, ProposeError> {
 /// leader may have found its quorum again.
 async fn wait_for_change(
     leadership: &mut watch::Receiver<Leadership>,
+    backoff: Duration,
     deadline: Instant,
 ) -> Result<(), ProposeError> {
-    match timeout_at(
-        deadline.min(Instant::now() + RETRY_INTERVAL),
-        leadership.changed(),
-    )
-    .await
-    {
+    match timeout_at(deadline.min(Instant::now() + backoff), leadership.changed()).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_closed)) => Err(ProposeError::Stopped),
         Err(_elapsed) if Instant::now() < deadline => Ok(()),

@@ -1,13 +1,21 @@
 //! Submission of proposals to openraft in batches. openraft writes and replicates all queued
 //! proposals together.
+//!
+//! Each batch costs every member a sync and several messages. So proposals gather while the batch
+//! before them is in flight, for at most [`LINGER`]. A proposal to an idle leader does not wait.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 
 use crate::ProposeError;
 use crate::apply::machine::Raft;
-use crate::propose::batch::drain;
+use crate::apply::watermark::Watermark;
+use crate::propose::batch::{drain, fill};
 use crate::types::{Command, Outcome, ProposalResponder};
 
 /// Maximum number of waiting proposals. Admission keeps it below.
@@ -15,6 +23,10 @@ pub(crate) const SUBMISSION_INBOX: usize = 8_192;
 
 /// Maximum number of proposals in a batch.
 const BATCH_MAX: usize = 512;
+
+/// Maximum time for which a batch delays the next one. Where a commit takes longer, as between
+/// regions, several batches are in flight.
+const LINGER: Duration = Duration::from_millis(2);
 
 /// A proposal, and the sender for its reply.
 pub(crate) struct Submission {
@@ -25,6 +37,7 @@ pub(crate) struct Submission {
 /// Submits proposals in order.
 pub(crate) struct SubmissionTask {
     pub(crate) raft: Raft,
+    pub(crate) applied: Arc<Watermark>,
     pub(crate) inbox: mpsc::Receiver<Submission>,
 }
 
@@ -33,7 +46,15 @@ impl SubmissionTask {
     pub(crate) async fn run(mut self) {
         let metrics = self.raft.metrics();
         let mut batch = Vec::new();
+        let mut in_flight = None;
         while drain(&mut self.inbox, &mut batch, BATCH_MAX).await {
+            if let Some((index, deadline)) = in_flight
+                && batch.len() < BATCH_MAX
+            {
+                let _ = timeout_at(deadline, self.applied.reached(index)).await;
+                fill(&mut self.inbox, &mut batch, BATCH_MAX);
+            }
+            in_flight = Some((self.applied.next(), Instant::now() + LINGER));
             let has_stopped = metrics.borrow_watched().running_state.is_err();
             for Submission { payload, reply } in batch.drain(..) {
                 if has_stopped {

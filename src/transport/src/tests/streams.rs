@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::channel::mpsc;
 use futures::{FutureExt, SinkExt, StreamExt, TryStreamExt, future, stream};
-use proto::quoratepb::{SnapshotChunk, SnapshotData, snapshot_chunk};
+use proto::quoratepb::{AppendRequest, SnapshotChunk, SnapshotData, snapshot_chunk};
 use testkit::{TIMEOUT, with_frozen_clock};
 use tokio::time::{Instant, timeout};
 
@@ -38,7 +38,7 @@ async fn responses_come_in_the_order_of_the_requests() {
         .append(requests, TIMEOUT)
         .await
         .expect("a stream");
-    let responses: Vec<_> = responses.try_collect().await.expect("answers");
+    let responses: Vec<_> = responses.try_collect().await.expect("responses");
     assert_eq!(responses, (0..2000).map(appended).collect::<Vec<_>>());
 }
 
@@ -60,15 +60,27 @@ async fn a_stream_goes_on_as_long_as_its_requests_do() {
 }
 
 #[tokio::test]
-async fn a_stream_without_requests_is_not_idle() {
-    let served = Served::start(Arc::default()).await;
+async fn a_stream_with_only_commit_notices_is_not_idle() {
+    let follower = Fake {
+        on_append: Box::new(|requests| {
+            let with_entries =
+                requests.filter(|request| future::ready(!request.entries.is_empty()));
+            with_entries.map(|_| Ok(appended(1))).boxed()
+        }),
+        ..Fake::default()
+    };
+    let served = Served::start(Arc::new(follower)).await;
     let (mut sender, requests) = mpsc::channel(1);
+    sender
+        .send(AppendRequest::default())
+        .await
+        .expect("it listens");
     let mut responses = with_frozen_clock(served.dial().append(requests.boxed(), IDLE))
         .await
         .expect("a stream");
     assert!(
         timeout(IDLE * 2, responses.next()).await.is_err(),
-        "nothing was asked"
+        "no response is outstanding"
     );
     sender.send(entry(1, "x")).await.expect("it listens");
     assert_eq!(
