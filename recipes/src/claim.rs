@@ -355,7 +355,9 @@ impl Claim {
             permits: self.permits(),
             held_at: now.filter(|_| is_held),
             queued_at: now.filter(|_| !is_held),
-            meta: serde_json::from_slice(&self.meta).ok(),
+            meta: Some(&self.meta)
+                .filter(|meta| !meta.is_empty())
+                .and_then(|meta| serde_json::from_slice(meta).ok()),
             ..ClaimRecord::default()
         };
         let holds = ClaimRecord::first_hold(self.hold());

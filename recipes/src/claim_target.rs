@@ -109,9 +109,14 @@ impl<L: Ledger> Contenders for L {
 /// padding, as etcd's clients write it.
 #[must_use]
 pub fn contender_key(prefix: &[u8], lease: LeaseId) -> Bytes {
-    [prefix, format!("{:x}", lease.get()).as_bytes()]
-        .concat()
-        .into()
+    // A claim builds its key a dozen times, and `format!` would take most of that time.
+    let id = lease.get().cast_unsigned();
+    let digits = id.max(1).ilog2() as usize / 4 + 1;
+    let digit = |at: usize| b"0123456789abcdef"[((id >> (4 * at)) & 0xf) as usize];
+    let mut key = Vec::with_capacity(prefix.len() + digits);
+    key.extend_from_slice(prefix);
+    key.extend((0..digits).rev().map(digit));
+    key.into()
 }
 
 /// Prefix of the keys of a read-write lock's writers.
@@ -345,4 +350,16 @@ fn barring_writer<L: Contenders>(
         .head()
         .is_some_and(|first| Some(&first.key[writers.len()..]) == sharer.as_deref());
     Ok(wait_queue.nth(usize::from(shares)).cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_contender_ends_with_its_lease_in_hexadecimal() {
+        for id in [0, 1, 15, 16, 0x0123_4567_89ab_cdef, i64::MAX, i64::MIN, -1] {
+            assert_eq!(contender_key(b"a/", LeaseId::new(id)), format!("a/{id:x}"));
+        }
+    }
 }

@@ -12,6 +12,8 @@
 //! `%`), because a lock `a/b` would block lock `a`: etcd's contenders of `a` are all keys under
 //! `a/`.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
 use thiserror::Error;
@@ -34,11 +36,11 @@ pub struct InvalidName(String);
 
 /// Name of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Namespace(String);
+pub struct Namespace(Cow<'static, str>);
 
 impl Default for Namespace {
     fn default() -> Self {
-        Self(DEFAULT_NAMESPACE.to_owned())
+        Self(DEFAULT_NAMESPACE.into())
     }
 }
 
@@ -56,7 +58,7 @@ impl Namespace {
             .is_some_and(|byte| byte.is_ascii_alphanumeric());
         let is_name = starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word);
         if is_name {
-            return Ok(Self(text.to_owned()));
+            return Ok(Self(text.to_owned().into()));
         }
         Err(InvalidName(format!(
             "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and \
@@ -73,25 +75,26 @@ impl Namespace {
     /// Prefix of all its keys.
     #[must_use]
     pub fn keys(&self) -> Bytes {
-        format!("/{}/", self.0).into()
+        ["/", self.as_str(), "/"].concat().into()
     }
 
     /// Prefix of the keys of all session records.
     #[must_use]
     pub fn session_records(&self) -> Bytes {
-        format!("/{}{}", self.0, SESSION_RECORDS).into()
+        ["/", self.as_str(), SESSION_RECORDS].concat().into()
     }
 
     /// Prefix of the keys of stored responses to idempotent requests.
     #[must_use]
     pub fn responses(&self) -> Bytes {
-        format!("/{}/_requests/", self.0).into()
+        ["/", self.as_str(), "/_requests/"].concat().into()
     }
 
     /// The key of a notice to a session, on its lease.
     #[must_use]
     pub fn notice_key(&self, session: SessionId) -> Bytes {
-        format!("/{}/{NOTICES}{session}", self.0).into()
+        let notices = ["/", self.as_str(), "/", NOTICES].concat();
+        contender_key(notices.as_bytes(), session.lease())
     }
 
     /// The key of a session's record.
@@ -144,6 +147,9 @@ pub fn check_name(name: &str) -> Result<(), InvalidName> {
 /// A name as one part of a key.
 #[must_use]
 pub fn escape(name: &str) -> String {
+    if !name.contains(['%', '/']) {
+        return name.to_owned();
+    }
     name.replace('%', "%25").replace('/', "%2F")
 }
 

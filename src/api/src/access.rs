@@ -11,12 +11,15 @@
 //! if `--host-whitelist` lists none. The check does not apply to gRPC, which browsers cannot send.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::ready;
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::Router;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use futures::TryFutureExt;
+use futures::future::Either;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, USER_AGENT, VARY,
@@ -24,6 +27,7 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use node::Handle;
 use tonic::Status;
+use tower::Service;
 
 use crate::auth::caller::Secured;
 use crate::gateway::refusal;
@@ -103,39 +107,55 @@ pub(crate) struct Access {
     own_names: BTreeSet<String>,
 }
 
-/// Applies the rules to all routes of a member.
-pub(crate) async fn check(
-    State(rules): State<Arc<(Access, Handle)>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let (access, handle) = &*rules;
-    let is_secured = request.extensions().get::<Secured>().is_some();
-    if !is_secured && !access.hosts.accept(host(&request)) {
-        return wrong_host(host(&request));
-    }
-    let Some(origin) = access.origin_for(&request) else {
-        let is_open = !is_secured && !handle.auth().is_enabled();
-        if let Some(reason) = access.refusal(&request, is_open) {
+/// The HTTP routes of a member behind its access rules. It is not a layer of axum, which would copy
+/// the route several times for each request.
+pub(crate) struct GuardedRouter {
+    pub(crate) router: Router,
+    pub(crate) access: Access,
+    pub(crate) handle: Handle,
+}
+
+impl GuardedRouter {
+    /// Applies the rules to a request, and sends it to its route if they allow that.
+    pub(crate) fn call(
+        &self,
+        mut request: Request,
+    ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+        let respond = |response| Either::Left(ready(Ok(response)));
+        let access = &self.access;
+        let is_secured = request.extensions().get::<Secured>().is_some();
+        if !is_secured && !access.hosts.accept(host(&request)) {
+            return respond(wrong_host(host(&request)));
+        }
+        let origin = access.origin_for(&request);
+        let is_open = !is_secured && !self.handle.auth().is_enabled();
+        if let Some(origin) = &origin {
+            if request.method() == Method::OPTIONS {
+                let preflight = [(ACCESS_CONTROL_MAX_AGE, MAX_AGE)].into_response();
+                return respond(allow(origin.clone(), preflight));
+            }
+        } else if let Some(reason) = access.refusal(&request, is_open) {
             if !is_below(request.uri().path(), "/v1") {
-                return refusal(&Status::permission_denied(reason));
+                return respond(refusal(&Status::permission_denied(reason)));
             }
             request.extensions_mut().insert(RefusedPage(reason));
         }
-        return next.run(request).await;
-    };
-    let is_preflight = request.method() == Method::OPTIONS;
-    let mut response = if is_preflight {
-        StatusCode::OK.into_response()
-    } else {
-        next.run(request).await
-    };
-    let headers = response.headers_mut();
-    if is_preflight {
-        headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
-    } else {
-        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+        let expose = move |mut response: Response| {
+            let Some(origin) = origin else {
+                return response;
+            };
+            response
+                .headers_mut()
+                .insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+            allow(origin, response)
+        };
+        Either::Right(self.router.clone().call(request).map_ok(expose))
     }
+}
+
+/// Adds the headers that allow requests from the pages of `origin`.
+fn allow(origin: HeaderValue, mut response: Response) -> Response {
+    let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HEADERS);
@@ -183,7 +203,7 @@ impl Access {
         is_rebound.then_some(UNKNOWN_NAME)
     }
 
-    /// Whether `host` can only mean this server: it is an address, or a name that no stranger
+    /// Whether `host` can only mean this server: it is an address, or a name that no attacker
     /// controls.
     fn is_known_as(&self, host: &str) -> bool {
         let address = host
@@ -247,7 +267,7 @@ pub fn authority(request: &Request) -> &str {
         .map_or_else(in_header, http::uri::Authority::as_str)
 }
 
-/// The same without the port.
+/// The host that a request names, without the port.
 fn host(request: &Request) -> &str {
     let authority = authority(request);
     match authority.rsplit_once(':') {

@@ -50,13 +50,13 @@ pub use auth::{
     allows_everything, service_scopes,
 };
 pub use connection::account::report_refusal;
-pub use connection::admission::Allowance;
+pub use connection::admission::AddressRate;
 pub use connection::purpose::is_never_refused;
 pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 pub use connection::response_memory::{ResponsePermit, range_bytes, read_with_memory};
 pub use draining::{Draining, end_of};
 pub use encoding_limiter::INLINE_BYTES_MAX;
-pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests};
+pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics};
 pub use options::{Options, SecretKey};
 pub use prometheus_client::metrics::counter::Counter;
 pub use refusals::Refusal;

@@ -24,6 +24,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tower::Service as _;
 
+use crate::access::GuardedRouter;
 use crate::auth::caller::Caller;
 use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
@@ -61,7 +62,7 @@ struct Routes {
     accounts: Arc<Accounts>,
     handle: Handle,
     grpc: Arc<Services>,
-    http: axum::Router,
+    http: GuardedRouter,
     /// The part of `http` for sockets that only serve metrics and health.
     monitoring: axum::Router,
     traffic: Traffic,
@@ -75,7 +76,7 @@ impl RequestRouter {
     pub(crate) fn new(
         handle: Handle,
         grpc: Arc<Services>,
-        http: axum::Router,
+        http: GuardedRouter,
         monitoring: axum::Router,
         traffic: Traffic,
         accounts: Arc<Accounts>,
@@ -105,11 +106,6 @@ impl RequestRouter {
     /// Limits the router to `apis`.
     pub(crate) fn serving(self, apis: ServedApis) -> Self {
         Self { apis, ..self }
-    }
-
-    /// The activity of the connection.
-    pub(crate) fn activity(&self) -> &Activity {
-        &self.caller.activity
     }
 
     /// Whether authentication is on.
@@ -165,11 +161,14 @@ impl RequestRouter {
         identity: Option<&Identity>,
     ) -> ResponseFuture {
         let routes = &*self.routes;
-        self.caller.mark(&mut request, needs_authentication);
+        if !needs_authentication && !self.caller.activity.is_known() {
+            self.caller.activity.mark_trusted();
+        }
         let active_request = Some(self.caller.activity.begin());
         let account = self.caller.accounts.open(identity, purpose_of(&request));
         let speaks_grpc =
             matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
+        self.caller.mark(&mut request, speaks_grpc);
         let protocol = if speaks_grpc {
             Protocol::Grpc
         } else {
@@ -305,14 +304,14 @@ impl Routes {
         }
         Pending::Http(match apis {
             ServedApis::Everything | ServedApis::Http => {
-                let mut http = self.http.clone();
                 if http_body::Body::is_end_stream(request.body()) {
-                    Box::pin(http.call(request.map(|body| account.counted(body))))
+                    Box::pin(self.http.call(request.map(|_| axum::body::Body::empty())))
                 } else {
                     let (request, rest) = unread_body::watched(request);
-                    let request = request.map(|body| account.counted(body));
+                    let request = request.map(|body| axum::body::Body::new(account.counted(body)));
+                    let response = self.http.call(request);
                     Box::pin(async move {
-                        let mut response = http.call(request).await?;
+                        let mut response = response.await?;
                         rest.read(response.headers_mut()).await;
                         Ok(response)
                     })

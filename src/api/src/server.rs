@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
 use futures::future::BoxFuture;
 use net::socket::Socket;
 use node::Handle;
@@ -11,7 +10,7 @@ use tls::Acceptor;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch as latest};
 
-use crate::access::{self, Access};
+use crate::access::{Access, GuardedRouter};
 use crate::connection::Connections;
 use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
@@ -146,7 +145,7 @@ impl Server {
         )
     }
 
-    /// The same as [`Self::run`] for any kind of port.
+    /// Serves any kind of port until `stop`, and then drains it as [`Self::run`] does.
     pub fn run_at(self, port: Port, stop: latest::Receiver<bool>) -> BoxFuture<'static, ()> {
         Box::pin(self.serve(port, stop))
     }
@@ -170,16 +169,17 @@ impl Server {
 }
 
 /// Adds the access rules to the routes.
-fn guarded(routes: Router, handle: &Handle, options: &Options) -> Router {
+fn guarded(router: Router, handle: &Handle, options: &Options) -> GuardedRouter {
     let access = Access::new(
         options.hosts.clone(),
         options.origins.clone(),
         &handle.config().client_urls,
     );
-    routes.layer(from_fn_with_state(
-        Arc::new((access, handle.clone())),
-        access::check,
-    ))
+    GuardedRouter {
+        router,
+        access,
+        handle: handle.clone(),
+    }
 }
 
 /// The limit of connections. Without one, clients could use up the process's open files, and the

@@ -51,6 +51,8 @@ pub struct Corked(Arc<Mutex<BufferedStream>>);
 /// Half of the stream that sends the buffered writes.
 pub struct Cork {
     buffered: Arc<Mutex<BufferedStream>>,
+    /// Whether the task yields to others before it sends.
+    yields: bool,
     /// Whether the task has yielded to others since the last write.
     has_yielded: bool,
 }
@@ -75,12 +77,21 @@ pub fn cork(
         Corked(Arc::clone(&buffered)),
         Cork {
             buffered,
+            yields: true,
             has_yielded: false,
         },
     )
 }
 
 impl Cork {
+    /// Sends at the end of the poll that has written. Use it if no other task adds responses, as in
+    /// HTTP/1.1.
+    #[must_use]
+    pub const fn without_yield(mut self) -> Self {
+        self.yields = false;
+        self
+    }
+
     /// Runs `connection`, which writes to the other half, and sends its writes. `connection` must
     /// shut the stream down before it ends.
     ///
@@ -107,7 +118,7 @@ impl Cork {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut buffered = self.buffered.lock();
         if !buffered.unsent.is_empty() {
-            if !self.has_yielded {
+            if self.yields && !self.has_yielded {
                 self.has_yielded = true;
                 // The runtime queues a task that wakes itself behind all ready tasks.
                 cx.waker().wake_by_ref();
@@ -179,6 +190,9 @@ impl BufferedStream {
         {
             sender.wake_by_ref();
         }
+        let bytes: usize = bufs.iter().map(|buf| buf.len()).sum();
+        self.unsent
+            .reserve(bytes.min(CORKED_BYTES_MAX - self.unsent.len()));
         let mut taken = 0;
         for buf in bufs {
             let capacity = CORKED_BYTES_MAX - self.unsent.len();
@@ -267,6 +281,17 @@ mod tests {
             .expect("no panic")
             .expect("all was sent")
             .expect("all was written");
+    }
+
+    #[tokio::test]
+    async fn without_the_yield_the_first_poll_sends() {
+        let (stream, mut peer) = duplex(1024);
+        let (mut corked, cork) = cork(stream, RESTING_BYTES);
+        corked.write_all(b"ab").await.expect("space");
+        drop(corked);
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(cork.without_yield().poll(&mut context).is_ready());
+        assert_eq!(peer.read(&mut [0; 16]).await.expect("bytes"), 2);
     }
 
     #[tokio::test]

@@ -36,34 +36,27 @@ mod site;
 
 use std::sync::Arc;
 
-use api::{Draining, Options, RefusedPage, Requests, UserRates, WakeQueues};
+use api::{Draining, Options, Requests, UserRates, WakeQueues};
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use configuration::secret::Vault;
 use node::{Handle, KeyedSemaphore};
 
 use crate::state::{Rest, Shared};
 use config::counts_cache::CountsCache;
-use config::releases::cache::Releases;
+use config::state::ConfigState;
 use coordination::{
     barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues,
     schedules,
 };
 use kv::{list as kv_list, watch, write as kv_write};
 use lists::{events as list_events, resources};
-use locks::{
-    events as lock_events, if_lock, sets as lock_sets, shared as shared_locks, signed_token,
-};
+use locks::{events as lock_events, sets as lock_sets, shared as shared_locks, signed_token};
 use middleware::envelope;
-use middleware::namespace_quota;
 use middleware::quota_usage::QuotaUsage;
+use middleware::stack;
 use middleware::stream_ticket;
 use middleware::tickets::Tickets;
-use middleware::{audit, authentication, metrics, rate_limit};
-use problem::{Kind, Problem};
 use rendering::Rendering;
 use request::request_id::RequestIds;
 use routes::{Routes, routes};
@@ -86,15 +79,13 @@ pub fn router(
             .map(api::SecretKey::bytes),
     );
     let Routes {
-        router: routes,
-        operations,
-        lists,
-    } = all_routes();
+        operations, lists, ..
+    } = api_routes();
     let shared = Shared {
         draining,
         request_ids: RequestIds::new(),
         requests,
-        releases: Releases::default(),
+        configs: ConfigState::default(),
         config_counts: CountsCache::default(),
         vault,
         fencing_keys: options.fencing_keys.clone(),
@@ -103,7 +94,6 @@ pub fn router(
         quota_usage: QuotaUsage::default(),
         tickets: Tickets::default(),
         batch_renewals: KeyedSemaphore::new(session_batch::RENEWING_MAX),
-        operations,
         lists,
         schema_program: options.schema_program.clone(),
         rendering: Rendering::default(),
@@ -115,59 +105,34 @@ pub fn router(
     };
     // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
     // it again on demand.
-    Router::from(routes)
-        .method_not_allowed_fallback(envelope::method_not_allowed)
-        .layer(from_fn_with_state(Arc::new(rest.clone()), through_layers))
-        .with_state(rest)
-}
-
-/// Sends a request through all layers to its route. Read the closures from the last one to the
-/// first: the last one is the outermost layer.
-///
-/// All layers are one layer of axum, because axum copies each of its layers, with all layers
-/// inside, for every request.
-async fn through_layers(State(rest): State<Arc<Rest>>, request: Request, next: Next) -> Response {
-    let rest = &*rest;
-    let route = move |request| next.run(request);
-    let guard = move |request| if_lock::refuse_unchecked(rest, request, route);
-    let quota = move |request| namespace_quota::enforce(rest, request, guard);
-    let authentication = move |request| authentication::authenticate(rest, request, quota);
-    let ticket = move |request| stream_ticket::redeem(rest, request, authentication);
-    let rate = move |request| rate_limit::enforce(request, ticket);
-    let origin = move |request: Request| async move {
-        if let Some(RefusedPage(reason)) = request.extensions().get::<RefusedPage>() {
-            return Problem::new(Kind::OriginNotAllowed, *reason).into_response();
-        }
-        rate(request).await
-    };
-    let log = move |request| audit::log(request, origin);
-    let count = move |request| metrics::count(&rest.requests, request, log);
-    envelope::complete(rest, request, count).await
+    let others = Router::from(site_routes().router)
+        .route(
+            "/v1/kv/",
+            get(kv::show).put(kv_write::put).delete(kv_write::delete),
+        )
+        .nest("/v1", Router::new().fallback(envelope::not_found))
+        // The fallback of a nested router does not cover its root.
+        .route("/v1", any(envelope::not_found))
+        .route("/v1/", any(envelope::not_found));
+    stack::router(rest, operations, others)
 }
 
 /// All routes with their descriptions and callers.
 fn all_routes() -> Routes {
+    api_routes().merge(site_routes())
+}
+
+/// The operations below `/v1`.
+fn api_routes() -> Routes {
     let v1 = namespace_routes()
         .merge(store_routes())
-        .nest("/ns/{ns}", namespace_routes())
-        .with(|router| {
-            router
-                .route(
-                    "/kv/",
-                    get(kv::show).put(kv_write::put).delete(kv_write::delete),
-                )
-                .fallback(envelope::not_found)
-        });
-    // The fallback of a nested router does not cover its root.
-    Routes::default()
-        .nest("/v1", v1)
-        .with(|router| {
-            router
-                .route("/v1", any(envelope::not_found))
-                .route("/v1/", any(envelope::not_found))
-        })
-        .merge(site::routes(|| openapi::render(all_routes())))
-        .routes(routes!(signed_token::keys => Everybody))
+        .nest("/ns/{ns}", namespace_routes());
+    Routes::default().nest("/v1", v1)
+}
+
+/// The routes outside `/v1`.
+fn site_routes() -> Routes {
+    site::routes(|| openapi::render(all_routes())).routes(routes!(signed_token::keys => Everybody))
 }
 
 /// Routes that exist once in every namespace.

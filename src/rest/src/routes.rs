@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use api::Callers;
+use axum::extract::Request;
 use axum::http::Method;
+use axum::response::Response;
 use futures::future::BoxFuture;
 use recipes::ResourceKind;
 use serde_json::{Map, Value};
@@ -18,8 +20,11 @@ use crate::state::{ReadAt, Rest};
 /// A router that also collects the OpenAPI document.
 pub(crate) type Router = OpenApiRouter<Rest>;
 
-/// The result of [`routes!`]: handlers, each with its callers.
-type Handlers = Vec<(UtoipaMethodRouter<Rest>, Callers)>;
+/// A handler together with its extractors.
+pub(crate) type HandlerFn = fn(Request, Rest) -> BoxFuture<'static, Response>;
+
+/// The result of [`routes!`]: handlers, each with its description and its callers.
+type Handlers = Vec<(UtoipaMethodRouter<Rest>, HandlerFn, Callers)>;
 
 /// Reads the fields of a resource in the list of its kind. `None` if the list does not have the
 /// resource.
@@ -36,28 +41,32 @@ pub(crate) struct Routes {
 
 /// Operations with their callers.
 #[derive(Debug, Default)]
-pub(crate) struct Operations(Vec<Operation>);
+pub(crate) struct Operations(pub(crate) Vec<Operation>);
 
 /// A method of a route.
 #[derive(Debug)]
-struct Operation {
-    method: Method,
-    path: String,
-    takes_if_lock: bool,
-    callers: Callers,
+pub(crate) struct Operation {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) handler: HandlerFn,
+    pub(crate) rules: Rules,
+}
+
+/// What the layers and extractors know about an operation. Its requests have this as an extension.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) callers: Callers,
+    pub(crate) takes_if_lock: bool,
+    /// Whether the path names a configuration.
+    pub(crate) is_config: bool,
+    /// The kind of the resource `{name}` in the path.
+    pub(crate) kind: Option<ResourceKind>,
 }
 
 impl Operations {
     /// Callers of `method` at the route `path`, in the notation of the router.
     pub(crate) fn callers(&self, method: &Method, path: &str) -> Option<Callers> {
-        self.find(method, path).map(|operation| operation.callers)
-    }
-
-    /// Whether `method` at the route `path` takes the header `If-Lock`. `None` if the route is not
-    /// an operation of the API.
-    pub(crate) fn takes_if_lock(&self, method: &Method, path: &str) -> Option<bool> {
-        self.find(method, path)
-            .map(|operation| operation.takes_if_lock)
+        Some(self.0[self.position(method, path)?].rules.callers)
     }
 
     /// The index of `method` at the route `path`, in the order of declaration.
@@ -66,27 +75,28 @@ impl Operations {
             .iter()
             .position(|operation| operation.method == method && operation.path == path)
     }
-
-    fn find(&self, method: &Method, path: &str) -> Option<&Operation> {
-        self.0.get(self.position(method, path)?)
-    }
 }
 
 impl Routes {
     /// Adds the result of [`routes!`].
     pub(crate) fn routes(mut self, handlers: Handlers) -> Self {
-        for ((schemas, mut paths, handler), callers) in handlers {
+        for ((schemas, mut paths, router), handler, callers) in handlers {
             for (path, item) in &mut paths.paths {
                 for (method, operation) in operations(item) {
                     self.operations.0.push(Operation {
                         method,
                         path: path.clone(),
-                        takes_if_lock: has_parameter(operation, "If-Lock"),
-                        callers,
+                        handler,
+                        rules: Rules {
+                            callers,
+                            takes_if_lock: has_parameter(operation, "If-Lock"),
+                            is_config: path.contains("/{app}"),
+                            kind: kind_in(path),
+                        },
                     });
                 }
             }
-            self.router = self.router.routes((schemas, paths, handler));
+            self.router = self.router.routes((schemas, paths, router));
         }
         self
     }
@@ -129,10 +139,19 @@ impl Routes {
 /// The operations of one path: the handler and the callers of each.
 macro_rules! routes {
     ($($($handler:ident)::+ => $callers:ident),+ $(,)?) => {
-        vec![$((::utoipa_axum::routes!($($handler)::+), ::api::Callers::$callers)),+]
+        vec![$({
+            let handler: $crate::routes::HandlerFn =
+                |request, rest| ::axum::handler::Handler::call($($handler)::+, request, rest);
+            (::utoipa_axum::routes!($($handler)::+), handler, ::api::Callers::$callers)
+        }),+]
     };
 }
 pub(crate) use routes;
+
+/// The kind of the resource `{name}` in the path of a route.
+fn kind_in(path: &str) -> Option<ResourceKind> {
+    ResourceKind::of_folder(path.split_once("/{name}")?.0.rsplit('/').next()?)
+}
 
 /// Whether an operation declares the parameter `name`.
 pub(crate) fn has_parameter(operation: &path::Operation, name: &str) -> bool {

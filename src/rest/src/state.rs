@@ -15,14 +15,14 @@ use recipes::ResourceKind;
 use tokio::task::yield_now;
 
 use crate::config::counts_cache::CountsCache;
-use crate::config::releases::cache::Releases;
+use crate::config::state::ConfigState;
 use crate::events::cursor::{Cursor, Epoch};
 use crate::middleware::quota_usage::QuotaUsage;
 use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
 use crate::rendering::{Rendering, bytes_of};
 use crate::request::request_id::RequestIds;
-use crate::routes::{Operations, ReadFields};
+use crate::routes::ReadFields;
 
 /// Memory in bytes that a stream can keep without a reservation.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
@@ -42,7 +42,7 @@ pub(crate) struct Shared {
     pub(crate) draining: Draining,
     pub(crate) request_ids: RequestIds,
     pub(crate) requests: Requests,
-    pub(crate) releases: Releases,
+    pub(crate) configs: ConfigState,
     pub(crate) config_counts: CountsCache,
     pub(crate) vault: Vault,
     pub(crate) fencing_keys: Option<FencingKeys>,
@@ -52,7 +52,6 @@ pub(crate) struct Shared {
     pub(crate) tickets: Tickets,
     /// The permits of each tenant for the sessions in its batches of keepalives.
     pub(crate) batch_renewals: KeyedSemaphore,
-    pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
     pub(crate) schema_program: Option<PathBuf>,
     pub(crate) rendering: Rendering,
@@ -132,17 +131,21 @@ impl Rest {
 
     /// Waits for `response`, unless the member stops before. Dropping `response` cancels its
     /// operation.
-    pub(crate) async fn unless_stopping<T>(
+    pub(crate) fn unless_stopping<T>(
         &self,
         response: impl Future<Output = T>,
-    ) -> Result<T, Problem> {
+    ) -> impl Future<Output = Result<T, Problem>> {
+        // An `async fn` would keep two copies of this large future.
+        let response = Box::pin(response);
         let mut draining = self.draining.clone();
-        tokio::select! {
-            response = response => Ok(response),
-            () = draining.begun() => Err(Problem::new(
-                Kind::NotReady,
-                "the member is stopping; the request was cancelled"
-            )),
+        async move {
+            tokio::select! {
+                response = response => Ok(response),
+                () = draining.begun() => Err(Problem::new(
+                    Kind::NotReady,
+                    "the member is stopping; the request was cancelled"
+                )),
+            }
         }
     }
 }

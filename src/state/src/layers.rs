@@ -39,7 +39,7 @@ use bytes::Bytes;
 use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
-use crate::apply::queue_heads::QueueHeads;
+use crate::apply::queue_summaries::QueueSummaries;
 use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION};
 use crate::garbage::Garbage;
 use crate::history_bytes::HistoryBytes;
@@ -99,7 +99,7 @@ pub(crate) struct Shared {
     pub(crate) tenants: RwLock<Tenants>,
     pub(crate) key_counts: RwLock<KeyCounts>,
     pub(crate) garbage: RwLock<Garbage>,
-    pub(crate) queue_heads: Arc<QueueHeads>,
+    pub(crate) queue_summaries: Arc<QueueSummaries>,
     /// Progress of the cleanup. Jobs hold the lock while they write to the store, so flushes and
     /// cleanups never overlap.
     pub(crate) cursor: Mutex<Cursor>,
@@ -146,7 +146,7 @@ impl Shared {
             tenants: RwLock::new(tenants),
             key_counts: RwLock::new(key_counts.at(head.revision)),
             garbage: RwLock::new(garbage),
-            queue_heads: Arc::default(),
+            queue_summaries: Arc::default(),
             cursor: Mutex::new(cursor),
             cleaned: AtomicI64::new(cursor.next.revision.get()),
             reclaimed: AtomicU64::default(),
@@ -174,7 +174,7 @@ impl Shared {
         self.live_bytes.load(Ordering::Relaxed)
     }
 
-    /// See [`crate::history_bytes`].
+    /// Bytes of superseded keys and values that no compaction has dropped.
     pub(crate) fn history_bytes(&self) -> u64 {
         self.history_bytes.load(Ordering::Relaxed)
     }

@@ -22,13 +22,14 @@ pub(crate) mod unread_body;
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use futures::future::Either;
 use hyper::rt::Executor;
+use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
-use net::cork::cork;
+use net::cork::{Cork, Corked, cork};
 use net::socket::Stream;
 use tls::{Acceptor, HandshakeWarnings, ServerStream};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -63,8 +64,9 @@ const SEND_BUFFER_BYTES: usize = 512 * 1024;
 /// pools: a member that closes first loses a request that the client sends at that moment.
 const REST_MAX: Duration = Duration::from_secs(2 * 3600);
 
-/// Write buffer of an idle connection in bytes.
-const RESTING_BYTES: usize = 8 * 1024;
+/// Write buffer of an idle HTTP/2 connection in bytes. HTTP/1 keeps none, because it needs a
+/// connection for each stream.
+const HTTP2_RESTING_BYTES: usize = 8 * 1024;
 
 /// Maximum number of concurrent streams of a connection, even if the options allow more. Each
 /// occupies memory before its client is authenticated.
@@ -78,10 +80,17 @@ const RESET_STREAMS_MAX: usize = 20;
 /// connection (CVE-2025-8671).
 const LOCAL_RESETS_MAX: usize = 1024;
 
+/// hyper's state of a connection. With the boxes, HTTP/1 does not take the size of HTTP/2.
+type Connection = Either<
+    Pin<Box<http1::Connection<TokioIo<Corked>, RequestRouter>>>,
+    Pin<Box<http2::Connection<TokioIo<Corked>, RequestRouter, Requests>>>,
+>;
+
 /// Serves connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
-    builder: auto::Builder<Requests>,
+    http1: http1::Builder,
+    http2: http2::Builder<Requests>,
     requests: Requests,
     router: RequestRouter,
     draining: Draining,
@@ -95,14 +104,13 @@ impl Connections {
     pub(crate) fn new(router: RequestRouter, options: &Options, draining: Draining) -> Self {
         let requests = Requests(TaskTracker::new());
         requests.0.close();
-        let mut builder = auto::Builder::new(requests.clone());
-        builder
-            .http1()
+        let mut http1 = http1::Builder::new();
+        http1
             .timer(TokioTimer::new())
             .header_read_timeout(REST_MAX)
             .max_buf_size(HTTP1_BUFFER_BYTES);
-        builder
-            .http2()
+        let mut http2 = http2::Builder::new(requests.clone());
+        http2
             .timer(TokioTimer::new())
             .max_concurrent_streams(options.max_concurrent_streams.min(STREAMS_MAX))
             .initial_stream_window_size(WINDOW_BYTES)
@@ -116,7 +124,8 @@ impl Connections {
         let head_deadline = options.head_deadline;
         let audit = options.audit.clone();
         Self {
-            builder,
+            http1,
+            http2,
             requests,
             router,
             draining,
@@ -137,117 +146,123 @@ impl Connections {
     }
 
     /// Serves a connection from `address` to its end.
-    pub(crate) async fn serve(mut self, stream: Stream, address: SocketAddr, admitted: &Admitted) {
+    pub(crate) async fn serve(&self, stream: Stream, address: SocketAddr, admitted: &Admitted) {
+        let mut draining = self.draining.clone();
+        let opened = tokio::select! {
+            biased;
+            () = draining.begun() => None,
+            // The box frees the state of the handshake, which the task would keep to its end.
+            opened = Box::pin(self.open(stream, address, admitted)) => opened,
+        };
+        let Some((mut connection, cork)) = opened else {
+            return;
+        };
+        let served = pin!(async {
+            tokio::select! {
+                biased;
+                served = &mut connection => return served,
+                () = draining.begun() => {}
+            }
+            match &mut connection {
+                Either::Left(http1) => http1.as_mut().graceful_shutdown(),
+                Either::Right(http2) => http2.as_mut().graceful_shutdown(),
+            }
+            connection.await
+        });
+        match cork.drive(served).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => log_early_end(&error),
+            Err(error) => log_early_end(&error),
+        }
+    }
+
+    /// Prepares a connection for its first request. Logs the reason if that fails.
+    async fn open(
+        &self,
+        stream: Stream,
+        address: SocketAddr,
+        admitted: &Admitted,
+    ) -> Option<(Connection, Cork)> {
         let caller = Caller {
             address: Some(address.ip()),
             secured: None,
             certificate: None,
-            allowance: admitted.allowance(),
+            address_rate: admitted.address_rate(),
             activity: admitted.activity.clone(),
             accounts: self
                 .router
                 .accounts_of(admission::network(address.ip()), &admitted.activity),
-            audit: self.audit.take().map(|audit| (audit, address)),
+            audit: self.audit.clone().map(|audit| (audit, address)),
         };
-        match (stream, self.tls.clone()) {
-            (Stream::Right(stream), None) => self.serve_plain(stream, caller).await,
-            (Stream::Right(stream), Some(tls)) => {
-                self.serve_secured(&tls, tls.accept(stream), address, caller)
-                    .await
-            }
-            (Stream::Left(mut stream), tls) => {
-                let Some(tls) = tls else {
-                    return self.serve_plain(stream, caller).await;
-                };
+        match (stream, &self.tls) {
+            (Stream::Left(stream), None) => self.open_http(stream, caller).await,
+            (Stream::Right(stream), None) => self.open_http(stream, caller).await,
+            (Stream::Left(mut stream), Some(tls)) => {
                 let handshake = async {
                     protocol_sniff::refuse_plain(&mut stream).await?;
                     tls.accept(stream).await
                 };
-                self.serve_secured(&tls, handshake, address, caller).await;
+                self.open_secured(tls, handshake, address, caller).await
+            }
+            (Stream::Right(stream), Some(tls)) => {
+                self.open_secured(tls, tls.accept(stream), address, caller)
+                    .await
             }
         }
     }
 
-    async fn serve_plain(
-        mut self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        caller: Caller,
-    ) {
-        self.router = self.router.to(caller);
-        self.serve_stream(stream).await;
-    }
-
-    /// Serves a connection with TLS. The handshake has the same deadline as the first bytes of a
+    /// Opens a connection with TLS. The handshake has the same deadline as the first bytes of a
     /// request.
-    async fn serve_secured<S>(
-        mut self,
+    async fn open_secured<S>(
+        &self,
         tls: &Acceptor,
         handshake: impl Future<Output = io::Result<ServerStream<S>>>,
         address: SocketAddr,
         caller: Caller,
-    ) where
+    ) -> Option<(Connection, Cork)>
+    where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let accepted = tokio::select! {
-            biased;
-            () = self.draining.begun() => return,
-            accepted = timeout(self.head_deadline, handshake) => accepted,
-        };
-        match accepted {
-            Ok(Ok(stream)) => {
-                self.router = self.router.to(caller.over_tls(tls.user_of(&stream)));
-                self.serve_stream(stream).await;
-            }
-            Ok(Err(error)) => self
-                .handshake_warnings
-                .warn("client", Some(address), &error),
-            Err(_) => tracing::debug!("a TLS handshake took too long"),
-        }
+        let stream = timeout(self.head_deadline, handshake)
+            .await
+            .inspect_err(|_| tracing::debug!("a TLS handshake took too long"))
+            .ok()?
+            .inspect_err(|error| self.handshake_warnings.warn("client", Some(address), error))
+            .ok()?;
+        let caller = caller.over_tls(tls.user_of(&stream));
+        self.open_http(stream, caller).await
     }
 
-    async fn serve_stream(mut self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
-        let opened = tokio::select! {
-            biased;
-            () = self.draining.begun() => return,
-            opened = protocol_sniff::open(
-                stream,
-                self.head_deadline,
-                self.router.activity().clone()
-            ) => opened,
-        };
-        let served = match opened {
-            Ok(opened) => self.serve_opened(opened).await,
-            Err(error) => Err(error.into()),
-        };
-        if let Err(error) = served {
-            tracing::debug!(error, "a connection ended early");
+    /// Chooses the version of HTTP by the first bytes.
+    async fn open_http(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        caller: Caller,
+    ) -> Option<(Connection, Cork)> {
+        let opened = protocol_sniff::open(stream, self.head_deadline, caller.activity.clone())
+            .await
+            .inspect_err(|error| log_early_end(error))
+            .ok()?;
+        let router = self.router.clone().to(caller);
+        if opened.is_http2() {
+            let (stream, cork) = cork(opened, HTTP2_RESTING_BYTES);
+            let connection = self.http2.serve_connection(TokioIo::new(stream), router);
+            Some((Either::Right(Box::pin(connection)), cork))
+        } else {
+            let (stream, cork) = cork(opened, 0);
+            let connection = self.http1.serve_connection(TokioIo::new(stream), router);
+            Some((Either::Left(Box::pin(connection)), cork.without_yield()))
         }
-    }
-
-    async fn serve_opened(
-        mut self,
-        opened: protocol_sniff::Opened<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let (stream, cork) = cork(opened, RESTING_BYTES);
-        let mut connection = pin!(
-            self.builder
-                .serve_connection(TokioIo::new(stream), self.router)
-        );
-        let served = async {
-            tokio::select! {
-                biased;
-                served = connection.as_mut() => return served,
-                () = self.draining.begun() => connection.as_mut().graceful_shutdown(),
-            }
-            connection.await
-        };
-        cork.drive(served).await?
     }
 
     /// Returns when no connection has a request in progress.
     pub(crate) async fn requests_ended(&self) {
         self.requests.0.wait().await;
     }
+}
+
+fn log_early_end(error: &(dyn std::error::Error + 'static)) {
+    tracing::debug!(error, "a connection ended early");
 }
 
 /// Runs the tasks that hyper starts beside a connection: HTTP/2 requests. They can outlive the
@@ -261,5 +276,20 @@ where
 {
     fn execute(&self, request: F) {
         self.0.spawn(Queueable::new(request.in_current_span()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A task has the size of its largest state for as long as its connection is open.
+    #[test]
+    fn the_task_of_a_connection_is_small() {
+        fn future_bytes<A, B, C, D, F>(_: impl Fn(A, B, C, D) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = future_bytes(Connections::serve);
+        assert!(bytes <= 1024, "{bytes} bytes");
     }
 }

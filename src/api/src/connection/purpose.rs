@@ -65,13 +65,20 @@ fn accepts_events<B>(request: &Request<B>) -> bool {
 /// something. The prefix `/v1` of `path` is optional.
 #[must_use]
 pub fn is_never_refused(method: &Method, path: &str) -> bool {
-    let segments: Vec<&str> = path.split('/').skip(1).collect();
-    let segments = segments.strip_prefix(&["v1"]).unwrap_or(&segments);
-    let resource = match segments {
-        ["ns", _, resource @ ..] => resource,
-        resource => resource,
-    };
-    match resource {
+    let path = path.strip_prefix("/v1/").or_else(|| path.strip_prefix('/'));
+    let path = path.unwrap_or_default();
+    let namespace_segments = if path.starts_with("ns/") { 2 } else { 0 };
+    // One more than the longest pattern has, so that no longer path matches.
+    let mut segments = [""; 6];
+    let mut count = 0;
+    for (slot, segment) in segments
+        .iter_mut()
+        .zip(path.split('/').skip(namespace_segments))
+    {
+        *slot = segment;
+        count += 1;
+    }
+    match &segments[..count] {
         ["sessions:keepalive"]
         | ["sessions", _, "keepalive" | "events"]
         | ["queues", _, "claims", _, "nack"] => true,
@@ -160,6 +167,7 @@ mod tests {
             (Method::DELETE, "/v1/configs/shop/claims/schema"),
             (Method::PUT, "/v1/kv/sessions/1f/keepalive"),
             (Method::DELETE, "/v1/kv/a"),
+            (Method::POST, "/v1/queues/a/claims/7.8/nack/a/b"),
             (Method::GET, "/v1"),
             (Method::GET, ""),
         ] {

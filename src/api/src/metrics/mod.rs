@@ -34,7 +34,7 @@ pub(crate) use self::format::Format;
 use self::limits::LimitsCollector;
 use self::member::MemberCollector;
 use self::raft::RaftCollector;
-pub use self::requests::{OTHER as OTHER_ROUTE, OpenStream, RequestRecord, Requests};
+pub use self::requests::{OTHER as OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics};
 use crate::calls::Calls;
 use crate::connection::account::Accounts;
 use crate::options::Options;

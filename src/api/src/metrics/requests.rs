@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use node::{Traffic, waited};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -70,18 +71,79 @@ impl Requests {
         registry.register("quorate_rest_streams", help, self.streams.clone());
     }
 
-    /// Records a request to `route`.
+    /// The metrics of `route`. Its series appear with their first requests.
     #[must_use]
-    pub fn begin(&self, method: &Method, route: String) -> RequestRecord<'_> {
-        let method = method_of(method);
-        let status = CANCELED.into();
-        RequestRecord {
-            requests: self,
-            method,
+    pub fn of_route(&self, route: String) -> RouteMetrics {
+        RouteMetrics {
+            requests: self.clone(),
             route,
+            series: Mutex::default(),
+        }
+    }
+}
+
+/// Metrics of one route. It keeps its series, so that a request builds and hashes no labels.
+#[derive(Debug)]
+pub struct RouteMetrics {
+    requests: Requests,
+    route: String,
+    series: Mutex<Vec<Series>>,
+}
+
+/// The series of the requests with one outcome.
+#[derive(Debug)]
+struct Series {
+    outcome: Outcome,
+    ended: Counter,
+    took: Histogram,
+}
+
+/// The labels of a request, without its route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Outcome {
+    /// `None` without a response.
+    status: Option<StatusCode>,
+    method: &'static str,
+    problem: &'static str,
+}
+
+impl RouteMetrics {
+    /// Records a request.
+    #[must_use]
+    pub fn begin(&self, method: &Method) -> RequestRecord<'_> {
+        RequestRecord {
+            metrics: self,
             begun: Instant::now(),
-            status,
-            problem: "",
+            outcome: Outcome {
+                status: None,
+                method: method_of(method),
+                problem: "",
+            },
+        }
+    }
+
+    fn count(&self, outcome: Outcome, took: Duration) {
+        let mut series = self.series.lock();
+        let known = series.iter().position(|series| series.outcome == outcome);
+        let at = known.unwrap_or_else(|| {
+            series.push(self.series_of(outcome));
+            series.len() - 1
+        });
+        series[at].took.observe(took.as_secs_f64());
+        series[at].ended.inc();
+    }
+
+    fn series_of(&self, outcome: Outcome) -> Series {
+        let method: Label = ("method", outcome.method.into());
+        let route: Label = ("route", self.route.clone().into());
+        let code = outcome.status.as_ref().map_or(CANCELED, StatusCode::as_str);
+        let code: Label = ("code", code.to_owned().into());
+        let problem: Label = ("problem", outcome.problem.into());
+        let Requests { took, ended, .. } = &self.requests;
+        Series {
+            outcome,
+            took: took.get_or_create_owned(&[method.clone(), route.clone()]),
+            ended: ended.get_or_create_owned(&[method, route, code, problem]),
         }
     }
 }
@@ -99,18 +161,16 @@ impl Drop for OpenStream {
 /// Record of a request in progress. Dropping it counts the request.
 #[derive(Debug)]
 pub struct RequestRecord<'a> {
-    requests: &'a Requests,
-    method: &'static str,
-    route: String,
+    metrics: &'a RouteMetrics,
     begun: Instant,
-    status: Cow<'static, str>,
-    problem: &'static str,
+    outcome: Outcome,
 }
 
 impl RequestRecord<'_> {
     /// Records the response. `problem` is the kind of a refusal.
-    pub fn record_response(&mut self, status: StatusCode, problem: &'static str) {
-        (self.status, self.problem) = (status.as_str().to_owned().into(), problem);
+    pub const fn record_response(&mut self, status: StatusCode, problem: &'static str) {
+        self.outcome.status = Some(status);
+        self.outcome.problem = problem;
     }
 
     /// Records that the response is a stream, which counts as open until the returned value is
@@ -118,9 +178,10 @@ impl RequestRecord<'_> {
     #[must_use]
     pub fn open_stream(&self) -> OpenStream {
         let streams = self
+            .metrics
             .requests
             .streams
-            .get_or_create_owned(&[("route", self.route.clone().into())]);
+            .get_or_create_owned(&[("route", self.metrics.route.clone().into())]);
         streams.inc();
         OpenStream(streams)
     }
@@ -129,21 +190,11 @@ impl RequestRecord<'_> {
 impl Drop for RequestRecord<'_> {
     fn drop(&mut self) {
         let took = self.begun.elapsed().saturating_sub(waited());
-        self.requests.traffic.count(
-            Some(took),
-            self.status.starts_with('5') || self.status == "429",
-        );
-        let method: Label = ("method", self.method.into());
-        let route: Label = ("route", std::mem::take(&mut self.route).into());
-        self.requests
-            .took
-            .get_or_create(&[method.clone(), route.clone()])
-            .observe(took.as_secs_f64());
-        let code: Label = ("code", std::mem::take(&mut self.status));
-        self.requests
-            .ended
-            .get_or_create(&[method, route, code, ("problem", self.problem.into())])
-            .inc();
+        let has_failed = self.outcome.status.is_some_and(|status| {
+            status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+        });
+        self.metrics.requests.traffic.count(Some(took), has_failed);
+        self.metrics.count(self.outcome, took);
     }
 }
 

@@ -156,8 +156,8 @@ impl Locks<'_> {
             }
             Ok(outcome)
         };
-        // Many waits can have the same deadline.
-        match self.handle.give_up_as_job(client, leave).await? {
+        // Many waits can have the same deadline. On the heap, because few claims get here.
+        match Box::pin(self.handle.give_up_as_job(client, leave)).await? {
             // Granted at the last moment, or while this member was behind. Another request may have
             // returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use model::{
     Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights,
 };
-use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent};
+use recipes::{ClaimRecord, ClaimStatus, ClaimTarget, Claimed, GiveUp, GiveUpExtent};
 use tokio::time::Instant;
 
 use crate::claims::claim_outcome::Claim;
@@ -113,8 +113,22 @@ impl Locks<'_> {
         resource: &Claimable,
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
+        let Some(claim) = self.read_claim(identity, resource, lease).await? else {
+            return Ok(None);
+        };
+        // The stream of a session reads each new claim. Most have no contention, and need no call
+        // to the waiters task.
+        let reader = &self.handle.context().reader;
+        if let [ClaimTarget::Mutex { prefix }] = &claim.targets[..]
+            && reader.is_only_contender(prefix, &claim.key, claim.revision)
+        {
+            return Ok(Some(Claim {
+                status: ClaimStatus::Granted,
+                ..claim
+            }));
+        }
         let found = self
-            .inspect_claim(identity, resource, lease, NotifyOn::Decision)
+            .inspect_claim(identity, claim, NotifyOn::Decision)
             .await?;
         Ok(found.map(|(claim, _)| claim))
     }
@@ -171,9 +185,10 @@ impl Locks<'_> {
         } else {
             NotifyOn::Decision
         };
-        let found = self
-            .inspect_claim(identity, resource, lease, notify_on)
-            .await?;
+        let Some(claim) = self.read_claim(identity, resource, lease).await? else {
+            return Ok(None);
+        };
+        let found = self.inspect_claim(identity, claim, notify_on).await?;
         let Some((claim, mut watched)) = found else {
             return Ok(None);
         };
@@ -310,16 +325,13 @@ impl Locks<'_> {
         self.handle.inner().waiters.watch(followed).await
     }
 
+    /// Adds the status and the holder to a result of [`Self::read_claim`], unless it has ended.
     async fn inspect_claim(
         self,
         identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
+        mut claim: Claim,
         notify_on: NotifyOn,
     ) -> Result<Option<(Claim, ClaimWatch)>, Error> {
-        let Some(mut claim) = self.read_claim(identity, resource, lease).await? else {
-            return Ok(None);
-        };
         let watched = self.watch_claim(identity, &claim, notify_on).await?;
         let Some(status) = *watched.state.borrow() else {
             return Ok(None);

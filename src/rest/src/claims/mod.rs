@@ -56,13 +56,13 @@ pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Respon
         .await?;
     let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,
-        Err(refused) => return Err(refusal(&rest, &caller, &resource, refused).await),
+        Err(refused) => return Err(Box::pin(refusal(&rest, &caller, &resource, refused)).await),
     };
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
     Ok(claim_response(
         status,
         &claim,
-        format!("{}/claims", resource.url()),
+        [&document.resource, "/claims"].concat(),
         &document,
     ))
 }

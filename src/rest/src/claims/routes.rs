@@ -254,7 +254,10 @@ macro_rules! claims_of {
                     .unwrap_or(false);
                 query.finish()?;
                 match (force, hold) {
-                    (true, None) => changes::force(rest, caller, of, headers, reason).await,
+                    // On the heap, so that the future of a plain release stays small.
+                    (true, None) => {
+                        Box::pin(changes::force(rest, caller, of, headers, reason)).await
+                    }
                     (true, Some(_)) => Err(Problem::invalid(
                         "force breaks the whole claim; it cannot be combined with hold"
                     )),

@@ -10,10 +10,9 @@ pub(crate) mod watch_stream;
 pub(crate) mod write;
 
 use api::{range_bytes, read_with_memory};
-use axum::body::Body;
-use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH, VARY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
 use node::Keys;
@@ -24,7 +23,7 @@ use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, accepts, etag};
 use crate::request::path::KeyPath;
 use crate::request::query::Query;
-use crate::request::reply::json_response;
+use crate::request::reply::{json_response, with_content};
 use crate::request::value::{KeyDocument, RequestedEncoding};
 use crate::request::wait;
 use crate::sessions::record::expires_in;
@@ -148,8 +147,10 @@ pub(crate) async fn show(
     caller: Caller,
     KeyPath(key): KeyPath,
     mut query: Query,
-    headers: HeaderMap,
+    request: Request,
 ) -> Result<Response, Problem> {
+    // The extractor `HeaderMap` would copy them.
+    let headers = request.into_parts().0.headers;
     let consistency = ReadConsistency::of(&mut query)?;
     let wanted = RequestedEncoding::of(&mut query)?;
     let wait = wait::in_query(&mut query)?;
@@ -161,14 +162,14 @@ pub(crate) async fn show(
                 "give either \"wait\" or \"revision\": a past revision does not change",
             ));
         }
-        let is_news = |keys: &Keys| match (keys.first_created(), &unless) {
+        let has_changed = |keys: &Keys| match (keys.first_created(), &unless) {
             (Some(kv), Some(known)) => !known.matches(kv.mod_revision),
             (found, known) => found.is_some() || known.is_some(),
         };
         let range = KeyRange::Single(key.clone());
         let update = rest
             .handle
-            .wait_until(&caller, range, wait, |keys| is_news(keys).then_some(()));
+            .wait_until(&caller, range, wait, |keys| has_changed(keys).then_some(()));
         rest.unless_stopping(update)
             .await?
             .map_err(Problem::of_read)?;
@@ -219,15 +220,11 @@ pub(crate) async fn show(
 /// A response with the stored bytes. The headers keep browsers from running them, because any
 /// client can store a page there.
 fn raw(kv: &KeyValue) -> Response {
-    let headers = [
-        (
-            CONTENT_TYPE,
-            HeaderValue::from_static("application/octet-stream"),
-        ),
-        (
-            HeaderName::from_static("x-content-type-options"),
-            HeaderValue::from_static("nosniff"),
-        ),
-    ];
-    (headers, Body::from(kv.value.clone())).into_response()
+    const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
+    const NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
+    let mut response = with_content(BYTES, kv.value.clone());
+    response
+        .headers_mut()
+        .insert(X_CONTENT_TYPE_OPTIONS, NO_SNIFF);
+    response
 }

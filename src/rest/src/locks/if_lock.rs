@@ -15,7 +15,7 @@
 use std::sync::{Arc, OnceLock};
 
 use api::ScopeKind;
-use axum::extract::{FromRequestParts, MatchedPath, Request};
+use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::{IntoResponse, Response};
@@ -29,6 +29,7 @@ use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::request::path::Params;
 use crate::request::resource::Resource;
+use crate::routes::Rules;
 use crate::state::Rest;
 
 /// The header.
@@ -60,7 +61,6 @@ pub(crate) struct IfLock {
 /// Refuses a request with the header if its operation does not take it. Otherwise the operation
 /// would ignore a condition on which the client relies. Names the lock in the refusal of a write.
 pub(crate) async fn refuse_unchecked<F>(
-    rest: &Rest,
     mut request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response
@@ -70,11 +70,8 @@ where
     if !request.headers().contains_key(IF_LOCK) {
         return next(request).await;
     }
-    if let Some(route) = request.extensions().get::<MatchedPath>()
-        && rest
-            .operations
-            .takes_if_lock(request.method(), route.as_str())
-            == Some(false)
+    if let Some(rules) = request.extensions().get::<Rules>()
+        && !rules.takes_if_lock
     {
         return Problem::invalid("this operation does not take If-Lock").into_response();
     }

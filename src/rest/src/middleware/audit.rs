@@ -9,30 +9,26 @@ use percent_encoding::percent_decode_str;
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 
-/// Logs a request and its outcome. Requests for pages that only describe the API are not logged.
-pub(crate) async fn log<F>(request: Request, next: impl FnOnce(Request) -> F) -> Response
-where
-    F: Future<Output = Response>,
-{
+/// Begins the entry of a request. Requests for pages that only describe the API are not logged.
+pub(crate) fn begin(request: &Request) -> Option<Entry> {
     let path = request.uri().path();
-    let Some(trail) = SharedOrigin::of(request.extensions()).filter(|_| path.starts_with("/v1/"))
-    else {
-        return next(request).await;
-    };
+    let trail = SharedOrigin::of(request.extensions()).filter(|_| path.starts_with("/v1/"))?;
     let name: Vec<u8> = percent_decode_str(path).collect();
-    let entry = Entry::of_http(
+    Some(Entry::of_http(
         trail,
         request.method().clone(),
         name,
         category(request.method(), path),
-    );
-    let response = next(request).await;
+    ))
+}
+
+/// Logs a request with its outcome.
+pub(crate) fn end(entry: Entry, response: &Response) {
     let revision = response
         .headers()
         .get(REVISION)
         .and_then(|revision| revision.to_str().ok()?.parse().ok());
-    entry.end(&outcome(&response), revision);
-    response
+    entry.end(&outcome(response), revision);
 }
 
 fn category(method: &Method, path: &str) -> Category {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use api::{Callers, Credentials};
-use axum::extract::{MatchedPath, Request};
+use axum::extract::Request;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -15,6 +15,7 @@ use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
 use crate::request::caller::callers_of;
+use crate::routes::Rules;
 use crate::state::Rest;
 
 /// Verifies the access token of a request, if it has one, and adds the result to the request.
@@ -39,9 +40,8 @@ where
         Some(Ok(token_grant)) => Some(token_grant),
         None => None,
     };
-    let method = request.method().clone();
     let uri = request.uri().clone();
-    let route = request.extensions().get::<MatchedPath>().cloned();
+    let rules = request.extensions().get::<Rules>().copied();
     if let Some(token_grant) = &token_grant {
         request.extensions_mut().insert(Arc::clone(token_grant));
         let handle = rest.handle.clone();
@@ -71,7 +71,7 @@ where
                 .as_ref()
                 .map(|token_grant| token_grant.home.clone())
                 .unwrap_or_default();
-            let callers = route.and_then(|route| callers_of(rest, &method, &uri, &route));
+            let callers = rules.map(|rules| callers_of(rules, &uri));
             callers.and_then(|callers| Some((callers, RequiredScope::of(callers, &uri, &home)?)))
         }
     };

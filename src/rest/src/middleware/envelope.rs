@@ -11,6 +11,7 @@ use axum::response::Response;
 use model::Revision;
 
 use crate::problem::{self, Kind, Problem};
+use crate::request::reply::short_header;
 use crate::request::request_id::RequestId;
 use crate::state::Rest;
 
@@ -20,24 +21,14 @@ pub(crate) const REVISION: HeaderName = HeaderName::from_static("revision");
 /// Header with the id of the request, which the log has as well.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 
-/// Handles a request, and completes the response.
-pub(crate) async fn complete<F>(
-    rest: &Rest,
-    mut request: Request,
-    next: impl FnOnce(Request) -> F,
-) -> Response
-where
-    F: Future<Output = Response>,
-{
-    let id = rest.request_ids.next();
-    request.extensions_mut().insert(id);
-    let mut response = next(request).await;
-    let problem = response.extensions_mut().remove::<Problem>();
-    let revision = problem
-        .as_ref()
-        .and_then(Problem::revision)
-        .unwrap_or_else(|| rest.handle.revision());
-    if let Some(mut problem) = problem {
+/// Completes the response to the request `id`.
+pub(crate) fn complete(rest: &Rest, id: RequestId, response: &mut Response) {
+    if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
+        let revision = problem.revision().unwrap_or_else(|| rest.handle.revision());
+        response
+            .headers_mut()
+            .entry(REVISION)
+            .or_insert(revision.get().into());
         if problem.kind() == Kind::StorageFull {
             problem.extensions_mut().cause =
                 Some(if rest.handle.maintenance().is_short_of_disk() {
@@ -46,14 +37,13 @@ where
                     "quota"
                 });
         }
-        write_out(problem, id, revision, &mut response);
+        write_out(problem, id, revision, response);
     }
     let headers = response.headers_mut();
     headers
         .entry(REVISION)
-        .or_insert_with(|| revision.get().into());
-    headers.insert(REQUEST_ID, header(id));
-    response
+        .or_insert_with(|| rest.handle.revision().get().into());
+    headers.insert(REQUEST_ID, short_header(id));
 }
 
 fn write_out(problem: Problem, id: RequestId, revision: Revision, response: &mut Response) {
@@ -81,10 +71,6 @@ fn write_out(problem: Problem, id: RequestId, revision: Revision, response: &mut
     let json =
         serde_json::to_vec(&document).expect("a document of texts and numbers is always JSON");
     *response.body_mut() = Body::from(json);
-}
-
-fn header(id: RequestId) -> HeaderValue {
-    HeaderValue::try_from(id.to_string()).expect("hexadecimal digits are a header value")
 }
 
 /// The response to a path without a route.

@@ -6,12 +6,13 @@
 //! RateLimit: "writes";a=312;w=1, "waiters";a=97
 //! ```
 //!
-//! Each voting member grants an equal share of a quota, rounded up, without a call to the other
+//! Each member grants an equal share of a quota, rounded up, without a call to the other
 //! members. Keepalives and releases are never refused and never counted, because a throttled
 //! keepalive loses locks. While authentication is on, only the requests of callers with a right in
 //! the namespace count, so a stranger cannot use up a share. A refused write counts only for its
 //! subject.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,14 +84,7 @@ where
     if !may_use(rest, &subject, &namespace, &request) {
         return next(request).await;
     }
-    let members = rest
-        .handle
-        .cluster()
-        .members()
-        .iter()
-        .filter(|member| !member.is_learner())
-        .count()
-        .max(1) as u64;
+    let members = rest.handle.cluster().serving_count().max(1) as u64;
     let quota = share_of(quota, members);
     let mut states = Vec::new();
     let usage = rest.quota_usage.of(&namespace);
@@ -233,7 +227,7 @@ fn namespace_requested(request: &Request) -> Option<String> {
                 .ok()?
                 .into_owned(),
         ),
-        "kv" if !rest.is_empty() => of_key(&percent_decode_str(rest).collect::<Vec<u8>>()),
+        "kv" if !rest.is_empty() => of_key(&Cow::from(percent_decode_str(rest))),
         "kv" | "watch" => {
             let mut query = Query::parse(request.uri().query()?).ok()?;
             of_key(&query.bytes("prefix").or_else(|| query.bytes("key"))?)

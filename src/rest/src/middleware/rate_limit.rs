@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use api::{Allowance, is_never_refused};
+use api::{AddressRate, is_never_refused};
 use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
 use node::Limit;
 
 use crate::problem::{Kind, Problem};
@@ -14,25 +13,21 @@ use crate::problem::{Kind, Problem};
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Refuses a request above the rate of its address, unless the request is exempt.
-pub(crate) async fn enforce<F>(request: Request, next: impl FnOnce(Request) -> F) -> Response
-where
-    F: Future<Output = Response>,
-{
-    let is_one_too_many = |allowance: &Allowance| {
-        !is_never_refused(request.method(), request.uri().path()) && !allowance.has_one_more()
+pub(crate) fn enforce(request: &Request) -> Result<(), Problem> {
+    let is_one_too_many = |address_rate: &AddressRate| {
+        !is_never_refused(request.method(), request.uri().path()) && !address_rate.try_acquire()
     };
     if request
         .extensions()
-        .get::<Allowance>()
+        .get::<AddressRate>()
         .is_some_and(is_one_too_many)
     {
-        return refusal(
+        return Err(refusal(
             Limit::AddressRate,
             "too many requests from this address in a second",
-        )
-        .into_response();
+        ));
     }
-    next(request).await
+    Ok(())
 }
 
 /// The response to a request above a rate.

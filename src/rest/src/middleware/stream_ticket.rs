@@ -2,14 +2,14 @@
 //! URL, because logs and histories keep URLs (RFC 6750, 2.3). A ticket replaces the token in the
 //! URL: for one stream, once, within half a minute.
 //!
-//! This layer replaces a ticket by the token of the request that asked for the ticket, so no other
+//! A layer replaces a ticket by the token of the request that asked for the ticket, so no other
 //! code handles tickets. A ticket is valid only at the member that issued it. Behind a balancer
 //! without sticky sessions, follow streams with `fetch`, which can send the token.
 
-use axum::extract::{Request, State};
+use axum::extract::State;
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -24,21 +24,6 @@ use crate::state::Rest;
 
 /// Longest URL of a stream in bytes.
 const STREAM_BYTES_MAX: usize = 8192;
-
-/// Redeems the ticket of a request, if it has one.
-pub(crate) async fn redeem<F>(
-    rest: &Rest,
-    mut request: Request,
-    next: impl FnOnce(Request) -> F,
-) -> Response
-where
-    F: Future<Output = Response>,
-{
-    match rest.tickets.redeem(&mut request) {
-        Ok(()) => next(request).await,
-        Err(problem) => problem.into_response(),
-    }
-}
 
 /// A request for a ticket.
 #[derive(Debug, Default, Deserialize, ToSchema)]

@@ -29,7 +29,7 @@ pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
 
 #[derive(Debug)]
 struct Ticket {
-    /// See [`model::Identity::tenant`].
+    /// The tenant of the client that got the ticket.
     tenant: String,
     user: String,
     stream: String,
@@ -85,11 +85,11 @@ impl Tickets {
     /// The ticket is invalid or for another stream, or the request does not ask for a stream. In
     /// the last case the ticket stays valid.
     pub(crate) fn redeem(&self, request: &mut Request) -> Result<(), Problem> {
-        let is_of_event_source =
-            *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
         let Some((stream, name)) = ticketed(request.uri()) else {
             return Ok(());
         };
+        let is_of_event_source =
+            *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
         if !is_of_event_source {
             let detail = "a request with a ticket must use GET and send the header Accept: \
                 text/event-stream";
@@ -140,6 +140,8 @@ fn oldest_of_largest_tenant(tickets: &HashMap<String, Ticket>) -> Option<String>
 
 /// The URL of the stream, and the ticket at its end.
 fn ticketed(uri: &Uri) -> Option<(&str, &str)> {
+    // Most requests have no query, and need no search.
+    uri.query()?;
     let (stream, name) = uri.path_and_query()?.as_str().rsplit_once("ticket=")?;
     Some((stream.strip_suffix(['?', '&'])?, name))
 }

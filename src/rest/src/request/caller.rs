@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::audit::SharedOrigin;
 use api::{Callers, Credentials, TokenGrant};
-use axum::extract::{FromRequestParts, MatchedPath};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Method, Uri};
 use model::{Identity, KeyRange, Rejection, Right};
@@ -15,6 +15,7 @@ use crate::config::set::set_of;
 use crate::middleware::rate_limit;
 use crate::problem::Problem;
 use crate::request::path::Params;
+use crate::routes::Rules;
 use crate::state::Rest;
 
 /// Identity of the caller, and the time at which it expires, if it does. While authentication is
@@ -70,58 +71,54 @@ pub(crate) async fn identify(
 }
 
 /// Callers of the operation that a request is for. A dry run is open to readers.
-pub(crate) fn callers_of(
-    rest: &Rest,
-    method: &Method,
-    uri: &Uri,
-    route: &MatchedPath,
-) -> Option<Callers> {
-    let callers = rest.operations.callers(method, route.as_str())?;
+pub(crate) fn callers_of(rules: Rules, uri: &Uri) -> Callers {
     let is_dry = uri.query().is_some_and(|query| {
         query
             .split('&')
             .any(|parameter| parameter == "dry_run=true")
     });
-    Some(if is_dry { Callers::Readers } else { callers })
+    if is_dry {
+        Callers::Readers
+    } else {
+        rules.callers
+    }
 }
 
 /// Refuses a caller that may change nothing of the resource or the configuration in the path. The
 /// state machine checks only the keys that a command touches. So without this check, every caller
 /// could send a request that changes nothing.
 async fn permit_change(parts: &mut Parts, rest: &Rest, identity: &Identity) -> Result<(), Problem> {
-    let Some(route) = parts.extensions.get::<MatchedPath>().cloned() else {
+    let Some(&rules) = parts.extensions.get::<Rules>() else {
         return Ok(());
     };
-    let [is_config, is_resource] = ["/{app}", "/{name}"].map(|part| route.as_str().contains(part));
-    if parts.method.is_safe() || !(is_config || is_resource) || !rest.handle.auth().is_enabled() {
+    let Rules {
+        is_config, kind, ..
+    } = rules;
+    if parts.method.is_safe() || !(is_config || kind.is_some()) || !rest.handle.auth().is_enabled()
+    {
         return Ok(());
     }
-    let right = match callers_of(rest, &parts.method, &parts.uri, &route) {
-        Some(Callers::Writers) if is_config => Right::Edit,
-        Some(Callers::Owners) if is_config => Right::Acknowledge,
-        Some(Callers::Writers) => Right::Write,
-        Some(Callers::Participants | Callers::Owners) => Right::TakePart,
-        Some(Callers::Publishers) => Right::Publish,
-        Some(Callers::Everybody | Callers::Users | Callers::Readers | Callers::Admins) | None => {
-            return Ok(());
-        }
+    let right = match callers_of(rules, &parts.uri) {
+        Callers::Writers if is_config => Right::Edit,
+        Callers::Owners if is_config => Right::Acknowledge,
+        Callers::Writers => Right::Write,
+        Callers::Participants | Callers::Owners => Right::TakePart,
+        Callers::Publishers => Right::Publish,
+        Callers::Everybody | Callers::Users | Callers::Readers | Callers::Admins => return Ok(()),
     };
     let params = Params::of(parts, rest).await?;
-    let keys = if is_config {
-        vec![KeyRange::prefix(set_of(&params)?.prefix())]
-    } else {
-        params.resource()?.all_keys()
-    };
     let auth = rest.handle.auth();
-    let permit = || {
-        keys.iter()
-            .map(|keys| auth.permit_some(identity, right, keys))
-            .reduce(Result::or)
-            .unwrap_or(Ok(()))
+    let permit = |keys: KeyRange| auth.permit_some(identity, right, &keys);
+    let permitted = if is_config {
+        let prefix = set_of(&params)?.prefix();
+        auth.with_catch_up(identity, || permit(KeyRange::prefix(prefix.clone())))
+            .await
+    } else {
+        let resource = params.resource()?;
+        auth.with_catch_up(identity, || resource.permit_any_keys(permit))
+            .await
     };
-    auth.with_catch_up(identity, permit)
-        .await
-        .map_err(Problem::of_read)
+    permitted.map_err(Problem::of_read)
 }
 
 impl FromRequestParts<Rest> for Caller {
@@ -131,7 +128,7 @@ impl FromRequestParts<Rest> for Caller {
         let (identity, expires_at) = identify(parts, rest).await.map_err(Problem::of_read)?;
         SharedOrigin::identify(&parts.extensions, &identity.user);
         let is_urgent = api::is_never_refused(&parts.method, parts.uri.path());
-        if !is_urgent && !rest.user_rates.has_one_more(&identity.client()) {
+        if !is_urgent && !rest.user_rates.try_acquire(&identity.client()) {
             return Err(rate_limit::refusal(
                 node::Limit::UserRate,
                 "too many requests of this user in a second",

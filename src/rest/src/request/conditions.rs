@@ -10,6 +10,7 @@ use model::Revision;
 use recipes::config::Expect;
 
 use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::request::reply::short_header;
 
 /// Maximum number of tags in a header.
 const TAGS_MAX: usize = 64;
@@ -50,7 +51,7 @@ impl Tags {
         Ok((!tags.is_empty()).then_some(Self::Listed(tags)))
     }
 
-    /// The same for a header that may have only one tag.
+    /// Parses a header that may have only one tag.
     pub(crate) fn parse_one(
         headers: &HeaderMap,
         name: &HeaderName,
@@ -101,7 +102,7 @@ fn revision(tag: &str) -> Option<Revision> {
 
 /// The tag of a revision.
 pub(crate) fn etag(revision: Revision) -> HeaderValue {
-    HeaderValue::try_from(format!("\"{revision}\"")).expect("digits in quotes are a header value")
+    short_header(format_args!("\"{revision}\""))
 }
 
 /// Whether the client asks for `media_type` by name. Wildcards do not count.

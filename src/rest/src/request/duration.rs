@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for ApiDuration {
 
 impl Serialize for ApiDuration {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.to_string())
+        serializer.collect_str(self)
     }
 }
 

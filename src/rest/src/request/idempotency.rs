@@ -10,7 +10,7 @@
 //! DELETE need no key, because they are idempotent.
 
 use axum::body::Body;
-use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Request};
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, HeaderName, Method, Uri};
 use node::RequestKey;
@@ -51,11 +51,7 @@ where
         // The handler itself may allow less.
         let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle.config().request_bytes_max);
         let body = body::read(body, bytes_max, Kind::RequestTooLarge).await?;
-        let uri = parts
-            .extensions
-            .get::<OriginalUri>()
-            .map_or(&parts.uri, |original| &original.0);
-        let fingerprint = fingerprint(&parts.method, uri, &body);
+        let fingerprint = fingerprint(&parts.method, &parts.uri, &body);
         let request = RequestKey::new(namespace.responses(), name, fingerprint);
         let rest = rest.for_request(request);
         let body = B::from_request(Request::from_parts(parts, Body::from(body)), &rest).await?;
@@ -64,7 +60,7 @@ where
 }
 
 impl Rest {
-    /// The same with writes that belong to one request, which may be repeated.
+    /// A copy whose writes belong to one request, which may be repeated.
     fn for_request(&self, request: RequestKey) -> Self {
         Self {
             handle: self.handle.for_request(request),
@@ -72,7 +68,8 @@ impl Rest {
         }
     }
 
-    /// The same for step `at` of such a request. Without an idempotency key this changes nothing.
+    /// A copy for step `at` of a repeatable request. Without an idempotency key this changes
+    /// nothing.
     pub(crate) fn for_part(&self, at: usize) -> Self {
         self.handle.request().map_or_else(
             || self.clone(),

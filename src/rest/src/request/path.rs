@@ -1,10 +1,11 @@
 //! Typed parts of paths, checked before a handler runs. A path with a namespace and its short form
 //! have the same handler.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use api::TokenGrant;
-use axum::extract::{FromRequestParts, MatchedPath, OriginalUri, RawPathParams};
+use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use model::{KEY_BYTES_MAX, Revision};
@@ -14,6 +15,7 @@ use recipes::names::{Namespace, SessionId};
 
 use crate::problem::{Kind, Problem};
 use crate::request::resource::Resource;
+use crate::routes::Rules;
 
 /// A namespace: `/v1/ns/{ns}/…`, or the namespace of paths without one.
 pub(crate) struct NamespacePath(pub(crate) Namespace);
@@ -46,7 +48,7 @@ pub(crate) struct KeyPath(pub(crate) Bytes);
 
 /// The named parts of a path.
 pub(crate) struct Params {
-    parts: Vec<(String, String)>,
+    parts: RawPathParams,
     /// The namespace of a path without one: that of the caller's access token, or the default one.
     home: Namespace,
     /// Kind of the resource `{name}`.
@@ -62,15 +64,12 @@ impl Params {
         let home = token_grant
             .map(|token_grant| token_grant.home.clone())
             .unwrap_or_default();
-        let kind_of = |route: &MatchedPath| {
-            ResourceKind::of_folder(route.as_str().split_once("/{name}")?.0.rsplit('/').next()?)
-        };
-        let kind = parts.extensions.get::<MatchedPath>().and_then(kind_of);
-        let parts = params
-            .iter()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        Ok(Self { parts, home, kind })
+        let kind = parts.extensions.get::<Rules>().and_then(|rules| rules.kind);
+        Ok(Self {
+            parts: params,
+            home,
+            kind,
+        })
     }
 
     /// The part that the route calls `name`; empty if the route has no such part. Names are never
@@ -78,7 +77,7 @@ impl Params {
     pub(crate) fn part(&self, name: &str) -> &str {
         self.parts
             .iter()
-            .find(|(known, _)| known == name)
+            .find(|(known, _)| *known == name)
             .map_or("", |(_, value)| value)
     }
 
@@ -195,10 +194,9 @@ fn parse_token(text: &str) -> Result<Revision, Problem> {
 impl<S: Send + Sync> FromRequestParts<S> for KeyPath {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let Ok(OriginalUri(uri)) = OriginalUri::from_request_parts(parts, state).await;
-        let escaped = uri.path().strip_prefix("/v1/kv/").unwrap_or_default();
-        check_key(percent_decode_str(escaped).collect::<Vec<u8>>().into()).map(Self)
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let escaped = parts.uri.path().strip_prefix("/v1/kv/").unwrap_or_default();
+        check_key(Cow::from(percent_decode_str(escaped)).into_owned().into()).map(Self)
     }
 }
 

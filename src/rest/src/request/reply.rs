@@ -1,5 +1,9 @@
 //! Responses with a document and its store revision.
 
+use std::fmt::Display;
+use std::io::Write;
+
+use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -8,14 +12,36 @@ use serde::Serialize;
 
 use crate::middleware::envelope::REVISION;
 
+/// Number of headers for which a new response has space, with those that the layers add.
+const USUAL_HEADERS: usize = 10;
+
+/// Size in bytes of the buffer in which a document begins. Most documents fit.
+const USUAL_DOCUMENT_BYTES: usize = 512;
+
+/// Returns 200 with a body.
+pub(crate) fn with_content(content_type: HeaderValue, body: impl Into<Body>) -> Response {
+    let mut response = Response::new(body.into());
+    *response.headers_mut() = HeaderMap::with_capacity(USUAL_HEADERS);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}
+
 /// Returns 200 with a JSON document.
 pub(crate) fn json_response(document: &impl Serialize) -> Response {
-    let body = serde_json::to_vec(document).expect("the keys of all documents are strings");
-    (
-        [(CONTENT_TYPE, HeaderValue::from_static("application/json"))],
-        body,
-    )
-        .into_response()
+    const JSON: HeaderValue = HeaderValue::from_static("application/json");
+    let mut body = Vec::with_capacity(USUAL_DOCUMENT_BYTES);
+    serde_json::to_writer(&mut body, document).expect("the keys of all documents are strings");
+    with_content(JSON, body)
+}
+
+/// The header value for an id or a tag of at most 32 visible ASCII characters. It takes one
+/// allocation, and `to_string` up to four.
+pub(crate) fn short_header(value: impl Display) -> HeaderValue {
+    let mut buffer = [0; 32];
+    let mut free = &mut buffer[..];
+    write!(free, "{value}").expect("the value is short");
+    let free = free.len();
+    HeaderValue::from_bytes(&buffer[..buffer.len() - free]).expect("the value is visible ASCII")
 }
 
 /// Responds with a document as of `revision`. The values of `headers` are numbers and escaped
@@ -26,7 +52,9 @@ pub(crate) fn reply<const N: usize>(
     headers: [(HeaderName, String); N],
     document: &impl Serialize,
 ) -> Response {
-    let mut map = HeaderMap::new();
+    let mut response = json_response(document);
+    *response.status_mut() = status;
+    let map = response.headers_mut();
     for (name, value) in headers {
         map.insert(
             name,
@@ -36,7 +64,7 @@ pub(crate) fn reply<const N: usize>(
     map.insert(REVISION, revision.get().into());
     map.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     map.insert(VARY, HeaderValue::from_static("accept"));
-    (status, map, json_response(document)).into_response()
+    response
 }
 
 /// A response without a document, at `revision`.

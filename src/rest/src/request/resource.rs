@@ -16,8 +16,10 @@
 //! metadata           /<namespace>/_meta/<folder>/<name>/…
 //! ```
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
-use model::KeyRange;
+use model::{KeyRange, Rejection};
 use node::Claimable;
 use percent_encoding::percent_decode_str;
 use recipes::ResourceKind;
@@ -27,6 +29,9 @@ use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use crate::request::url::{self, escape_in_path};
+
+/// The folder of a namespace with the metadata of its resources.
+const META: &str = "_meta/";
 
 /// A resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,55 +78,47 @@ impl Resource {
 
     /// The name for etcd clients.
     pub(crate) fn etcd_name(&self) -> String {
-        format!(
-            "/{}/{}/{}",
-            self.namespace.as_str(),
-            self.kind.folder(),
-            escape(&self.name)
-        )
+        self.key("", "")
     }
 
     /// Prefix of its keys. A lock set has no keys of its own: its prefix is that of the records of
     /// its claims.
     pub(crate) fn prefix(&self) -> Bytes {
         match self.kind {
-            ResourceKind::Semaphores => (self.etcd_name() + "/claims/").into(),
+            ResourceKind::Semaphores => self.key("", "/claims/").into(),
             ResourceKind::LockSets => self.meta(),
-            _ => (self.etcd_name() + "/").into(),
+            _ => self.key("", "/").into(),
         }
     }
 
     /// Prefix of its metadata.
     pub(crate) fn meta(&self) -> Bytes {
-        (self.meta_key() + "/").into()
+        self.key(META, "/").into()
     }
 
-    fn meta_key(&self) -> String {
-        format!(
-            "/{}/_meta/{}/{}",
-            self.namespace.as_str(),
-            self.kind.folder(),
-            escape(&self.name)
-        )
+    /// `/<namespace>/<parent><folder>/<name><suffix>`.
+    fn key(&self, parent: &str, suffix: &str) -> String {
+        let namespace = self.namespace.as_str();
+        let folder = self.kind.folder();
+        let name = escape(&self.name);
+        ["/", namespace, "/", parent, folder, "/", &name, suffix].concat()
     }
 
-    /// All keys of the resource and of its metadata.
-    pub(crate) fn all_keys(&self) -> Vec<KeyRange> {
-        let keys_of = |name: String| {
-            [
-                KeyRange::prefix(format!("{name}/").into()),
-                KeyRange::Single(name.into()),
-            ]
+    /// Tries `permit` on each range of the resource's keys and metadata, until it allows one.
+    pub(crate) fn permit_any_keys(
+        &self,
+        permit: impl Fn(KeyRange) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
+        let permit_below = |parent| {
+            permit(KeyRange::prefix(self.key(parent, "/").into()))
+                .or_else(|_| permit(KeyRange::Single(self.key(parent, "").into())))
         };
-        [self.etcd_name(), self.meta_key()]
-            .into_iter()
-            .flat_map(keys_of)
-            .collect()
+        permit_below("").or_else(|_| permit_below(META))
     }
 
     /// Key of its record: the limit of a semaphore, or the last round of a double barrier.
     pub(crate) fn record(&self) -> Bytes {
-        self.meta_key().into()
+        self.key(META, "").into()
     }
 
     /// The form that the member's functions for claims take: for locks of every kind, and for
@@ -144,12 +141,9 @@ impl Resource {
 
     /// Its path.
     pub(crate) fn url(&self) -> String {
-        format!(
-            "{}/{}/{}",
-            url::of_namespace(&self.namespace),
-            self.kind.folder(),
-            escape_in_path(&self.name)
-        )
+        let namespace = url::of_namespace(&self.namespace);
+        let name = Cow::from(escape_in_path(&self.name));
+        [&namespace, "/", self.kind.folder(), "/", &name].concat()
     }
 
     /// First fields of its document.
@@ -168,8 +162,11 @@ pub(crate) fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resourc
     let key = std::str::from_utf8(key).ok()?;
     let (wait_queue, session) = key.rsplit_once('/')?;
     let session = SessionId::parse(session).ok()?;
-    let wait_queue = wait_queue.strip_prefix(&format!("/{}/", namespace.as_str()))?;
-    let (kind, name, part) = match wait_queue.strip_prefix("_meta/") {
+    let wait_queue = wait_queue
+        .strip_prefix('/')?
+        .strip_prefix(namespace.as_str())?
+        .strip_prefix('/')?;
+    let (kind, name, part) = match wait_queue.strip_prefix(META) {
         Some(meta) => {
             let (kind, name) = meta.split_once('/')?;
             (kind, name, "_meta")

@@ -1,8 +1,6 @@
 //! URLs of resources: the path of a namespace, and escaped names.
 
-use std::fmt::Display;
-
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use recipes::names::Namespace;
 
 /// Characters that are escaped in a segment of a path.
@@ -22,6 +20,6 @@ pub(crate) fn of_namespace(namespace: &Namespace) -> String {
 }
 
 /// A name as a segment of a path.
-pub(crate) fn escape_in_path(name: &str) -> impl Display + '_ {
+pub(crate) fn escape_in_path(name: &str) -> PercentEncode<'_> {
     utf8_percent_encode(name, PATH_SEGMENT)
 }

@@ -118,7 +118,9 @@ impl Lifetime {
 /// It waits for the leader, and thousands of requests can wait together. So call it before you copy
 /// a large value into a document.
 pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<ApiDuration> {
-    timeout(LIFETIME_DEADLINE, rest.handle.leases().lifetime_of_key(kv))
+    // On the heap, because most callers rarely get here.
+    let lifetime = Box::pin(rest.handle.leases().lifetime_of_key(kv));
+    timeout(LIFETIME_DEADLINE, lifetime)
         .await
         .ok()?
         .ok()?

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{AppliedBatch, AuthChange, Change, ClusterVersion, LeaseChange, LogId};
+use model::{AppliedBatch, AuthChange, Change, ClusterVersion, GrantCache, LeaseChange, LogId};
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
@@ -67,6 +67,7 @@ pub struct Machine {
     /// The alarms, decoded from the metadata.
     pub(super) alarms: Alarms,
     pub(super) auth: Arc<Auth>,
+    pub(super) grants: GrantCache,
     options: Options,
     pub(super) long_work: LongWork,
 }
@@ -137,7 +138,7 @@ impl Machine {
         ));
         let published = Arc::new(ArcSwap::new(Arc::clone(&shared)));
         let long_work: LongWork = |work| work();
-        let queues = Queues::new(Arc::clone(&shared.queue_heads), long_work);
+        let queues = Queues::new(Arc::clone(&shared.queue_summaries), long_work);
         Ok(Self {
             shared,
             published,
@@ -147,6 +148,7 @@ impl Machine {
             metadata,
             alarms,
             auth,
+            grants: GrantCache::default(),
             options,
             long_work,
         })
@@ -204,7 +206,7 @@ impl Machine {
             key_counts,
         ));
         (self.head, self.membership) = (head, membership);
-        self.queues = Queues::new(Arc::clone(&self.shared.queue_heads), self.long_work);
+        self.queues = Queues::new(Arc::clone(&self.shared.queue_summaries), self.long_work);
         self.published.store(Arc::clone(&self.shared));
         Ok(())
     }

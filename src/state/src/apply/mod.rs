@@ -9,7 +9,7 @@ pub(crate) mod long_work;
 pub(crate) mod machine;
 pub(crate) mod outcome;
 pub(crate) mod prefix_map;
-pub(crate) mod queue_heads;
+pub(crate) mod queue_summaries;
 pub(crate) mod queues;
 pub(crate) mod recipe_ledger;
 pub(crate) mod release_detection;

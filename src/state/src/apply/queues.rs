@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Revision};
+use parking_lot::Mutex;
 use recipes::{Contender, Queue};
 
 use crate::apply::available_messages::AvailableMessages;
 use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
 use crate::apply::prefix_map::{PrefixMap, memory_of_key};
-use crate::apply::queue_heads::QueueHeads;
+use crate::apply::queue_summaries::{QueueSummaries, QueueSummary};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::cost;
@@ -32,6 +33,7 @@ pub(crate) struct WaitQueue {
     pub(crate) size: u64,
     /// Estimated memory of the queue in bytes.
     memory: usize,
+    summary: Arc<Mutex<QueueSummary>>,
 }
 
 /// The index of contenders.
@@ -43,21 +45,21 @@ pub(crate) struct Queues {
     built: Vec<Bytes>,
     /// The messages of work queues.
     pub(crate) messages: AvailableMessages,
-    heads: Arc<QueueHeads>,
+    summaries: Arc<QueueSummaries>,
     /// Runs the scan of a long queue.
     pub(crate) long_work: LongWork,
 }
 
 impl Queues {
-    /// An empty index. Readers find in `heads` when each queue got its first contender.
-    pub(crate) const fn new(heads: Arc<QueueHeads>, long_work: LongWork) -> Self {
+    /// An empty index. It keeps `summaries` up to date for readers.
+    pub(crate) const fn new(summaries: Arc<QueueSummaries>, long_work: LongWork) -> Self {
         let messages = AvailableMessages::new();
         Self {
             by_prefix: PrefixMap::new(),
             discarded: Discarded::new(),
             built: Vec::new(),
             messages,
-            heads,
+            summaries,
             long_work,
         }
     }
@@ -110,11 +112,17 @@ impl Queues {
                     .map(|contender| contender.key.clone()),
             );
             self.by_prefix.count_growth(wait_queue.memory);
-            self.by_prefix.insert(prefix, wait_queue);
+            self.insert(prefix, wait_queue);
         }
         self.by_prefix.mark_as_used(prefix);
         let wait_queue = self.by_prefix.get(prefix);
         Ok(wait_queue.filter(|wait_queue| wait_queue.size <= size_max))
+    }
+
+    fn insert(&mut self, prefix: &[u8], wait_queue: WaitQueue) {
+        self.summaries
+            .insert(prefix, Arc::clone(&wait_queue.summary));
+        self.by_prefix.insert(prefix, wait_queue);
     }
 
     /// The available messages of a work queue before the command of `batch`. The messages and the
@@ -173,16 +181,16 @@ impl Queues {
             .previous
             .as_ref()
             .map(|previous| previous.create_revision);
-        let heads = Arc::clone(&self.heads);
         let first = |queue: &Queue| queue.head().map(|first| first.create_revision);
         self.by_prefix.count_growth(memory_of_key(key));
         self.for_each_prefix_of(
             key,
-            |prefix,
+            |_,
              WaitQueue {
                  queue,
                  size,
                  memory,
+                 summary,
              }| {
                 *size -= event.previous.as_ref().map_or(0, cost);
                 *memory = memory
@@ -196,9 +204,11 @@ impl Queues {
                     }
                     EventKind::Delete => queue.remove(created.unwrap_or(Revision::ZERO), key),
                 }
+                let mut summary = summary.lock();
+                summary.follow(event, queue);
                 let now = first(queue);
                 if now != before {
-                    heads.change(prefix, now, now_ms);
+                    summary.first_since = now.map(|first| (first, now_ms));
                 }
             },
         );
@@ -213,7 +223,7 @@ impl Queues {
     fn discard(&mut self, removed: Vec<(Bytes, WaitQueue)>) {
         for (prefix, wait_queue) in removed {
             self.discarded.add(wait_queue.queue.into_contenders());
-            self.heads.change(&prefix, None, 0);
+            self.summaries.remove(&prefix);
         }
     }
 
@@ -229,6 +239,7 @@ impl Queues {
         if self.by_prefix.len() >= QUEUES_MAX {
             self.by_prefix
                 .retain(|wait_queue| !wait_queue.queue.is_empty());
+            self.summaries.remove_empty();
         }
         if self.by_prefix.len() >= QUEUES_MAX {
             self.discarded.add(
@@ -236,7 +247,7 @@ impl Queues {
                     .take_all()
                     .flat_map(|wait_queue| wait_queue.queue.into_contenders()),
             );
-            self.heads.clear();
+            self.summaries.clear();
         }
     }
 }
@@ -271,8 +282,11 @@ fn scan(
         memory += memory_of_key(&kv.key);
         contenders.push(Contender::of(&kv));
     }
+    let queue = Queue::from(contenders);
+    let summary = QueueSummary::of(&queue, batch.view().revision);
     Ok(Some(WaitQueue {
-        queue: contenders.into(),
+        summary: Arc::new(Mutex::new(summary)),
+        queue,
         size,
         memory,
     }))
@@ -288,7 +302,7 @@ mod tests {
     #[test]
     fn a_queue_that_outgrows_the_memory_is_dropped_at_the_end_of_a_command() {
         let mut queues = Queues::new(Arc::default(), |work| work());
-        queues.by_prefix.insert(b"a/", WaitQueue::default());
+        queues.insert(b"a/", WaitQueue::default());
         let fitting = MEMORY_BYTES_MAX / memory_of_key(b"a/00000");
         for (numbers, is_kept) in [(0..fitting, true), (fitting..2 * fitting, false)] {
             let kv = |number| KeyValue {
@@ -307,7 +321,10 @@ mod tests {
             assert_eq!(
                 (
                     queues.by_prefix.get(b"a/").is_some(),
-                    queues.heads.since(b"a/", Revision::ZERO).is_some()
+                    queues
+                        .summaries
+                        .first_since(b"a/", Revision::ZERO)
+                        .is_some()
                 ),
                 (is_kept, is_kept)
             );

@@ -5,6 +5,7 @@
 //! without being read.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use model::{
@@ -15,6 +16,7 @@ use model::{
 use crate::layers::ReadView;
 use crate::read::count;
 use crate::read::scan::Merge;
+use crate::stored::Candidate;
 use crate::{DataSize, Fault, ReadError, price};
 
 /// Number of keys that a sorted range with a smaller limit keeps between two sorts. They count
@@ -43,17 +45,36 @@ pub(crate) struct KeysAt<'a> {
     pub(crate) at: Revision,
 }
 
+impl KeysAt<'_> {
+    /// The keys of `range`, if it is a short wait queue whose summary has them.
+    fn contenders(&self, range: &KeyRange) -> Option<BTreeSet<Bytes>> {
+        let prefix = range.start();
+        let summaries = &self.view.shared.queue_summaries;
+        let keys = summaries.with_keys(prefix, self.at, BTreeSet::clone)?;
+        (*range == KeyRange::prefix(prefix.clone())).then_some(keys)
+    }
+}
+
 impl Keys for KeysAt<'_> {
     fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
         self.view.get(key, self.at)
     }
 
     fn scan<'s>(&'s self, range: &KeyRange) -> Merge<'s> {
-        Merge::open(self.view, range, self.at)
+        let Some(keys) = self.contenders(range) else {
+            return Merge::open(self.view, range, self.at);
+        };
+        let kvs = keys
+            .into_iter()
+            .filter_map(|key| self.get(&key).transpose());
+        Merge::new(vec![Box::new(kvs.map(|kv| kv.map(Candidate::whole)))])
     }
 
     fn count(&self, range: &KeyRange, visits_max: usize) -> Result<Option<i64>, Fault> {
-        count::count(self.view, range, self.at, visits_max)
+        match self.contenders(range) {
+            Some(keys) => Ok(Some(keys.len() as i64)),
+            None => count::count(self.view, range, self.at, visits_max),
+        }
     }
 }
 

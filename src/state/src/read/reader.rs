@@ -330,7 +330,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::hash_kv`].
+    /// [`Rejection::FutureRevision`], [`Rejection::Compacted`]: the store does not have the
+    /// revision; request another one. A fault: the store cannot be read; end the process.
     pub fn hash_kv_and_live(&self, revision: Revision) -> Result<(HashKv, u32), ReadError> {
         let view = self.view();
         Ok((
@@ -450,7 +451,22 @@ impl Reader {
     /// 1970. Only members that have been running since then have it.
     #[must_use]
     pub fn first_since(&self, prefix: &[u8], first: Revision) -> Option<u64> {
-        self.shared.load().queue_heads.since(prefix, first)
+        self.shared
+            .load()
+            .queue_summaries
+            .first_since(prefix, first)
+    }
+
+    /// Whether `key` is known to be the only key below `prefix` at the readable revision `at`. The
+    /// call does not read the store, so `false` proves nothing.
+    #[must_use]
+    pub fn is_only_contender(&self, prefix: &[u8], key: &[u8], at: Revision) -> bool {
+        let is_alone = |keys: &BTreeSet<Bytes>| keys.len() == 1 && keys.contains(key);
+        self.shared
+            .load()
+            .queue_summaries
+            .with_keys(prefix, at, is_alone)
+            == Some(true)
     }
 
     /// Whether a lease exists.

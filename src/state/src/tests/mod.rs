@@ -18,6 +18,7 @@ mod metadata;
 mod ownership;
 mod prices;
 mod programs;
+mod queue_summaries;
 mod readers;
 mod rebuilds;
 mod reference;
