@@ -133,12 +133,16 @@ pub fn size(items: &Items) -> usize {
 pub fn check_memory<'i>(
     items: impl IntoIterator<Item = (&'i String, &'i Item)>,
 ) -> Result<(), Error> {
-    if items
-        .into_iter()
-        .map(|(key, item)| memory(key, item))
-        .sum::<usize>()
-        <= PARSED_BYTES_MAX
-    {
+    check_parsed_bytes(items.into_iter().map(|(key, item)| memory(key, item)).sum())
+}
+
+/// As [`check_memory`], for a sum of [estimates](crate::release::Release::parsed_bytes).
+///
+/// # Errors
+///
+/// [`Error::ConfigTooLarge`] above 64 MiB. The client must store large JSON as text.
+pub fn check_parsed_bytes(bytes: usize) -> Result<(), Error> {
+    if bytes <= PARSED_BYTES_MAX {
         return Ok(());
     }
     let mib = PARSED_BYTES_MAX / 1024 / 1024;

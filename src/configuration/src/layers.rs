@@ -10,10 +10,12 @@
 //! - An item replaces the whole item of the same key in lower layers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange};
-use recipes::config::{Item, LIVE, Rollout, number};
+use recipes::config::{Item, LIVE, Rollout, Step, number};
+use recipes::json_memory;
 
 use crate::error::Error;
 use crate::item::Items;
@@ -26,8 +28,8 @@ const BASE: &str = "base";
 /// Maximum number of layers.
 const LAYERS_MAX: usize = 8;
 
-/// Longest rollout that can select a client, in bytes. Each stream parses each change of a rollout,
-/// and an active one is never longer.
+/// Longest rollout that can select a client, in bytes. Each read parses the rollout, and an
+/// active one is never longer.
 const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
 
 /// The configuration that a client requests.
@@ -125,12 +127,12 @@ impl Selection {
     }
 
     /// The parts of each layer that decide its release.
-    pub fn pointers(&self) -> [String; 3] {
-        [
-            format!("labels/{}", self.label),
-            format!("labels/{LIVE}"),
-            "rollout".to_owned(),
-        ]
+    pub fn pointers(&self) -> Vec<String> {
+        let mut parts = vec![format!("labels/{}", self.label), "rollout".to_owned()];
+        if self.label != LIVE {
+            parts.push(format!("labels/{LIVE}"));
+        }
+        parts
     }
 
     /// The keys within [`Selection::range_of`] that affect this configuration.
@@ -138,7 +140,7 @@ impl Selection {
         let parts = self.pointers();
         self.layers
             .iter()
-            .flat_map(|set| parts.each_ref().map(|part| set.key(part)))
+            .flat_map(|set| parts.iter().map(|part| set.key(part)))
             .collect()
     }
 }
@@ -169,24 +171,31 @@ fn default_layers(set: &ConfigSet, cluster: Option<&str>) -> Result<Vec<ConfigSe
     Ok(layers)
 }
 
-/// The releases to which the labels and the rollout of each layer lead one client. A change has
-/// only some of them.
-///
-/// A rollout can be large, and a stream keeps its pointers for long. So they have only numbers.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Pointers(BTreeMap<(usize, Pointer), Option<u64>>);
+/// The releases to which the labels and the rollout of each layer lead. A change has only some of
+/// them. They are the same for all clients with the same layers and the same label.
+#[derive(Clone, Debug, Default)]
+pub struct Pointers {
+    labels: BTreeMap<(usize, Label), Option<u64>>,
+    rollouts: BTreeMap<usize, Option<Arc<ActiveRollout>>>,
+}
 
-/// A way to a release of a layer.
+/// A label that can decide the release of a layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Pointer {
+enum Label {
     /// The label that the client follows.
-    Label,
+    Followed,
     /// The label `live`, if the client follows another one.
     Live,
-    /// A rollout to the client's label that has reached the client.
-    RolloutToLabel,
-    /// A rollout to `live` that has reached the client.
-    RolloutToLive,
+}
+
+/// The part of a rollout that selects clients. It lacks the counters, which each report changes.
+#[derive(Debug)]
+struct ActiveRollout {
+    label: String,
+    version: u64,
+    steps_begun: Vec<Step>,
+    /// Estimated memory in bytes.
+    memory: usize,
 }
 
 impl Pointers {
@@ -204,17 +213,39 @@ impl Pointers {
 
     /// Applies a later change.
     pub fn apply(&mut self, change: Self) {
-        self.0.extend(change.0);
+        self.labels.extend(change.labels);
+        self.rollouts.extend(change.rollouts);
+    }
+
+    /// Whether applying `change` would make no difference.
+    pub fn includes(&self, change: &Self) -> bool {
+        let mut labels = change.labels.iter();
+        let mut rollouts = change.rollouts.iter();
+        labels.all(|(label, version)| self.labels.get(label) == Some(version))
+            && rollouts.all(|(layer, rollout)| self.rollouts.get(layer) == Some(rollout))
+    }
+
+    /// Estimates the memory of the rollouts in bytes. The rest is small.
+    pub fn memory(&self) -> usize {
+        let rollouts = self.rollouts.values().flatten();
+        rollouts.map(|rollout| rollout.memory).sum()
     }
 
     /// The version of the release of each layer, lowest layer first.
     pub fn versions(&self, selection: &Selection) -> Vec<Option<u64>> {
         let version = |layer: usize| {
-            let of = |pointer| self.0.get(&(layer, pointer)).copied().flatten();
-            match of(Pointer::Label) {
+            let of = |label| self.labels.get(&(layer, label)).copied().flatten();
+            let rolled_out_to = |label: &str| {
+                let client = selection.client.as_ref()?;
+                let rollout = self.rollouts.get(&layer)?.as_ref()?;
+                let is_reached = rollout.label == label
+                    && client.is_selected(&selection.layers[layer], &rollout.steps_begun);
+                is_reached.then_some(rollout.version)
+            };
+            match of(Label::Followed) {
                 _ if layer == selection.own && selection.version.is_some() => selection.version,
-                None if layer != selection.own => of(Pointer::RolloutToLive).or(of(Pointer::Live)),
-                named => of(Pointer::RolloutToLabel).or(named),
+                None if layer != selection.own => rolled_out_to(LIVE).or(of(Label::Live)),
+                named => rolled_out_to(&selection.label).or(named),
             }
         };
         (0..selection.layers.len()).map(version).collect()
@@ -223,34 +254,41 @@ impl Pointers {
     /// Records the stored value of one of the [`Selection::pointers`] of a layer. `None` means that
     /// the key does not exist.
     pub fn set(&mut self, selection: &Selection, layer: usize, part: &str, value: Option<&[u8]>) {
-        let mut set = |pointer, version| _ = self.0.insert((layer, pointer), version);
+        let mut set = |label| _ = self.labels.insert((layer, label), value.and_then(number));
         match part.strip_prefix("labels/") {
-            Some(label) if label == selection.label => set(Pointer::Label, value.and_then(number)),
-            Some(LIVE) => set(Pointer::Live, value.and_then(number)),
+            Some(label) if label == selection.label => set(Label::Followed),
+            Some(LIVE) => set(Label::Live),
             None if part == "rollout" => {
-                let value = value.filter(|value| value.len() <= ACTIVE_ROLLOUT_BYTES_MAX);
-                let rollout = selection
-                    .client
-                    .as_ref()
-                    .zip(value)
-                    .and_then(|(client, value)| {
-                        let rollout = Rollout::parse(value)?;
-                        client
-                            .is_selected(&selection.layers[layer], rollout.steps_begun())
-                            .then_some(rollout)
-                    });
-                let to = |label: &str| rollout.as_ref().filter(|rollout| rollout.label == label);
-                set(
-                    Pointer::RolloutToLabel,
-                    to(&selection.label).map(|rollout| rollout.version),
-                );
-                set(
-                    Pointer::RolloutToLive,
-                    to(LIVE).map(|rollout| rollout.version),
-                );
+                let rollout = value.and_then(ActiveRollout::parse);
+                self.rollouts.insert(layer, rollout.map(Arc::new));
             }
             Some(_) | None => {}
         }
+    }
+}
+
+impl ActiveRollout {
+    /// Parses a stored rollout. `None` if it can select no client.
+    fn parse(value: &[u8]) -> Option<Self> {
+        if value.len() > ACTIVE_ROLLOUT_BYTES_MAX {
+            return None;
+        }
+        let rollout = Rollout::parse(value).filter(|rollout| !rollout.steps_begun().is_empty())?;
+        Some(Self {
+            steps_begun: rollout.steps_begun().to_vec(),
+            label: rollout.label,
+            version: rollout.version,
+            memory: json_memory(value),
+        })
+    }
+}
+
+/// Ignores the estimate of the memory, which depends on the counters.
+impl PartialEq for ActiveRollout {
+    fn eq(&self, other: &Self) -> bool {
+        self.label == other.label
+            && self.version == other.version
+            && self.steps_begun == other.steps_begun
     }
 }
 

@@ -12,6 +12,7 @@ mod error;
 pub mod flags;
 pub mod item;
 pub mod layers;
+pub mod release;
 pub mod rollout;
 pub mod schema;
 pub mod secret;

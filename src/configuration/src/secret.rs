@@ -10,7 +10,7 @@
 //! The prefix marks a value as encrypted, so copies in releases, exports and backups remain
 //! secrets. The value is bound to its item: it cannot be decrypted under another name. Only members
 //! that were started with the key can encrypt and decrypt, and all members need the same key.
-//! Decrypted values go only into responses that ask for them.
+//! Decrypted values go only into responses that ask for them, which the member caches in memory.
 
 use std::sync::Arc;
 

@@ -12,26 +12,21 @@ use node::{KeyedSemaphore, block_in_place};
 use recipes::names::Namespace;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::config::shared::SharedValues;
-use crate::events::framing::Frame;
 use crate::state::Rest;
 
 /// Maximum number of streams of one user that read for an event at a time.
 const READERS_MAX: usize = 16;
 
-/// Permits for streams that read, and events that several streams need.
+/// Permits for streams that read.
 #[derive(Debug)]
 pub(crate) struct Rendering {
     readers: KeyedSemaphore,
-    /// Events that streams render or send now, by everything on which they depend.
-    pub(crate) events: SharedValues<String, Vec<Frame>>,
 }
 
 impl Default for Rendering {
     fn default() -> Self {
         Self {
             readers: KeyedSemaphore::new(READERS_MAX),
-            events: SharedValues::default(),
         }
     }
 }

@@ -41,7 +41,7 @@ impl Budget {
 
     /// Pays for the memory of `value`, and returns it as an owned value.
     pub(super) fn own(&self, value: Cow<'_, Value>) -> Result<Value, EvaluationError> {
-        self.charge(size(&value, VALUE_BYTES, OBJECT_BYTES))?;
+        self.charge(memory_of(&value))?;
         Ok(value.into_owned())
     }
 
@@ -57,6 +57,11 @@ impl Budget {
         }
         Ok(())
     }
+}
+
+/// Estimates the memory of a value in bytes.
+pub(super) fn memory_of(value: &Value) -> usize {
+    size(value, VALUE_BYTES, OBJECT_BYTES)
 }
 
 /// The bytes of all texts and numbers in a value, plus `of_value` for each value, plus `of_object`

@@ -5,67 +5,99 @@ use std::mem::discriminant;
 use recipes::config::Item;
 use serde_json::{Map, Value};
 
+use super::budget::memory_of;
 use super::error::InvalidFlag;
 use super::rule::{Expected, Rule};
 use crate::item::{is_json, plain};
 use crate::secret::is_sealed;
 
+/// A compiled flag.
+#[derive(Debug)]
+pub(crate) enum Flag {
+    Boolean(bool),
+    Defined(Box<Definition>),
+    Invalid(InvalidFlag),
+}
+
 /// A valid flag in the format of flagd.
-pub(super) struct Definition<'a> {
+#[derive(Debug)]
+pub(crate) struct Definition {
     pub(super) is_enabled: bool,
-    pub(super) variants: &'a Map<String, Value>,
-    pub(super) default_variant: Option<&'a str>,
-    pub(super) targeting: Option<Rule<'a>>,
-    pub(super) metadata: Option<&'a Map<String, Value>>,
+    pub(super) variants: Map<String, Value>,
+    pub(super) default_variant: Option<String>,
+    pub(super) targeting: Option<Rule>,
+    pub(super) metadata: Map<String, Value>,
+    /// Estimated memory in bytes.
+    memory: usize,
 }
 
-/// Whether an item is meant as a flag, valid or not. A secret never is.
-///
-/// A JSON boolean is a flag. So is an object with two of these three: an object `variants`, a
-/// `defaultVariant`, and a `state` that is `ENABLED` or `DISABLED` in any case. One alone is common
-/// in ordinary values, and a flag with one typing error still has two.
-#[must_use]
-pub fn is_flag(item: &Item) -> bool {
-    flag_json(item).is_some()
-}
-
-/// Checks the item `key` before it is written. An item that [is no flag](is_flag) passes.
+/// Checks the item `key` before it is written. An item that is no flag passes.
 ///
 /// # Errors
 ///
 /// The item is a flag with a mistake. Refuse the write, and show the error to the author.
 pub fn check(key: &str, item: &Item) -> Result<(), InvalidFlag> {
-    if let Some(json) = flag_json(item).filter(Value::is_object) {
-        Definition::parse(&json).map_err(|error| error.within(key))?;
+    match Flag::compile(key, item) {
+        Some(Flag::Invalid(error)) => Err(error),
+        Some(Flag::Boolean(_) | Flag::Defined(_)) | None => Ok(()),
     }
-    Ok(())
 }
 
-/// The value of an item, if it is a flag.
-pub(super) fn flag_json(item: &Item) -> Option<Value> {
-    if !is_json(item) || is_sealed(&item.value) {
-        return None;
+impl Flag {
+    /// Compiles the item `key` if it is meant as a flag, valid or not. A secret never is.
+    ///
+    /// A JSON boolean is a flag. So is an object with two of these three: an object `variants`, a
+    /// `defaultVariant`, and a `state` that is `ENABLED` or `DISABLED` in any case. One alone is
+    /// common in ordinary values, and a flag with one typing error still has two.
+    pub(crate) fn compile(key: &str, item: &Item) -> Option<Self> {
+        if !is_json(item) || is_sealed(&item.value) {
+            return None;
+        }
+        let json = plain(item);
+        if let Value::Bool(value) = json {
+            return Some(Self::Boolean(value));
+        }
+        let state = json["state"].as_str().unwrap_or_default();
+        let signs = [
+            json["variants"].is_object(),
+            json.get("defaultVariant").is_some(),
+            state.eq_ignore_ascii_case("ENABLED") || state.eq_ignore_ascii_case("DISABLED"),
+        ];
+        let is_definition = signs.into_iter().filter(|sign| *sign).count() >= 2;
+        is_definition.then(|| match Definition::parse(&json) {
+            Ok(definition) => Self::Defined(Box::new(definition)),
+            Err(error) => Self::Invalid(error.within(key)),
+        })
     }
-    let json = plain(item);
-    let state = json["state"].as_str().unwrap_or_default();
-    let signs = [
-        json["variants"].is_object(),
-        json.get("defaultVariant").is_some(),
-        state.eq_ignore_ascii_case("ENABLED") || state.eq_ignore_ascii_case("DISABLED"),
-    ];
-    let is_definition = signs.into_iter().filter(|sign| *sign).count() >= 2;
-    (json.is_boolean() || is_definition).then_some(json)
+
+    /// Estimates its memory on the heap in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        match self {
+            Self::Boolean(_) => 0,
+            Self::Defined(definition) => definition.memory,
+            Self::Invalid(error) => error.pointer.len() + error.detail.len(),
+        }
+    }
 }
 
-impl<'a> Definition<'a> {
-    pub(super) fn parse(json: &'a Value) -> Result<Self, InvalidFlag> {
+impl Definition {
+    fn parse(json: &Value) -> Result<Self, InvalidFlag> {
         let variants = member(json, "variants", parse_variants)?;
+        let is_enabled = member(json, "state", parse_state)?;
+        let default_variant = member(json, "defaultVariant", |name| parse_default(name, variants))?;
+        let targeting = member(json, "targeting", |rule| parse_targeting(rule, variants))?;
+        let metadata = member(json, "metadata", parse_metadata)?;
+        let copied_bytes: usize = ["variants", "defaultVariant", "metadata"]
+            .into_iter()
+            .map(|name| memory_of(&json[name]))
+            .sum();
         Ok(Self {
-            is_enabled: member(json, "state", parse_state)?,
-            variants,
-            default_variant: member(json, "defaultVariant", |name| parse_default(name, variants))?,
-            targeting: member(json, "targeting", |rule| parse_targeting(rule, variants))?,
-            metadata: member(json, "metadata", parse_metadata)?,
+            memory: size_of::<Self>() + copied_bytes + targeting.as_ref().map_or(0, Rule::memory),
+            is_enabled,
+            variants: variants.clone(),
+            default_variant: default_variant.map(str::to_owned),
+            targeting,
+            metadata: metadata.cloned().unwrap_or_default(),
         })
     }
 }
@@ -114,10 +146,10 @@ fn parse_default<'a>(
     }
 }
 
-fn parse_targeting<'a>(
-    json: &'a Value,
+fn parse_targeting(
+    json: &Value,
     variants: &Map<String, Value>,
-) -> Result<Option<Rule<'a>>, InvalidFlag> {
+) -> Result<Option<Rule>, InvalidFlag> {
     match json {
         Value::Null => Ok(None),
         Value::Object(members) if members.is_empty() => Ok(None),
@@ -219,7 +251,7 @@ mod tests {
             json!({"state": "ENABLED", "targeting": {"country": "DE"}}),
         ] {
             let item = of_plain(&value);
-            assert!(!is_flag(&item), "{value}");
+            assert!(Flag::compile("key", &item).is_none(), "{value}");
             assert_eq!(check("key", &item), Ok(()), "{value}");
         }
     }

@@ -3,12 +3,11 @@
 //! The value of a flag is the variant that its rule names, or else its default variant. Without
 //! either, the default in the client's code applies.
 
-use recipes::config::Item;
 use serde_json::{Map, Value, json};
 
 use super::budget::Budget;
 use super::coercion::to_text;
-use super::definition::{Definition, flag_json};
+use super::definition::Flag;
 use super::error::{EvaluationError, excerpt};
 use super::rule::Rule;
 use super::targeting::Scope;
@@ -59,36 +58,33 @@ impl Context {
     }
 
     /// The name that the rule of the flag `key` computes, if any.
-    fn target(&mut self, key: &str, rule: &Rule<'_>) -> Result<Option<String>, EvaluationError> {
+    fn target(&mut self, key: &str, rule: &Rule) -> Result<Option<String>, EvaluationError> {
         self.attributes["$flagd"] = json!({"flagKey": key, "timestamp": self.now_s});
         let name = Scope::new(&self.attributes, &self.budget).read(rule)?;
         Ok((!name.is_null()).then(|| to_text(&name).into_owned()))
     }
 }
 
-/// Evaluates the flag `key`, which is stored in `item`.
-///
-/// # Errors
-///
-/// The item is no valid flag, or its rule fails for this context. A retry gets the same error, so
-/// the client uses the default in its code.
-pub fn evaluate(
+/// Evaluates the flag `key`.
+pub(crate) fn evaluate(
     key: &str,
-    item: &Item,
+    flag: &Flag,
     context: &mut Context,
 ) -> Result<Resolution, EvaluationError> {
-    let json = flag_json(item).ok_or(EvaluationError::NotAFlag)?;
-    if json.is_boolean() {
-        return Ok(Resolution {
-            // OpenFeature's provider for Python fails without a variant.
-            variant: Some(json.to_string()),
-            value: Some(json),
-            reason: Reason::Static,
-            metadata: Map::new(),
-        });
-    }
-    let flag = Definition::parse(&json).map_err(|error| error.within(key))?;
-    let default = flag.default_variant.map(str::to_owned);
+    let flag = match flag {
+        Flag::Defined(definition) => definition,
+        Flag::Invalid(error) => return Err(error.clone().into()),
+        Flag::Boolean(value) => {
+            return Ok(Resolution {
+                // OpenFeature's provider for Python fails without a variant.
+                variant: Some(value.to_string()),
+                value: Some(Value::Bool(*value)),
+                reason: Reason::Static,
+                metadata: Map::new(),
+            });
+        }
+    };
+    let default = flag.default_variant.clone();
     let (variant, reason) = match &flag.targeting {
         _ if !flag.is_enabled => (None, Reason::Disabled),
         None if default.is_some() => (default, Reason::Static),
@@ -106,7 +102,7 @@ pub fn evaluate(
         value: variant.as_deref().map(value_of).transpose()?,
         variant,
         reason,
-        metadata: flag.metadata.cloned().unwrap_or_default(),
+        metadata: flag.metadata.clone(),
     })
 }
 
@@ -121,7 +117,8 @@ mod tests {
         let mut flag = json!({"state": "ENABLED", "variants": variants, "defaultVariant": "off"});
         flag[member] = value.clone();
         let mut context = Context::new(Map::from_iter([("zone".to_owned(), json!("a"))]), 77);
-        evaluate("f", &of_plain(&flag), &mut context)
+        let flag = Flag::compile("f", &of_plain(&flag)).unwrap();
+        evaluate("f", &flag, &mut context)
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //! {"state": "ENABLED", "variants": {name: value, …}, "defaultVariant": name, "targeting": rule}
 //! ```
 //!
-//! [`check`] and [`evaluate`] use the same parser. So a flag that passes the check can fail only
-//! because of what its rule computes.
+//! [`check`] and [releases](crate::release::Release) use the same parser. So a flag that passes the
+//! check can fail only because of what its rule computes.
 //!
 //! Tenants write the rules, so the evaluator bounds their work and memory. That is why it is not
 //! datalogic-rs: the releases of that library with a budget need a newer Rust.
@@ -21,6 +21,8 @@ mod functions;
 mod rule;
 mod targeting;
 
-pub use definition::{check, is_flag};
+pub(crate) use definition::Flag;
+pub use definition::check;
 pub use error::{EvaluationError, InvalidFlag};
-pub use evaluation::{Context, Reason, Resolution, evaluate};
+pub(crate) use evaluation::evaluate;
+pub use evaluation::{Context, Reason, Resolution};

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Map, Value};
 
+use super::budget::memory_of;
 use super::coercion::{to_float, to_text};
 use super::error::{InvalidFlag, excerpt};
 use super::fractional::{WEIGHTS_MAX, to_weight};
@@ -16,10 +17,10 @@ use super::functions::{Arithmetic, Function, to_version, version_comparison};
 /// No upper bound on the number of operands.
 const MANY: usize = usize::MAX;
 
-/// A parsed rule. It borrows its literals from the definition.
+/// A parsed rule.
 #[derive(Debug)]
-pub(super) enum Rule<'a> {
-    Literal(&'a Value),
+pub(super) enum Rule {
+    Literal(Value),
     /// An array whose elements need evaluation.
     Array(Vec<Self>),
     /// An operator with as many operands as it accepts.
@@ -28,16 +29,16 @@ pub(super) enum Rule<'a> {
     Spread(Eager, Box<Self>),
     Fractional {
         key: Option<Box<Self>>,
-        buckets: Vec<Bucket<'a>>,
+        buckets: Vec<Bucket>,
     },
 }
 
 /// A variant of `fractional`, and its share.
 #[derive(Debug)]
-pub(super) struct Bucket<'a> {
-    pub(super) variant: Rule<'a>,
+pub(super) struct Bucket {
+    pub(super) variant: Rule,
     /// 1 if absent.
-    pub(super) weight: Option<Rule<'a>>,
+    pub(super) weight: Option<Rule>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -89,8 +90,8 @@ pub(super) enum Expected<'a> {
     VersionComparison,
 }
 
-impl<'a> Rule<'a> {
-    pub(super) fn parse(json: &'a Value, expected: Expected<'_>) -> Result<Self, InvalidFlag> {
+impl Rule {
+    pub(super) fn parse(json: &Value, expected: Expected<'_>) -> Result<Self, InvalidFlag> {
         if let Value::Object(members) = json {
             return parse_operation(members, expected);
         }
@@ -99,15 +100,32 @@ impl<'a> Rule<'a> {
             Value::Array(elements) if elements.iter().any(|element| !is_scalar(element)) => {
                 parse_each(elements, |_| Expected::Any).map(Self::Array)
             }
-            literal => Ok(Self::Literal(literal)),
+            literal => Ok(Self::Literal(literal.clone())),
         }
+    }
+
+    /// Estimates its memory in bytes.
+    pub(super) fn memory(&self) -> usize {
+        let parts = match self {
+            Self::Literal(value) => memory_of(value),
+            Self::Array(rules) | Self::Operation(_, rules) => rules.iter().map(Self::memory).sum(),
+            Self::Spread(_, rule) => rule.memory(),
+            Self::Fractional { key, buckets } => buckets
+                .iter()
+                .flat_map(|bucket| bucket.weight.iter().chain([&bucket.variant]))
+                .chain(key.as_deref())
+                .map(Self::memory)
+                .sum(),
+        };
+        // Vectors have spare capacity.
+        2 * size_of::<Self>() + parts
     }
 }
 
-fn parse_operation<'a>(
-    members: &'a Map<String, Value>,
+fn parse_operation(
+    members: &Map<String, Value>,
     expected: Expected<'_>,
-) -> Result<Rule<'a>, InvalidFlag> {
+) -> Result<Rule, InvalidFlag> {
     let Some((name, operands)) = members.iter().next().filter(|_| members.len() == 1) else {
         return Err(InvalidFlag::new(
             "an operation is an object with one member, its operator",
@@ -127,12 +145,12 @@ fn parse_operation<'a>(
     rule.map_err(|error| error.within(name))
 }
 
-fn parse_operands<'a>(
+fn parse_operands(
     operator: Operator,
     arity: RangeInclusive<usize>,
-    json: &'a Value,
+    json: &Value,
     result: Expected<'_>,
-) -> Result<Rule<'a>, InvalidFlag> {
+) -> Result<Rule, InvalidFlag> {
     let count = json.as_array().map_or(1, Vec::len);
     if !arity.contains(&count) {
         let wanted = match arity.into_inner() {
@@ -163,24 +181,24 @@ fn parse_operands<'a>(
     ))
 }
 
-fn parse_each<'a, 'e>(
-    elements: &'a [Value],
+fn parse_each<'e>(
+    elements: &[Value],
     expected: impl Fn(usize) -> Expected<'e>,
-) -> Result<Vec<Rule<'a>>, InvalidFlag> {
+) -> Result<Vec<Rule>, InvalidFlag> {
     (0..elements.len())
         .map(|index| parse_element(elements, index, expected(index)))
         .collect()
 }
 
-fn parse_element<'a>(
-    elements: &'a [Value],
+fn parse_element(
+    elements: &[Value],
     index: usize,
     expected: Expected<'_>,
-) -> Result<Rule<'a>, InvalidFlag> {
+) -> Result<Rule, InvalidFlag> {
     Rule::parse(&elements[index], expected).map_err(|error| error.within(index))
 }
 
-fn parse_fractional<'a>(json: &'a Value, result: Expected<'_>) -> Result<Rule<'a>, InvalidFlag> {
+fn parse_fractional(json: &Value, result: Expected<'_>) -> Result<Rule, InvalidFlag> {
     let mut key = None;
     let mut buckets = Vec::new();
     let mut literal_weights = 0;
@@ -206,7 +224,7 @@ fn parse_fractional<'a>(json: &'a Value, result: Expected<'_>) -> Result<Rule<'a
     Ok(Rule::Fractional { key, buckets })
 }
 
-fn parse_bucket<'a>(json: &'a Value, result: Expected<'_>) -> Result<Bucket<'a>, InvalidFlag> {
+fn parse_bucket(json: &Value, result: Expected<'_>) -> Result<Bucket, InvalidFlag> {
     let parts = json
         .as_array()
         .filter(|parts| (1..=2).contains(&parts.len()))

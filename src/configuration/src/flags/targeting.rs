@@ -36,13 +36,13 @@ impl<'a> Scope<'a> {
     }
 
     /// Evaluates `rule`, and pays for one pass over its value.
-    pub(super) fn read(self, rule: &Rule<'a>) -> Evaluated<'a> {
+    pub(super) fn read(self, rule: &'a Rule) -> Evaluated<'a> {
         let value = self.evaluate(rule)?;
         self.budget.charge_read(&value)?;
         Ok(value)
     }
 
-    fn evaluate(self, rule: &Rule<'a>) -> Evaluated<'a> {
+    fn evaluate(self, rule: &'a Rule) -> Evaluated<'a> {
         self.budget.charge_step()?;
         match rule {
             Rule::Literal(value) => Ok(Cow::Borrowed(value)),
@@ -59,11 +59,11 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn evaluate_owned(self, rule: &Rule<'a>) -> Result<Value, EvaluationError> {
+    fn evaluate_owned(self, rule: &'a Rule) -> Result<Value, EvaluationError> {
         self.budget.own(self.evaluate(rule)?)
     }
 
-    fn holds(self, rule: &Rule<'a>) -> Result<bool, EvaluationError> {
+    fn holds(self, rule: &'a Rule) -> Result<bool, EvaluationError> {
         self.evaluate(rule).map(|value| is_truthy(&value))
     }
 
@@ -71,7 +71,7 @@ impl<'a> Scope<'a> {
         Self { data, ..self }
     }
 
-    fn operation(self, operator: Operator, operands: &[Rule<'a>]) -> Evaluated<'a> {
+    fn operation(self, operator: Operator, operands: &'a [Rule]) -> Evaluated<'a> {
         match operator {
             Operator::If => self.branch(operands),
             Operator::And => self.first(operands, |value| !is_truthy(value)),
@@ -88,7 +88,7 @@ impl<'a> Scope<'a> {
     }
 
     /// The operand after the first true condition, or else the last one without a condition.
-    fn branch(self, operands: &[Rule<'a>]) -> Evaluated<'a> {
+    fn branch(self, operands: &'a [Rule]) -> Evaluated<'a> {
         let (branches, otherwise) = operands.as_chunks();
         for [condition, then] in branches {
             if self.holds(condition)? {
@@ -101,7 +101,7 @@ impl<'a> Scope<'a> {
     }
 
     /// The first operand for which `is_wanted` is true, or else the last.
-    fn first(self, operands: &[Rule<'a>], is_wanted: fn(&Value) -> bool) -> Evaluated<'a> {
+    fn first(self, operands: &'a [Rule], is_wanted: fn(&Value) -> bool) -> Evaluated<'a> {
         let mut value = NULL;
         for operand in operands {
             value = self.evaluate(operand)?;
@@ -113,7 +113,7 @@ impl<'a> Scope<'a> {
     }
 
     /// The value at the path in the first operand. If that is null or absent, the second operand.
-    fn var(self, operands: &[Rule<'a>]) -> Evaluated<'a> {
+    fn var(self, operands: &'a [Rule]) -> Evaluated<'a> {
         let path = operands.first().map_or(Ok(NULL), |path| self.read(path))?;
         match self.look_up(&path).filter(|value| !value.is_null()) {
             Some(value) => Ok(Cow::Borrowed(value)),
@@ -153,7 +153,7 @@ impl<'a> Scope<'a> {
             .collect()
     }
 
-    fn iterate(self, kind: Loop, operands: &[Rule<'a>]) -> Result<Value, EvaluationError> {
+    fn iterate(self, kind: Loop, operands: &'a [Rule]) -> Result<Value, EvaluationError> {
         let array = self.evaluate(&operands[0])?;
         let elements = match &*array {
             Value::Array(elements) => elements.as_slice(),
@@ -183,7 +183,7 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn filter(self, elements: &[Value], body: &Rule<'a>) -> Result<Value, EvaluationError> {
+    fn filter(self, elements: &[Value], body: &'a Rule) -> Result<Value, EvaluationError> {
         let mut kept = Vec::new();
         for element in elements {
             if self.with_data(element).holds(body)? {
@@ -196,8 +196,8 @@ impl<'a> Scope<'a> {
     fn reduce(
         self,
         elements: &[Value],
-        body: &Rule<'a>,
-        initial: &Rule<'a>,
+        body: &'a Rule,
+        initial: &'a Rule,
     ) -> Result<Value, EvaluationError> {
         let mut accumulator = self.evaluate_owned(initial)?;
         for element in elements {
@@ -209,7 +209,7 @@ impl<'a> Scope<'a> {
     }
 
     /// As in flagd, the result is null without a key, or if a computed weight is invalid.
-    fn fractional(self, key: Option<&Rule<'a>>, buckets: &[Bucket<'a>]) -> Evaluated<'a> {
+    fn fractional(self, key: Option<&'a Rule>, buckets: &'a [Bucket]) -> Evaluated<'a> {
         let key = match key {
             Some(key) => self.evaluate_owned(key)?,
             None => self

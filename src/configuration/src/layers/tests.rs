@@ -188,21 +188,25 @@ fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
 }
 
 #[test]
-fn pointers_keep_only_the_version_of_a_rollout() {
-    let selection = in_zone("a");
-    let after = |steps: usize| {
-        let mut pointers = Pointers::default();
-        pointers.follow(
-            &selection,
-            &rollout(
-                "prod",
-                RolloutState::Running,
-                vec![Scope::Percent(100); steps],
-            ),
+fn a_step_of_a_rollout_changes_the_pointers_and_a_report_does_not() {
+    let after = |steps: usize, applied| {
+        let stored = rollout(
+            "prod",
+            RolloutState::Running,
+            vec![Scope::Percent(100); steps],
         );
+        let counted = Rollout {
+            applied,
+            ..Rollout::parse(&stored.kv.value).unwrap()
+        };
+        let value = serde_json::to_vec(&counted).unwrap();
+        let mut pointers = Pointers::default();
+        pointers.set(&unnamed(), 1, "rollout", Some(&value));
         pointers
     };
-    assert_eq!(after(1), after(64));
+    assert!(after(1, 0).includes(&after(1, 1000)));
+    assert!(!after(1, 0).includes(&after(2, 0)));
+    assert!(after(64, 0).memory() > after(1, 0).memory());
 }
 
 #[test]

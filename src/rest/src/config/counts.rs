@@ -4,15 +4,15 @@
 //! Counting reads all values. So the numbers are cached until the draft or the live release
 //! changes.
 
+use std::sync::Arc;
+
 use configuration::diff;
-use configuration::flags::is_flag;
-use configuration::item::size;
 use configuration::set::ConfigSet;
 use model::{KeyRange, RangeRequest, Revision};
 
 use crate::config::counts_cache::{CountedState, SETS_MAX, SetCounts};
 use crate::config::draft::Draft;
-use crate::config::releases::read::base_at;
+use crate::config::releases::read::local_release;
 use crate::problem::{Kind, Problem};
 use crate::state::ReadAt;
 
@@ -57,7 +57,9 @@ impl SetCounts {
         if let Some((_, numbers)) = known.filter(|(known, _)| *known == counted) {
             return Ok(numbers);
         }
-        let live = base_at(rest, caller, set, live).await?;
+        let live = local_release(rest, caller, set, live).await?;
+        let flags = live.as_ref().map_or(0, |live| live.flag_keys().len());
+        let live = live.map_or_else(Arc::default, |live| Arc::clone(live.content()));
         let draft_changes = match Draft::read_at(rest, caller, set, revision).await {
             Ok(draft) => Some(diff::count(&live.items, &draft.content.items)),
             Err(problem)
@@ -67,8 +69,6 @@ impl SetCounts {
             }
             Err(problem) => return Err(problem),
         };
-        let flags = || live.items.values().filter(|item| is_flag(item)).count();
-        let flags = rest.render(caller, size(&live.items), flags).await;
         let numbers = Self {
             flags,
             draft_changes,

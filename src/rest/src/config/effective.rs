@@ -1,34 +1,33 @@
 //! A configuration as its clients read it: one document of all layers, with an ETag. Clients can
 //! poll with the tag, or wait for a change.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use api::ResponsePermit;
 use axum::extract::State;
-use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use configuration::layers::{Pointers, Selection};
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::wait_for_clients;
-use recipes::config::release_key;
-use serde::Serialize;
 use tokio::time::Instant;
-use utoipa::ToSchema;
 
 use crate::config::changes::Changes;
+use crate::config::document::{ConfigDocument, document_json};
 use crate::config::draft_items::reveals_secrets;
-use crate::config::item::{ItemDocument, Plain, View};
+use crate::config::feed::FeedEnd;
+use crate::config::item::View;
 use crate::config::layers::{read_pointers, selection_of};
-use crate::config::releases::read::Effective;
+use crate::config::releases::layered::{Effective, ReleaseId};
+use crate::config::releases::read::identify_layers;
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::events::cursor::Cursor;
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
-use crate::request::reply::json_response;
 use crate::request::wait;
 use crate::state::Rest;
 
@@ -38,151 +37,17 @@ const TAGS_BYTES_MAX: usize = 4096;
 /// The release of the set's own layer.
 const CONFIG_VERSION: HeaderName = HeaderName::from_static("config-version");
 
-/// A configuration as its client gets it.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(example = json!({
-    "app": "shop",
-    "env": "prod",
-    "namespace": "default",
-    "resource": "/v1/configs/shop/prod",
-    "version": 42,
-    "label": "live",
-    "values": {"colour": "red", "pool.size": 50},
-    "cursor": "cdf818194e3a8c32.18471",
-    "revision": 18471
-}))]
-pub(crate) struct ConfigDocument {
-    /// The application.
-    pub(crate) app: String,
-    /// The environment.
-    pub(crate) env: String,
-    /// The namespace.
-    pub(crate) namespace: String,
-    /// Its path.
-    pub(crate) resource: String,
-    /// The release of the environment's own layer.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u64>,
-    /// The requested label; absent for a pinned version.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) label: Option<String>,
-    /// The items of all layers as plain JSON.
-    #[serde(flatten)]
-    pub(crate) plain: Plain,
-    /// With `view=full`: the layers, lowest first, and the release of each.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) layers: Option<Vec<LayerDocument>>,
-    /// With `view=full`: the items with their metadata.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) items: Option<BTreeMap<String, LayeredItem>>,
-    /// Position in the history of the configuration. `…/events?cursor=…` sends all later changes.
-    pub(crate) cursor: String,
-    /// Store revision of this response.
-    pub(crate) revision: i64,
-}
-
-/// A layer.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
-pub(crate) struct LayerDocument {
-    /// Its environment.
-    pub(crate) env: String,
-    /// Its release; absent if the layer has none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u64>,
-}
-
-/// An item of a configuration.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(crate) struct LayeredItem {
-    /// The item.
-    #[serde(flatten)]
-    pub(crate) item: ItemDocument,
-    /// The environment of the layer that has the item.
-    pub(crate) layer: String,
-}
-
-impl ConfigDocument {
-    /// Shows `effective` at `revision`. `reveals`: secrets appear in the clear.
-    pub(crate) fn of(
-        rest: &Rest,
-        selection: &Selection,
-        (view, reveals): (View, bool),
-        effective: &Effective,
-        revision: Revision,
-    ) -> Result<Self, Problem> {
-        effective.check_memory()?;
-        let mut plain = Plain::default();
-        let mut items = BTreeMap::new();
-        for (key, (layer, item)) in effective.items() {
-            let set = &selection.layers[layer];
-            let item = rest.shown(set, key, item, reveals)?;
-            plain.add(key, &item);
-            if view == View::Full {
-                items.insert(
-                    key.to_owned(),
-                    LayeredItem {
-                        item,
-                        layer: set.env.clone(),
-                    },
-                );
-            }
-        }
-        let set = selection.set();
-        let is_full = view == View::Full;
-        Ok(Self {
-            app: set.app.clone(),
-            env: set.env.clone(),
-            namespace: set.namespace.as_str().to_owned(),
-            resource: set_url(set),
-            version: effective.versions[selection.own],
-            label: selection.version.is_none().then(|| selection.label.clone()),
-            plain,
-            layers: is_full.then(|| layers(selection, &effective.versions)),
-            items: is_full.then_some(items),
-            cursor: rest.cursor(revision).to_string(),
-            revision: revision.get(),
-        })
-    }
-}
-
-/// The layers of a configuration at these versions.
-pub(crate) fn layers(selection: &Selection, versions: &[Option<u64>]) -> Vec<LayerDocument> {
-    let layers = selection.layers.iter().zip(versions);
-    layers
-        .map(|(set, version)| LayerDocument {
-            env: set.env.clone(),
-            version: *version,
-        })
-        .collect()
-}
-
-/// The ETag of the releases with these `versions`.
-async fn read_tag(
+/// The releases to which the pointers lead a client, and their ETag.
+async fn identify(
     rest: &Rest,
     caller: &Identity,
     selection: &Selection,
     versions: &[Option<u64>],
-) -> Result<String, Problem> {
-    let mut made_at = Revision::ZERO;
-    for (set, version) in selection.layers.iter().zip(versions) {
-        let Some(version) = version else { continue };
-        let key = KeyRange::Single(release_key(&set.prefix(), *version));
-        let release = RangeRequest {
-            keys_only: true,
-            ..RangeRequest::new(key)
-        };
-        let read = rest
-            .latest(caller)
-            .range(release)
-            .await
-            .map_err(Problem::of_read)?;
-        made_at = read
-            .kvs
-            .iter()
-            .map(|kv| kv.mod_revision)
-            .fold(made_at, Revision::max);
-    }
-    Ok(tag(rest.cursor(made_at), selection, versions))
+) -> Result<(Vec<ReleaseId>, String), Problem> {
+    let ids = identify_layers(rest, caller, selection, versions).await?;
+    let made_at = ids.iter().filter_map(|id| id.made_at).max();
+    let made_at = rest.cursor(made_at.unwrap_or(Revision::ZERO));
+    Ok((ids, tag(made_at, selection, versions)))
 }
 
 /// The ETag of a configuration whose newest release was made at `made_at`. After a restore, or the
@@ -292,45 +157,42 @@ pub(crate) async fn show(
     );
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    let (mut revision, mut pointers) =
-        read_pointers(&rest, &caller, &selection, Revision::ZERO).await?;
-    let before = pointers.versions(&selection);
-    if !wait.is_zero()
-        && (before[selection.own].is_none()
-            || is_known(
-                &headers,
-                &read_tag(&rest, &caller, &selection, &before).await?,
-            )?)
-    {
+    let (mut revision, pointers) = read_pointers(&rest, &caller, &selection).await?;
+    let mut versions = pointers.versions(&selection);
+    let (mut ids, mut tag) = identify(&rest, &caller, &selection, &versions).await?;
+    if !wait.is_zero() && (versions[selection.own].is_none() || is_known(&headers, &tag)?) {
         let changed = until_changed(&rest, &caller, &selection, (revision, pointers), wait);
         let mut permission = rest.handle.auth().watch_permission(&caller);
-        // The next read checks the rights.
-        let changed = permission.during(|_| Ok(()), changed);
-        (revision, pointers) = rest
+        // The next read checks the rights. On the heap, because most requests do not wait.
+        let changed = permission.during(|_| Ok(()), Box::pin(changed));
+        (revision, versions) = rest
             .unless_stopping(changed)
             .await?
             .map_err(Problem::of_read)??;
+        (ids, tag) = identify(&rest, &caller, &selection, &versions).await?;
+    } else {
+        // A rollout can be large, and the rendering can wait for a permit.
+        drop(pointers);
     }
-    let versions = pointers.versions(&selection);
-    let tag = read_tag(&rest, &caller, &selection, &versions).await?;
     let version = versions[selection.own];
     let mut response = if is_known(&headers, &tag)? {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
-        let effective = Effective::read(&rest, &caller, &selection, versions).await?;
+        let effective = Effective::load(&rest, &caller, &selection, ids).await?;
         if !effective.has_release(selection.own) {
             return Err(missing(&rest, &caller, &selection, version)
                 .await
                 .seen_at(revision));
         }
-        let response = || {
-            let document = ConfigDocument::of(&rest, &selection, view, &effective, revision)?;
-            Ok::<_, Problem>(match view.0 {
-                View::Values => json_response(&document.plain.values),
-                View::Document | View::Full => json_response(&document),
-            })
-        };
-        rest.render(&caller, effective.size(), response).await?
+        // A release ends all long polls at once. They wait for memory, and are not refused.
+        let memory = ResponsePermit::wait(effective.size()).await;
+        let json = document_json(&rest, &caller, &selection, view, &effective, revision).await?;
+        memory.attach();
+        (
+            [(CONTENT_TYPE, HeaderValue::from_static("application/json"))],
+            json,
+        )
+            .into_response()
     };
     let headers = response.headers_mut();
     headers.insert(REVISION, revision.get().into());
@@ -348,31 +210,34 @@ pub(crate) async fn show(
     Ok(response)
 }
 
-/// Waits until the pointers lead to another configuration, and returns them; returns the newest at
-/// the deadline.
+/// Waits until the pointers lead to another configuration, and returns its versions; returns the
+/// newest at the deadline.
 async fn until_changed(
     rest: &Rest,
     caller: &Identity,
     selection: &Selection,
     (revision, pointers): (Revision, Pointers),
     wait: Duration,
-) -> Result<(Revision, Pointers), Problem> {
+) -> Result<(Revision, Vec<Option<u64>>), Problem> {
     let deadline = Instant::now() + wait;
     let mut before = pointers.versions(selection);
-    let mut changes = Changes::after(rest, caller, selection, revision, pointers).await;
-    while let Ok(changed) = wait_for_clients(deadline, changes.next()).await {
-        let Some((revision, pointers)) = changed else {
-            return read_pointers(rest, caller, selection, Revision::ZERO).await;
+    let mut changes = Changes::after(rest, caller, selection, revision, pointers);
+    while let Ok(changed) = wait_for_clients(deadline, changes.next(selection)).await {
+        let change = match changed {
+            Ok(change) => change,
+            Err(FeedEnd::Refused(error)) => return Err(Problem::of_read(error)),
+            Err(FeedEnd::Compacted | FeedEnd::Stopped) => {
+                let (revision, pointers) = Box::pin(read_pointers(rest, caller, selection)).await?;
+                return Ok((revision, pointers.versions(selection)));
+            }
         };
-        let versions = pointers.versions(selection);
         // A set without a release of its own has no configuration, whatever the other layers hold.
-        if versions != before && versions[selection.own].is_some() {
-            return Ok((revision, pointers));
+        if change.can_differ_from(&before) && change.versions[selection.own].is_some() {
+            return Ok((change.revision, change.versions));
         }
-        before = versions;
+        before = change.versions;
     }
-    let (revision, pointers) = changes.seen();
-    Ok((revision, pointers.clone()))
+    Ok((changes.seen(), before))
 }
 
 /// Explains why there is no configuration, and names the next step.

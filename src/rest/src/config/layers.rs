@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use configuration::layers::{Pointers, Selection, SelectionOptions};
 use configuration::rollout::{Client, check_labels};
 use configuration::set::{ConfigSet, check_client, parse_version};
-use model::{Identity, KeyRange, KeyValue, Revision};
+use model::{Identity, KeyRange, RangeRequest, Revision};
 
-use crate::config::draft::read_together;
 use crate::problem::Problem;
 use crate::request::query::Query;
 use crate::state::Rest;
@@ -63,33 +62,59 @@ pub(crate) fn parse_labels(text: &str) -> Result<BTreeMap<String, String>, Probl
     Ok(labels)
 }
 
-/// Reads the pointers at revision `at`, and returns the revision. Zero is the newest.
+/// A text that is the same for all clients that follow the same label of the same layers.
+pub(crate) fn name_of(selection: &Selection) -> String {
+    let set = selection.set();
+    let mut names = vec![set.namespace.as_str(), &set.app, &set.env, &selection.label];
+    names.extend(selection.layers.iter().map(|layer| layer.env.as_str()));
+    // No name has a slash.
+    names.join("/")
+}
+
+/// Reads the newest pointers, and returns their revision. The read is linearizable.
 pub(crate) async fn read_pointers(
     rest: &Rest,
     caller: &Identity,
     selection: &Selection,
-    at: Revision,
+) -> Result<(Revision, Pointers), Problem> {
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
+    local_pointers(rest, caller, selection, Revision::ZERO).await
+}
+
+/// Reads the pointers from this member at revision `at`, and returns the revision. Zero is the
+/// newest.
+pub(crate) async fn local_pointers(
+    rest: &Rest,
+    caller: &Identity,
+    selection: &Selection,
+    mut at: Revision,
 ) -> Result<(Revision, Pointers), Problem> {
     let mut pointers = Pointers::default();
-    let mut seen = at;
+    let parts = selection.pointers();
     for (layer, set) in selection.layers.iter().enumerate() {
-        let parts = selection.pointers();
-        let keys = parts.each_ref().map(|part| KeyRange::Single(set.key(part)));
-        // Reads all layers at the revision of the first read.
-        let (revision, found) = read_together(rest, caller, keys, seen).await?;
-        if seen == Revision::ZERO {
-            seen = revision;
-        }
-        for (part, kvs) in parts.iter().zip(found) {
+        for part in &parts {
+            let key = RangeRequest::new(KeyRange::Single(set.key(part)));
+            let read = rest
+                .at(caller, at)
+                .range(key)
+                .await
+                .map_err(Problem::of_read)?;
+            // Reads all keys at the revision of the first read.
+            if at == Revision::ZERO {
+                at = read.revision;
+            }
             pointers.set(
                 selection,
                 layer,
                 part,
-                kvs.first().map(|kv: &KeyValue| kv.value.as_ref()),
+                read.kvs.first().map(|kv| &*kv.value),
             );
         }
     }
-    Ok((seen, pointers))
+    Ok((at, pointers))
 }
 
 #[cfg(test)]

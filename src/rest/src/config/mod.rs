@@ -8,14 +8,18 @@
 //! Secrets are encrypted before they are proposed. They are decrypted only for a response that asks
 //! for them (`configuration::secret`).
 
+pub(crate) mod cache;
 pub(crate) mod changes;
 pub(crate) mod clients;
 pub(crate) mod counts;
 pub(crate) mod counts_cache;
+pub(crate) mod document;
 pub(crate) mod draft;
 pub(crate) mod draft_items;
 pub(crate) mod edits;
 pub(crate) mod effective;
+pub(crate) mod feed;
+pub(crate) mod feed_task;
 pub(crate) mod flags;
 pub(crate) mod item;
 pub(crate) mod layers;
@@ -24,6 +28,7 @@ pub(crate) mod schema;
 pub(crate) mod set;
 pub(crate) mod set_list;
 pub(crate) mod shared;
+pub(crate) mod state;
 pub(crate) mod transfer;
 pub(crate) mod watch;
 

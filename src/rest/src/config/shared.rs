@@ -58,13 +58,14 @@ impl<K, T> Default for SharedValues<K, T> {
 
 impl<K: Ord + Clone, T> SharedValues<K, T> {
     /// Returns the value of a key. Runs `make` only if the value has no holder.
-    pub(crate) async fn get_or_create(
+    pub(crate) async fn get_or_create<F: Future<Output = Result<Counted<T>, Problem>>>(
         &self,
         key: K,
-        make: impl Future<Output = Result<Counted<T>, Problem>>,
+        make: impl FnOnce() -> F,
     ) -> Result<Shared<T>, Problem> {
         let cell = self.0.get_or_create(&key, Arc::default);
-        cell.get_or_try_init(|| make).await?;
+        // On the heap, because only one of many callers needs this future.
+        cell.get_or_try_init(|| Box::pin(make())).await?;
         Ok(Shared(cell))
     }
 }
@@ -82,7 +83,7 @@ mod tests {
         let account = MemoryAccount::of_member(0);
         let get = |value: u8| {
             let mut memory = account.count(Purpose::Streams, 0);
-            values.get_or_create("a", async move {
+            values.get_or_create("a", move || async move {
                 tokio::task::yield_now().await;
                 memory.grow(1).expect("no other value counts");
                 Ok((value, memory))

@@ -8,27 +8,37 @@
 //!   the whole configuration.
 //! - A slow client does not hold up the stream. Changes that pile up become one event, marked
 //!   `coalesced`.
+//! - Streams with the same releases and options share one event. The first one reads the releases
+//!   and renders it. The others check their rights, and send the same bytes.
 //! - Unsent events count for the user, as the keys that it follows. Above that limit, a stream ends
 //!   with a problem.
+
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use configuration::layers::{Pointers, Selection};
+use bytes::Bytes;
+use configuration::layers::Selection;
 use model::Revision;
+use node::MemoryReservation;
 use recipes::config::Item;
 use serde::Serialize;
+use serde_json::json;
 use utoipa::ToSchema;
 
-use crate::config::changes::{Changes, NextStep};
+use crate::config::cache::Key;
+use crate::config::changes::{Change, Changes, NextStep};
+use crate::config::document::{ConfigDocument, LayerDocument, document_json, layers};
 use crate::config::draft_items::reveals_secrets;
-use crate::config::effective::{ConfigDocument, LayerDocument, layers};
 use crate::config::item::{ItemDocument, View};
-use crate::config::layers::{read_pointers, selection_of};
-use crate::config::releases::read::Effective;
+use crate::config::layers::{local_pointers, name_of, selection_of};
+use crate::config::releases::layered::Effective;
+use crate::config::releases::read::permit_layers;
 use crate::config::set::{SetParams, SetPath};
 use crate::config::shared::{Counted, Shared};
+use crate::config::state::{Transition, TransitionKey};
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorReset, ResetReason, StreamStart};
 use crate::problem::{Kind, Problem};
@@ -39,10 +49,6 @@ use crate::state::Rest;
 
 /// Maximum number of changes in an event.
 const CHANGES_MAX: usize = 500;
-
-/// Number of waiting changes at which they become one event. A client that keeps up has one at a
-/// time.
-const BACKLOG_MAX: usize = 8;
 
 /// The whole configuration, sent when a cursor cannot be used.
 #[derive(Debug, Serialize, ToSchema)]
@@ -201,7 +207,10 @@ pub(crate) async fn watch(
         ));
     }
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
+    let variant = (selection.version, reveals, framing);
     let options = WatchOptions {
+        variant: format!("{} {variant:?}", name_of(&selection)).into(),
+        framing,
         caller,
         selection,
         view,
@@ -209,7 +218,7 @@ pub(crate) async fn watch(
         request_id: request_id.to_string(),
     };
     let stream = rest
-        .unless_stopping(ConfigStream::open(rest.clone(), options, since))
+        .unless_stopping(Box::pin(ConfigStream::open(rest.clone(), options, since)))
         .await??;
     Ok(respond(framing, stream))
 }
@@ -221,6 +230,9 @@ struct WatchOptions {
     view: View,
     /// Whether secrets are shown in the clear.
     reveals: bool,
+    framing: Framing,
+    /// A text that is the same for all streams that show a change with the same bytes.
+    variant: Arc<str>,
     request_id: String,
 }
 
@@ -241,53 +253,51 @@ struct ConfigStream {
     options: WatchOptions,
     changes: Changes,
     /// The configuration that the client has after the last event.
-    sent: Effective,
+    sent: Arc<Effective>,
     /// The versions that the pointers named at the last change.
     named: Vec<Option<u64>>,
-    /// The frames of the last event, and the index of the next one to send. They stay until the
-    /// next step, so that slower streams need not render the same event again.
-    ready: Option<(Shared<Vec<Frame>>, usize)>,
+    /// The last event, and the index of its next frame. It stays until the next step, so that
+    /// slower streams find it.
+    ready: Option<(Shared<Transition>, usize)>,
     heartbeat: Heartbeat,
     is_over: bool,
 }
 
 impl WatchOptions {
-    /// Renders the frames of an event about `bytes` of releases, and counts their memory for the
-    /// user.
-    async fn render(
-        &self,
-        rest: &Rest,
-        bytes: usize,
-        frames: impl FnOnce() -> Result<Vec<Frame>, Problem>,
-    ) -> Result<Counted<Vec<Frame>>, Problem> {
-        let namespace = &self.selection.set().namespace;
-        let reserve = |bytes| {
-            rest.handle
-                .reserve_followed(&self.caller, namespace.as_str().as_bytes(), bytes)
-                .map_err(Problem::of_read)
-        };
-        let counted = || {
-            // A user above the limit is refused before the work.
-            reserve(0)?;
-            let frames = frames()?;
-            let memory = reserve(frames.iter().map(Frame::memory).sum())?;
-            Ok((frames, memory))
-        };
-        rest.render(&self.caller, bytes, counted).await
+    /// Counts the memory of frames for the user. Refuses a user that is above the limit already.
+    fn reserve(&self, rest: &Rest, frames: &[Frame]) -> Result<MemoryReservation, Problem> {
+        let namespace = self.selection.set().namespace.as_str();
+        let bytes = frames.iter().map(Frame::memory).sum();
+        rest.handle
+            .reserve_followed(&self.caller, namespace.as_bytes(), bytes)
+            .map_err(Problem::of_read)
+    }
+
+    /// The configuration at a revision of this member, and its later changes. Zero is the newest.
+    async fn read_at(&self, rest: &Rest, at: Revision) -> Result<(Effective, Changes), Problem> {
+        let Self {
+            caller, selection, ..
+        } = self;
+        let (revision, pointers) = local_pointers(rest, caller, selection, at).await?;
+        let versions = pointers.versions(selection);
+        let changes = Changes::after(rest, caller, selection, revision, pointers);
+        let effective = Effective::read(rest, caller, selection, &versions).await?;
+        Ok((effective, changes))
     }
 }
 
 impl ConfigStream {
     /// Opens the stream. All refusals happen here, while the response can still have a status.
     async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
+        // This is all that a stream ever asks of the leader.
         rest.handle
             .confirm_reads()
             .await
             .map_err(Problem::of_read)?;
         let reset = match since.check(rest.epoch(), rest.handle.revision()) {
-            Ok(cursor) => match Self::read_at(&rest, &options, cursor.revision).await {
-                Ok((revision, pointers, sent)) if sent.deleted_after(revision).is_empty() => {
-                    return Ok(Self::start(rest, options, revision, pointers, sent).await);
+            Ok(cursor) => match options.read_at(&rest, cursor.revision).await {
+                Ok((sent, changes)) if sent.deleted_after(cursor.revision).is_empty() => {
+                    return Ok(Self::new(rest, options, sent, changes));
                 }
                 Err(problem) if problem.kind() != Kind::RevisionCompacted => return Err(problem),
                 Ok(_) | Err(_) => Some(CursorReset {
@@ -297,170 +307,105 @@ impl ConfigStream {
             },
             Err(reset) => reset,
         };
-        let (revision, pointers, sent) = Self::read_at(&rest, &options, Revision::ZERO).await?;
-        let mut stream = Self::start(rest, options, revision, pointers, sent).await;
-        let event =
-            Self::snapshot_event(&stream.rest, &stream.options, &stream.sent, reset, revision)
-                .await?;
-        stream.ready = Some((event, 0));
+        let (sent, changes) = options.read_at(&rest, Revision::ZERO).await?;
+        let mut stream = Self::new(rest, options, sent, changes);
+        stream.prepare_snapshot(reset).await?;
         Ok(stream)
     }
 
-    /// The configuration at a revision. Zero is the newest.
-    async fn read_at(
-        rest: &Rest,
-        options: &WatchOptions,
-        at: Revision,
-    ) -> Result<(Revision, Pointers, Effective), Problem> {
-        let (revision, pointers) =
-            read_pointers(rest, &options.caller, &options.selection, at).await?;
-        let versions = pointers.versions(&options.selection);
-        let sent = Effective::read(rest, &options.caller, &options.selection, versions).await?;
-        Ok((revision, pointers, sent))
-    }
-
-    async fn start(
-        rest: Rest,
-        options: WatchOptions,
-        revision: Revision,
-        pointers: Pointers,
-        sent: Effective,
-    ) -> Self {
+    fn new(rest: Rest, options: WatchOptions, sent: Effective, changes: Changes) -> Self {
         // Sends changes of other layers only while the client may read the set itself.
         let own = options.selection.range_of(options.selection.own);
         let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
         let heartbeat = heartbeat.while_readable(&rest.handle, &options.caller, own);
-        let changes = Changes::after(
-            &rest,
-            &options.caller,
-            &options.selection,
-            revision,
-            pointers,
-        )
-        .await;
         Self {
             rest,
             options,
             changes,
-            named: sent.versions.clone(),
-            sent,
+            named: sent.versions(),
+            sent: Arc::new(sent),
             ready: None,
             heartbeat,
             is_over: false,
         }
     }
 
-    /// An event with the whole configuration.
-    async fn snapshot_event(
-        rest: &Rest,
-        options: &WatchOptions,
-        sent: &Effective,
-        reset: Option<CursorReset>,
-        revision: Revision,
-    ) -> Result<Shared<Vec<Frame>>, Problem> {
-        let WatchOptions {
-            selection,
+    /// Prepares an event with the whole configuration.
+    async fn prepare_snapshot(&mut self, reset: Option<CursorReset>) -> Result<(), Problem> {
+        let rest = &self.rest;
+        let options = &self.options;
+        // A user above the limit is refused before the work.
+        options.reserve(rest, &[])?;
+        let revision = self.changes.seen();
+        let view = (options.view, options.reveals);
+        let document = document_json(
+            rest,
+            &options.caller,
+            &options.selection,
             view,
-            reveals,
-            ..
-        } = options;
-        let frames = || {
-            let config = ConfigDocument::of(rest, selection, (*view, *reveals), sent, revision)?;
-            let to = rest.cursor(revision);
-            let Some(CursorReset { reason, from }) = reset else {
-                return Ok(vec![Frame::event("snapshot", &config).resumable(&to)]);
-            };
-            Ok(vec![
-                Frame::event(
-                    "reset",
-                    &ConfigReset {
-                        reason,
-                        from,
-                        to: to.to_string(),
-                        config,
-                    },
-                )
-                .resumable(&to),
-            ])
-        };
-        options
-            .render(rest, sent.size(), frames)
-            .await
-            .map(Shared::alone)
-    }
-
-    /// Prepares the events for the changes up to `revision`.
-    async fn prepare_events(&mut self, mut revision: Revision) -> Result<(), Problem> {
-        let coalesced = self.changes.backlog().await >= BACKLOG_MAX;
-        if coalesced {
-            revision = self.changes.catch_up().unwrap_or(revision);
-        }
-        let versions = self.changes.seen().1.versions(&self.options.selection);
-        // Among coalesced changes, a set can have been deleted and published again.
-        if versions == self.named && !coalesced {
-            return Ok(());
-        }
-        self.named.clone_from(&versions);
-        let mut now = Effective::read(
-            &self.rest,
-            &self.options.caller,
-            &self.options.selection,
-            versions,
+            &self.sent,
+            revision,
         )
         .await?;
-        // A deleted label or release leaves the clients with what they have.
-        let own = self.options.selection.own;
-        let unlabelled = now.versions[own].is_none().then_some(own);
-        for layer in now.deleted_after(revision).into_iter().chain(unlabelled) {
-            now.keep(layer, &self.sent);
-        }
-        if now.identity() == self.sent.identity() {
+        let to = rest.cursor(revision).to_string();
+        let (name, data) = match reset {
+            None => ("snapshot", document),
+            Some(CursorReset { reason, from }) => {
+                // Joins the two objects to a `ConfigReset`.
+                let mut reset = json!({"reason": reason, "from": from, "to": to}).to_string();
+                reset.pop();
+                ("reset", [&reset, ",", &document[1..]].concat())
+            }
+        };
+        let event = Frame::Event {
+            id: Some(to),
+            name,
+            data,
+        };
+        let frames = Arc::new(vec![Frame::Encoded(options.framing.encode(&event))]);
+        let memory = options.reserve(rest, &frames)?;
+        let after = Arc::clone(&self.sent);
+        self.ready = Some((Shared::alone((Transition { frames, after }, memory)), 0));
+        Ok(())
+    }
+
+    /// Prepares the event for a change, if the change reaches this client.
+    async fn announce(&mut self, change: Change) -> Result<(), Problem> {
+        if !change.can_differ_from(&self.named) {
             return Ok(());
         }
         let rest = &self.rest;
         let options = &self.options;
         let before = &self.sent;
-        let announcement = Announcement {
-            rest,
-            options,
-            before,
-            now: &now,
-            revision,
-            coalesced,
+        // The clients of a tenant can have different rights.
+        permit_layers(rest, &options.caller, &options.selection, &change.versions)?;
+        let key = TransitionKey {
+            revision: change.revision,
+            coalesced: change.coalesced,
+            tenant: options.caller.tenant().to_owned(),
+            variant: Arc::clone(&options.variant),
+            before: before.ids.clone(),
+            versions: change.versions.clone(),
         };
-        let event = rest
-            .rendering
-            .events
-            .get_or_create(announcement.identity(), announcement.render())
-            .await?;
+        let make = || transition(rest, options, before, &change);
+        let event = rest.configs.transitions.get_or_create(key, make).await?;
+        self.named = change.versions;
+        self.sent = Arc::clone(&event.after);
         self.ready = Some((event, 0));
-        self.sent = now;
         Ok(())
     }
 
     /// Sends the whole configuration again, because the history is compacted.
     async fn start_again(&mut self) -> Result<(), Problem> {
-        let (seen, _) = self.changes.seen();
         let reset = CursorReset {
             reason: ResetReason::Compacted,
-            from: self.rest.cursor(seen).to_string(),
+            from: self.rest.cursor(self.changes.seen()).to_string(),
         };
-        let (revision, pointers, sent) =
-            Self::read_at(&self.rest, &self.options, Revision::ZERO).await?;
-        self.changes = Changes::after(
-            &self.rest,
-            &self.options.caller,
-            &self.options.selection,
-            revision,
-            pointers,
-        )
-        .await;
-        self.sent = sent;
-        let event =
-            Self::snapshot_event(&self.rest, &self.options, &self.sent, Some(reset), revision)
-                .await?;
-        self.ready = Some((event, 0));
-        Ok(())
+        let (sent, changes) = self.options.read_at(&self.rest, Revision::ZERO).await?;
+        self.changes = changes;
+        self.named = sent.versions();
+        self.sent = Arc::new(sent);
+        self.prepare_snapshot(Some(reset)).await
     }
 
     /// Ends the stream with a problem. If the cause persists, the client gets it as a proper
@@ -475,38 +420,79 @@ impl ConfigStream {
     }
 }
 
-impl Announcement<'_> {
-    /// A text that is the same for all streams of a tenant with the same event.
-    fn identity(&self) -> String {
-        let Selection {
-            layers,
-            own,
-            label,
-            version,
-            client: _,
-        } = &self.options.selection;
-        let before = self.before.identity();
-        let now = self.now.identity();
-        let change = (before, now, self.revision, self.coalesced);
-        format!(
-            "{:?}",
-            (
-                self.options.caller.tenant(),
-                layers,
-                own,
-                label,
-                version,
-                self.options.reveals,
-                change
-            )
-        )
+/// Reads the releases after a change, and makes the event for the clients that have `before`.
+async fn transition(
+    rest: &Rest,
+    options: &WatchOptions,
+    before: &Effective,
+    change: &Change,
+) -> Result<Counted<Transition>, Problem> {
+    // A user above the limit is refused before the work.
+    options.reserve(rest, &[])?;
+    let selection = &options.selection;
+    let mut now = Effective::read(rest, &options.caller, selection, &change.versions).await?;
+    // A deleted label or release leaves the clients with what they have.
+    let unlabelled = change.versions[selection.own]
+        .is_none()
+        .then_some(selection.own);
+    for layer in now
+        .deleted_after(change.revision)
+        .into_iter()
+        .chain(unlabelled)
+    {
+        now.keep(layer, before);
     }
+    let frames = if now.ids == before.ids {
+        Arc::default()
+    } else {
+        let announcement = Announcement {
+            rest,
+            options,
+            before,
+            now: &now,
+            revision: change.revision,
+            coalesced: change.coalesced,
+        };
+        announcement.encoded().await?
+    };
+    let memory = options.reserve(rest, &frames)?;
+    let after = Arc::new(now);
+    Ok((Transition { frames, after }, memory))
+}
 
-    /// The frames of the event.
-    async fn render(&self) -> Result<Counted<Vec<Frame>>, Problem> {
-        let bytes = self.before.size() + self.now.size();
-        self.options
-            .render(self.rest, bytes, || Ok(self.frames(self.difference()?)))
+impl Announcement<'_> {
+    /// The encoded frames of the event. The cache keeps them for other tenants, and for streams
+    /// that are late or resume.
+    async fn encoded(&self) -> Result<Arc<Vec<Frame>>, Problem> {
+        let WatchOptions {
+            caller,
+            framing,
+            variant,
+            ..
+        } = self.options;
+        let render = || {
+            // The copy has no spare capacity.
+            let encode = |frame| Frame::Encoded(Bytes::copy_from_slice(&framing.encode(&frame)));
+            let frames = self.frames(self.difference()?);
+            let frames: Vec<Frame> = frames.into_iter().map(encode).collect();
+            let bytes = frames.iter().map(Frame::memory).sum();
+            Ok((frames, bytes))
+        };
+        let change = (
+            &self.before.ids,
+            &self.now.ids,
+            self.revision,
+            self.coalesced,
+        );
+        let key = Key::Event(format!("{variant} {change:?}"));
+        let make = || {
+            self.rest
+                .render(caller, self.before.size() + self.now.size(), render)
+        };
+        self.rest
+            .configs
+            .cache
+            .get_or_make(caller.tenant(), key, make)
             .await
     }
 
@@ -553,9 +539,9 @@ impl Announcement<'_> {
             let rest = changes.split_off(changes.len().min(CHANGES_MAX));
             let is_last = rest.is_empty();
             let document = ConfigChange {
-                version: self.now.versions[selection.own],
+                version: self.now.ids[selection.own].version,
                 label: selection.version.is_none().then(|| selection.label.clone()),
-                layers: layers(selection, &self.now.versions),
+                layers: layers(selection, &self.now.versions()),
                 changes,
                 revision: self.revision.get(),
                 coalesced: self.coalesced,
@@ -575,24 +561,26 @@ impl Announcement<'_> {
 impl Source for ConfigStream {
     async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some((frames, next)) = &mut self.ready
-                && let Some(frame) = frames.get(*next)
+            if let Some((event, next)) = &mut self.ready
+                && let Some(frame) = event.frames.get(*next)
             {
                 *next += 1;
                 return Some(frame.clone());
             }
-            self.ready.take_if(|(frames, _)| !frames.is_findable());
+            self.ready.take_if(|(event, _)| !event.is_findable());
             if self.is_over {
                 return None;
             }
             let step = self
                 .changes
-                .next_step(&self.rest, &mut self.heartbeat)
+                .next_step(&self.rest, &self.options.selection, &mut self.heartbeat)
                 .await;
             self.ready = None;
             let done = match step {
-                NextStep::Announce(revision) => self.prepare_events(revision).await,
-                NextStep::StartAgain => self.start_again().await,
+                // On the heap, because an idle stream holds the whole future.
+                NextStep::Announce(change) => Box::pin(self.announce(change)).await,
+                NextStep::StartAgain => Box::pin(self.start_again()).await,
+                NextStep::Fail(problem) => Err(problem),
                 NextStep::Send(frame) => return Some(frame),
                 NextStep::End(frame) => {
                     self.is_over = true;

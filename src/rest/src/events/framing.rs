@@ -15,7 +15,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use api::{Draining, end_of};
+use api::{Draining, ResponsePermit, end_of};
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -57,6 +57,8 @@ pub(crate) enum Frame {
         /// One line of JSON.
         data: String,
     },
+    /// An event in the format of its stream. Many streams can send the same bytes.
+    Encoded(Bytes),
     /// The stream ends because the member stops. Has the delay before reconnecting, in
     /// milliseconds.
     Goaway(u64),
@@ -79,6 +81,7 @@ impl Frame {
     pub(crate) fn memory(&self) -> usize {
         match self {
             Self::Event { data, .. } => data.capacity(),
+            Self::Encoded(bytes) => bytes.len(),
             Self::Goaway(_) | Self::Ping => 0,
         }
     }
@@ -91,13 +94,13 @@ impl Frame {
                 name,
                 data,
             },
-            Self::Goaway(delay) => Self::Goaway(delay),
-            Self::Ping => Self::Ping,
+            Self::Encoded(_) | Self::Goaway(_) | Self::Ping => self,
         }
     }
 }
 
-/// The stream ends because the member stops. Connect again, to this or another member.
+/// The stream ends because the member stops, or is a stale read replica. Connect again, to this or
+/// another member.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Goaway {
     /// The reason in words.
@@ -113,7 +116,7 @@ impl Goaway {
         Frame::event(
             "goaway",
             &Self {
-                reason: "the member is stopping",
+                reason: "the member is stopping or stale",
                 retry_after,
             },
         )
@@ -166,8 +169,10 @@ impl Framing {
         }
     }
 
-    fn encode(self, frame: &Frame) -> Bytes {
+    /// The bytes of a frame.
+    pub(crate) fn encode(self, frame: &Frame) -> Bytes {
         match (self, frame) {
+            (_, Frame::Encoded(bytes)) => bytes.clone(),
             (Self::EventStream, Frame::Ping) => Bytes::from_static(b": ping\n\n"),
             (Self::NdJson, Frame::Ping) => Bytes::from_static(b"\n"),
             (Self::EventStream, Frame::Goaway(delay)) => [
@@ -207,6 +212,10 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
     let preamble = futures::stream::iter([Ok::<_, std::convert::Infallible>(framing.preamble())]);
     let frames = futures::stream::unfold(source, move |mut source| async move {
         let frame = source.next().await?;
+        // A whole fleet sends these bytes at once, and a full account would end its streams.
+        if let Frame::Encoded(bytes) = &frame {
+            ResponsePermit::wait(bytes.len()).await.attach();
+        }
         Some((Ok(framing.encode(&frame)), source))
     });
     let headers = [
@@ -274,6 +283,9 @@ pub(crate) struct Heartbeat {
     expires_at: Option<Instant>,
     /// The client's permissions, a range, and the rights that the client needs there.
     permission: Option<(PermissionWatch, KeyRange, PermissionCheck)>,
+    /// Whether the stream ends at a stale replica. That of a session does not: `goaway` would tell
+    /// its client that no disconnect grace begins.
+    needs_current_data: bool,
     beats: Interval,
 }
 
@@ -287,6 +299,7 @@ impl Heartbeat {
             draining,
             expires_at,
             permission: None,
+            needs_current_data: false,
             beats: beats(BEAT_INTERVAL),
         }
     }
@@ -296,13 +309,15 @@ impl Heartbeat {
         self.beats = beats(interval.min(BEAT_INTERVAL));
     }
 
-    /// Also ends the stream when the client loses the right to read `range`.
+    /// Also ends the stream when the client loses the right to read `range`, or when this member is
+    /// a stale replica.
     pub(crate) fn while_readable(
-        self,
+        mut self,
         handle: &Handle,
         identity: &Identity,
         range: KeyRange,
     ) -> Self {
+        self.needs_current_data = true;
         self.while_permitted(handle, identity, range, |rights, range| {
             rights.may(Right::Read, range)
         })
@@ -320,6 +335,13 @@ impl Heartbeat {
             permission: Some((handle.auth().watch_permission(identity), range, needed)),
             ..self
         }
+    }
+
+    fn is_stale(&self) -> bool {
+        let Some((permission, ..)) = &self.permission else {
+            return false;
+        };
+        self.needs_current_data && permission.handle().cluster().is_stale_replica()
     }
 
     fn is_denied(&mut self) -> bool {
@@ -342,7 +364,11 @@ impl Heartbeat {
             }
             _ = self.beats.tick() => Awaited::Idle,
         };
-        if self.is_denied() { Awaited::End } else { beat }
+        if self.is_denied() || self.is_stale() {
+            Awaited::End
+        } else {
+            beat
+        }
     }
 
     /// The last event of the stream, with the reason of its end.
@@ -429,7 +455,7 @@ mod tests {
         let delays: std::collections::BTreeSet<u64> = (0..100)
             .map(|_| match heartbeat.closing_event() {
                 Frame::Goaway(delay) => delay,
-                Frame::Event { .. } | Frame::Ping => unreachable!("it is a goaway"),
+                other => unreachable!("{other:?} is no goaway"),
             })
             .collect();
         assert!(
@@ -437,7 +463,7 @@ mod tests {
             "{delays:?}"
         );
         let text = Framing::EventStream.encode(&Frame::Goaway(7));
-        let data = "{\"reason\":\"the member is stopping\",\"retry_after\":\"0.007s\"}";
+        let data = "{\"reason\":\"the member is stopping or stale\",\"retry_after\":\"0.007s\"}";
         assert_eq!(text, format!("retry: 7\nevent: goaway\ndata: {data}\n\n"));
     }
 

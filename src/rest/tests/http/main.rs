@@ -11,6 +11,7 @@ mod cluster_version_logs;
 mod config;
 mod config_clients;
 mod config_releases;
+mod config_sharing;
 mod config_time;
 mod config_transfer;
 mod config_watch;

@@ -15,7 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::config::changes::{Changes, NextStep};
-use crate::config::layers::{read_pointers, selection_of};
+use crate::config::layers::{local_pointers, read_pointers, selection_of};
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::events::cursor::Cursor;
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
@@ -121,15 +121,15 @@ impl FlagStream {
         let start = since
             .as_ref()
             .map_or(Revision::ZERO, |cursor| cursor.revision);
-        let (read, is_compacted) = match read_pointers(&rest, &caller, &selection, start).await {
+        let (read, is_compacted) = match local_pointers(&rest, &caller, &selection, start).await {
             Err(problem) if problem.kind() == Kind::RevisionCompacted => (
-                read_pointers(&rest, &caller, &selection, Revision::ZERO).await,
+                local_pointers(&rest, &caller, &selection, Revision::ZERO).await,
                 true,
             ),
             read => (read, false),
         };
         let (revision, pointers) = read?;
-        let changes = Changes::after(&rest, &caller, &selection, revision, pointers).await;
+        let changes = Changes::after(&rest, &caller, &selection, revision, pointers);
         let has_missed = is_compacted || since.is_err_and(|reset| reset.is_some());
         let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
         let heartbeat =
@@ -146,7 +146,7 @@ impl FlagStream {
     }
 
     fn refetch_event(&self) -> Frame {
-        let (revision, _) = self.changes.seen();
+        let revision = self.changes.seen();
         Frame::event(
             "message",
             &RefetchEvent {
@@ -159,7 +159,7 @@ impl FlagStream {
     /// Continues from the present configuration, because the history is compacted. If the read
     /// fails, the stream ends and the client connects again.
     async fn start_again(&mut self) {
-        match read_pointers(&self.rest, &self.caller, &self.selection, Revision::ZERO).await {
+        match read_pointers(&self.rest, &self.caller, &self.selection).await {
             Ok((revision, pointers)) => {
                 self.changes = Changes::after(
                     &self.rest,
@@ -167,8 +167,7 @@ impl FlagStream {
                     &self.selection,
                     revision,
                     pointers,
-                )
-                .await;
+                );
                 self.has_missed = true;
             }
             Err(_unreadable) => self.is_over = true,
@@ -187,11 +186,14 @@ impl Source for FlagStream {
             }
             match self
                 .changes
-                .next_step(&self.rest, &mut self.heartbeat)
+                .next_step(&self.rest, &self.selection, &mut self.heartbeat)
                 .await
             {
                 NextStep::Announce(_) => return Some(self.refetch_event()),
-                NextStep::StartAgain => self.start_again().await,
+                // On the heap, because an idle stream holds the whole future.
+                NextStep::StartAgain => Box::pin(self.start_again()).await,
+                // The protocol has no event for errors. The client connects again.
+                NextStep::Fail(_) => return None,
                 NextStep::Send(frame) => return Some(frame),
                 NextStep::End(frame) => {
                     self.is_over = true;

@@ -9,19 +9,19 @@ use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use configuration::flags::{self, Context, EvaluationError, Reason, is_flag};
+use configuration::flags::{Context, EvaluationError, Reason};
 use configuration::layers::Selection;
+use configuration::release::Release;
 use configuration::rollout::Client;
 use configuration::set::ConfigSet;
 use model::Revision;
-use recipes::config::Item;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::config::flags::events::EventStream;
 use crate::config::layers::{read_pointers, selection_of};
-use crate::config::releases::read::Effective;
+use crate::config::releases::layered::Effective;
 use crate::config::set::{ItemPath, SetParams, SetPath};
 use crate::events::cursor::Cursor;
 use crate::problem::{Kind, Problem, ProblemDocument};
@@ -156,18 +156,24 @@ impl EvaluationRequest {
     }
 }
 
-fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<Evaluated, NotEvaluated> {
-    let resolution = flags::evaluate(key, item, context).map_err(|error| NotEvaluated {
-        key: key.to_owned(),
-        error_code: match error {
-            EvaluationError::NotAFlag | EvaluationError::Invalid(_) => "PARSE_ERROR",
-            EvaluationError::UnknownVariant(_)
-            | EvaluationError::NotANumber
-            | EvaluationError::NotAnArray
-            | EvaluationError::OverBudget => "GENERAL",
-        },
-        error_details: error.to_string(),
-    })?;
+fn evaluate(
+    key: &str,
+    release: &Release,
+    context: &mut Context,
+) -> Result<Evaluated, NotEvaluated> {
+    let resolution = release
+        .evaluate(key, context)
+        .map_err(|error| NotEvaluated {
+            key: key.to_owned(),
+            error_code: match error {
+                EvaluationError::NotAFlag | EvaluationError::Invalid(_) => "PARSE_ERROR",
+                EvaluationError::UnknownVariant(_)
+                | EvaluationError::NotANumber
+                | EvaluationError::NotAnArray
+                | EvaluationError::OverBudget => "GENERAL",
+            },
+            error_details: error.to_string(),
+        })?;
     Ok(Evaluated {
         key: key.to_owned(),
         value: resolution.value,
@@ -203,10 +209,13 @@ async fn configuration(
         client: request.client(),
         ..selection_of(set, &mut Query::default())?
     };
-    let (revision, pointers) = read_pointers(rest, caller, &selection, Revision::ZERO).await?;
+    let (revision, pointers) = read_pointers(rest, caller, &selection).await?;
+    let versions = pointers.versions(&selection);
+    // A rollout can be large, and the read can wait for a permit.
+    drop(pointers);
     Ok((
         revision,
-        Effective::read(rest, caller, &selection, pointers.versions(&selection)).await?,
+        Effective::read(rest, caller, &selection, &versions).await?,
     ))
 }
 
@@ -251,7 +260,7 @@ pub(crate) async fn evaluate_one(
         request => request?,
     };
     let (_, effective) = configuration(&rest, &caller, set, &request).await?;
-    let Some((_, item)) = effective.items().get(key.as_str()).copied() else {
+    let Some((release, item)) = effective.item(&key) else {
         let missing = NotEvaluated {
             key,
             error_code: "FLAG_NOT_FOUND",
@@ -261,7 +270,7 @@ pub(crate) async fn evaluate_one(
     };
     let response = || match evaluate(
         &key,
-        item,
+        release,
         &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000),
     ) {
         Ok(evaluated) => json_response(&evaluated),
@@ -319,14 +328,13 @@ pub(crate) async fn evaluate_all(
     effective.check_memory()?;
     let response = || {
         let mut context = Context::new(request.context, rest.handle.wall_clock_ms() / 1000);
-        let flags = effective
-            .items()
-            .into_iter()
-            .filter(|(_, (_, item))| is_flag(item));
-        let flags = flags.map(|(key, (_, item))| match evaluate(key, item, &mut context) {
-            Ok(evaluated) => EvaluatedFlag::Evaluated(evaluated),
-            Err(error) => EvaluatedFlag::NotEvaluated(error),
-        });
+        let flags = effective.flags().into_iter();
+        let flags = flags.map(
+            |(key, release)| match evaluate(key, release, &mut context) {
+                Ok(evaluated) => EvaluatedFlag::Evaluated(evaluated),
+                Err(error) => EvaluatedFlag::NotEvaluated(error),
+            },
+        );
         let flags: Vec<EvaluatedFlag> = flags.collect();
         // The ETag covers the values, not the release: two releases with the same values are equal
         // to the client.
@@ -346,7 +354,7 @@ pub(crate) async fn evaluate_all(
             }),
         )
     };
-    let (tag, mut response) = rest.render(&caller, effective.size(), response).await;
+    let (tag, mut response) = rest.render(&caller, effective.flags_size(), response).await;
     let headers = response.headers_mut();
     headers.insert(
         ETAG,

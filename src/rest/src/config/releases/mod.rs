@@ -1,8 +1,8 @@
 //! Releases: the history of a set, the items of each release, and the differences between two
 //! releases.
 
-pub(crate) mod cache;
 pub(crate) mod labels;
+pub(crate) mod layered;
 pub(crate) mod metadata;
 pub(crate) mod publish;
 pub(crate) mod read;

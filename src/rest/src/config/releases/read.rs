@@ -1,106 +1,47 @@
 //! Reads releases and their metadata, through the cache.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use configuration::item::{check_memory, size};
-use configuration::layers::{Selection, merge};
+use bytes::Bytes;
+use configuration::layers::Selection;
+use configuration::release::Release;
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
-use recipes::config::{Content, Item, about_key, release_key};
+use recipes::config::{Content, about_key, release_key};
 
+use crate::config::cache::Key;
+use crate::config::releases::layered::{Effective, ReleaseId};
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::shared::Shared;
 use crate::problem::{Kind, Problem};
 use crate::state::Rest;
 
-/// Memory of a parsed release, and of each of its items, beside their texts.
-const ENTRY_BYTES: usize = 200;
-
-/// The release of a set with this number, if there is one.
+/// The release of a set with this number, if there is one. The read is linearizable.
 pub(crate) async fn find_release(
     rest: &Rest,
     caller: &Identity,
     set: &ConfigSet,
     version: u64,
 ) -> Result<Option<Arc<Content>>, Problem> {
-    let found = read_release(rest, caller, set, version).await?;
-    Ok(found.map(|(_, release)| release))
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
+    let found = local_release(rest, caller, set, Some(version)).await?;
+    Ok(found.map(|release| Arc::clone(release.content())))
 }
 
-/// The release of a set with this number, and the revision that made it.
-async fn read_release(
+/// The release with a number that the caller has read at this member, if there is one.
+pub(crate) async fn local_release(
     rest: &Rest,
     caller: &Identity,
     set: &ConfigSet,
-    version: u64,
-) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
-    let key = release_key(&set.prefix(), version);
-    let _permit = rest
-        .rendering
-        .permit_to_read_release(caller, &set.namespace)
-        .await;
-    // Reads the key without its value first, to see whether the cached release is still in the
-    // store.
-    let single = || RangeRequest::new(KeyRange::Single(key.clone()));
-    if let Some((made_at, release)) = rest.releases.get(&key) {
-        let probe = RangeRequest {
-            keys_only: true,
-            serializable: true,
-            ..single()
-        };
-        let probe = rest
-            .handle
-            .range(caller, probe)
-            .await
-            .map_err(Problem::of_read)?;
-        if probe
-            .kvs
-            .first()
-            .is_some_and(|kv| kv.mod_revision == made_at)
-        {
-            return Ok(Some((made_at, release)));
-        }
+    version: Option<u64>,
+) -> Result<Option<Arc<Release>>, Problem> {
+    match locate(set, identify(rest, caller, set, version).await?) {
+        Some((key, made_at)) => load(rest, caller, set, key, made_at).await,
+        None => Ok(None),
     }
-    let read = rest
-        .handle
-        .range(caller, single())
-        .await
-        .map_err(Problem::of_read)?;
-    let Some(kv) = read.kvs.first() else {
-        return Ok(None);
-    };
-    let parse = || {
-        // After a change, many streams read the same release at once. Only the first one parses it.
-        if let Some(cached) = rest
-            .releases
-            .get(&key)
-            .filter(|(made_at, _)| *made_at == kv.mod_revision)
-        {
-            return Some(cached);
-        }
-        // Ignores values that another program wrote to this key.
-        let release = Arc::new(Content::read(&kv.value)?);
-        rest.releases.keep(
-            key.clone(),
-            kv.mod_revision,
-            memory_of(&release),
-            Arc::clone(&release),
-        );
-        Some((kv.mod_revision, release))
-    };
-    Ok(rest.render(caller, kv.value.len(), parse).await)
-}
-
-/// Estimates the memory of a parsed release in bytes.
-fn memory_of(release: &Content) -> usize {
-    let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-    let entries: usize = release
-        .items
-        .values()
-        .map(|item| ENTRY_BYTES + length(&item.content_type))
-        .sum();
-    ENTRY_BYTES + length(&release.schema) + entries + size(&release.items)
 }
 
 /// The release of a set with this number, or the problem that there is none.
@@ -124,12 +65,8 @@ pub(crate) async fn base_at(
     set: &ConfigSet,
     version: Option<u64>,
 ) -> Result<Arc<Content>, Problem> {
-    match version {
-        Some(version) => Ok(find_release(rest, caller, set, version)
-            .await?
-            .unwrap_or_default()),
-        None => Ok(Arc::default()),
-    }
+    let found = local_release(rest, caller, set, version).await?;
+    Ok(found.map_or_else(Arc::default, |release| Arc::clone(release.content())))
 }
 
 /// The metadata of a release.
@@ -156,121 +93,153 @@ pub(crate) async fn about(
         .unwrap_or_default())
 }
 
-/// The releases of a configuration's layers. Their memory counts for the user, as the keys that it
-/// follows.
-#[derive(Debug)]
-pub(crate) struct Effective {
-    /// The release of each layer.
-    pub(crate) versions: Vec<Option<u64>>,
-    releases: Vec<Option<HeldRelease>>,
-}
-
-/// The release of a layer.
-#[derive(Clone, Debug)]
-struct HeldRelease {
-    made_at: Revision,
-    content: Shared<Arc<Content>>,
-}
-
-impl HeldRelease {
-    async fn read(
-        rest: &Rest,
-        caller: &Identity,
-        set: &ConfigSet,
-        version: u64,
-    ) -> Result<Option<Self>, Problem> {
-        let Some((made_at, release)) = read_release(rest, caller, set, version).await? else {
-            return Ok(None);
-        };
-        let counted = async move {
-            let memory = rest
-                .handle
-                .reserve_followed(
-                    caller,
-                    set.namespace.as_str().as_bytes(),
-                    memory_of(&release),
-                )
-                .map_err(Problem::of_read)?;
-            Ok((release, memory))
-        };
-        let key = (
-            caller.tenant().to_owned(),
-            release_key(&set.prefix(), version),
-            made_at,
-        );
-        let content = rest.releases.held.get_or_create(key, counted).await?;
-        Ok(Some(Self { made_at, content }))
+/// Looks up the releases of all layers at this member, and checks the caller's right to them.
+pub(crate) async fn identify_layers(
+    rest: &Rest,
+    caller: &Identity,
+    selection: &Selection,
+    versions: &[Option<u64>],
+) -> Result<Vec<ReleaseId>, Problem> {
+    let mut ids = Vec::with_capacity(versions.len());
+    for (set, version) in selection.layers.iter().zip(versions) {
+        ids.push(identify(rest, caller, set, *version).await?);
     }
+    Ok(ids)
+}
+
+/// Checks the same rights as [`identify_layers`], without a read.
+pub(crate) fn permit_layers(
+    rest: &Rest,
+    caller: &Identity,
+    selection: &Selection,
+    versions: &[Option<u64>],
+) -> Result<(), Problem> {
+    for (set, version) in selection.layers.iter().zip(versions) {
+        let Some(version) = version else { continue };
+        let key = KeyRange::Single(release_key(&set.prefix(), *version));
+        rest.handle
+            .auth()
+            .permit_read(caller, &key)
+            .map_err(Problem::of_read)?;
+    }
+    Ok(())
 }
 
 impl Effective {
-    /// Reads the layers at these versions. A layer has no release if that was deleted.
+    /// Reads the layers at these versions from this member. A layer has no release if that was
+    /// deleted.
     pub(crate) async fn read(
         rest: &Rest,
         caller: &Identity,
         selection: &Selection,
-        versions: Vec<Option<u64>>,
+        versions: &[Option<u64>],
     ) -> Result<Self, Problem> {
-        let mut releases = Vec::with_capacity(versions.len());
-        for (set, version) in selection.layers.iter().zip(&versions) {
-            releases.push(match version {
-                Some(version) => HeldRelease::read(rest, caller, set, *version).await?,
+        let ids = identify_layers(rest, caller, selection, versions).await?;
+        Self::load(rest, caller, selection, ids).await
+    }
+
+    /// Loads the releases that [`identify_layers`] has found for this caller.
+    pub(crate) async fn load(
+        rest: &Rest,
+        caller: &Identity,
+        selection: &Selection,
+        mut ids: Vec<ReleaseId>,
+    ) -> Result<Self, Problem> {
+        let mut releases = Vec::with_capacity(ids.len());
+        for (set, id) in selection.layers.iter().zip(&mut ids) {
+            let held = match locate(set, *id) {
+                Some((key, made_at)) => Some(hold(rest, caller, set, key, made_at).await?),
                 None => None,
-            });
+            };
+            if held.as_deref().is_none_or(Option::is_none) {
+                id.made_at = None;
+            }
+            releases.push(held);
         }
-        Ok(Self { versions, releases })
+        Ok(Self { ids, releases })
     }
+}
 
-    /// The versions of the releases, and the revisions that made them. They identify the items of
-    /// the same layers.
-    pub(crate) fn identity(&self) -> (&[Option<u64>], Vec<Option<Revision>>) {
-        let made_at =
-            |release: &Option<HeldRelease>| release.as_ref().map(|release| release.made_at);
-        (&self.versions, self.releases.iter().map(made_at).collect())
-    }
-
-    /// The layers whose releases were deleted after `revision`, at which their versions were read.
-    /// A later release can have the same number, if the whole set was deleted.
-    pub(crate) fn deleted_after(&self, revision: Revision) -> Vec<usize> {
-        let is_deleted = |layer: &usize| {
-            let release = self.releases[*layer].as_ref();
-            self.versions[*layer].is_some()
-                && release.is_none_or(|release| release.made_at > revision)
+async fn identify(
+    rest: &Rest,
+    caller: &Identity,
+    set: &ConfigSet,
+    version: Option<u64>,
+) -> Result<ReleaseId, Problem> {
+    let mut made_at = None;
+    if let Some(version) = version {
+        let probe = RangeRequest {
+            keys_only: true,
+            ..RangeRequest::new(KeyRange::Single(release_key(&set.prefix(), version)))
         };
-        (0..self.versions.len()).filter(is_deleted).collect()
+        let read = rest
+            .latest(caller)
+            .range(probe)
+            .await
+            .map_err(Problem::of_read)?;
+        made_at = read.kvs.first().map(|kv| kv.mod_revision);
     }
+    Ok(ReleaseId { version, made_at })
+}
 
-    /// Takes one layer from `other`.
-    pub(crate) fn keep(&mut self, layer: usize, other: &Self) {
-        self.versions[layer] = other.versions[layer];
-        self.releases[layer].clone_from(&other.releases[layer]);
-    }
+/// The key and the revision of a release that exists.
+fn locate(set: &ConfigSet, id: ReleaseId) -> Option<(Bytes, Revision)> {
+    let (version, made_at) = id.version.zip(id.made_at)?;
+    Some((release_key(&set.prefix(), version), made_at))
+}
 
-    /// Size of the releases in bytes.
-    pub(crate) fn size(&self) -> usize {
-        self.releases
-            .iter()
-            .flatten()
-            .map(|release| size(&release.content.items))
-            .sum()
-    }
+/// Loads a release, and counts its memory once for all holders of the caller's tenant.
+async fn hold(
+    rest: &Rest,
+    caller: &Identity,
+    set: &ConfigSet,
+    key: Bytes,
+    made_at: Revision,
+) -> Result<Shared<Option<Arc<Release>>>, Problem> {
+    let held_key = (caller.tenant().to_owned(), key.clone(), made_at);
+    let counted = || async {
+        let release = load(rest, caller, set, key, made_at).await?;
+        let bytes = release.as_deref().map_or(0, Release::memory);
+        let memory = rest
+            .handle
+            .reserve_followed(caller, set.namespace.as_str().as_bytes(), bytes)
+            .map_err(Problem::of_read)?;
+        Ok((release, memory))
+    };
+    rest.configs.releases.get_or_create(held_key, counted).await
+}
 
-    /// Refuses layers that together need too much memory in a response.
-    pub(crate) fn check_memory(&self) -> Result<(), Problem> {
-        let releases = self.releases.iter().flatten();
-        Ok(check_memory(
-            releases.flat_map(|release| &release.content.items),
-        )?)
-    }
-
-    /// Whether a layer has a release.
-    pub(crate) fn has_release(&self, layer: usize) -> bool {
-        self.releases[layer].is_some()
-    }
-
-    /// All items, each with the layer that has it.
-    pub(crate) fn items(&self) -> BTreeMap<&str, (usize, &Item)> {
-        let releases = self.releases.iter();
-        merge(releases.map(|release| release.as_ref().map(|release| &release.content.items)))
-    }
+/// Gets a release from the cache, or parses it. `None` if it has just been deleted, or if another
+/// program wrote an invalid value to its key.
+async fn load(
+    rest: &Rest,
+    caller: &Identity,
+    set: &ConfigSet,
+    key: Bytes,
+    made_at: Revision,
+) -> Result<Option<Arc<Release>>, Problem> {
+    let cache_key = Key::Release(key.clone(), made_at);
+    let read = || async {
+        let _permit = rest
+            .rendering
+            .permit_to_read_release(caller, &set.namespace)
+            .await;
+        let stored = rest
+            .latest(caller)
+            .key(key)
+            .await
+            .map_err(Problem::of_read)?;
+        let Some(kv) = stored.filter(|kv| kv.mod_revision == made_at) else {
+            return Ok((None, 0));
+        };
+        let parse = || Content::read(&kv.value).map(Release::new);
+        let release = rest.render(caller, kv.value.len(), parse).await;
+        let bytes = release.as_ref().map_or(0, Release::memory);
+        Ok((release.map(Arc::new), bytes))
+    };
+    let cached = rest
+        .configs
+        .cache
+        .get_or_make(caller.tenant(), cache_key, read);
+    cached.await.map(Arc::unwrap_or_clone)
 }

@@ -1,0 +1,253 @@
+//! The clients of a configuration share the member's work, and each still gets its own response.
+
+use std::sync::atomic::Ordering;
+
+use admission::Tenant;
+use http::Method;
+use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
+use serde_json::{Value, json};
+
+use crate::support::{Client, EPOCH, Event, Events, RestMember, secured};
+use crate::tenants::User;
+
+const SET: &str = "/v1/configs/shop/prod";
+
+/// Returns the id of the release's event.
+async fn publish(client: Client, env: &str, changes: Value) -> String {
+    let request = json!({"changes": changes}).to_string();
+    let response = client
+        .post(&format!("/v1/configs/shop/{env}/releases"), &request)
+        .await;
+    response.expect(201);
+    format!("{EPOCH}.{}", response.header("revision"))
+}
+
+/// Opens a stream, and reads its snapshot.
+async fn follow(client: Client, query: &str, headers: &[(&str, &str)]) -> Events {
+    let mut events = client
+        .events(Method::GET, &format!("{SET}/events?{query}"), headers)
+        .await;
+    events.expect("snapshot").await;
+    events
+}
+
+/// The next event, which must have this name. On a slow machine, progress events can come first.
+async fn next(events: &mut Events, name: &str) -> Event {
+    loop {
+        let event = events.next().await;
+        if event.name != "progress" {
+            assert_eq!(event.name, name, "{event:?}");
+            return event;
+        }
+    }
+}
+
+async fn evaluate(client: Client, path: &str) -> Value {
+    client
+        .post(&format!("{SET}/ofrep/v1/evaluate/{path}"), "{}")
+        .await
+        .json()
+}
+
+#[tokio::test]
+async fn followers_add_no_watchers_and_no_reads_to_a_release() {
+    const FOLLOWERS: u64 = 40;
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, "prod", json!({"a": 1})).await;
+    let watchers = || member.handle().watch_counters().watchers.get();
+    let reads = || member.handle().metrics().ranges.load(Ordering::Relaxed);
+    let mut followers = Vec::new();
+    for number in 0..FOLLOWERS {
+        followers.push(follow(client, &format!("client=web-{number}"), &[]).await);
+    }
+    let reads_before = reads();
+    let id = publish(client, "prod", json!({"a": 2})).await;
+    for events in &mut followers {
+        assert_eq!(next(events, "release").await.id, id);
+    }
+    assert!(
+        reads() - reads_before < FOLLOWERS,
+        "{reads_before} {}",
+        reads()
+    );
+    assert!(watchers() < FOLLOWERS, "{}", watchers());
+    member.stop().await;
+}
+
+/// The member needs a permit to parse or render anything large.
+#[tokio::test]
+async fn a_release_is_parsed_and_rendered_once() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let first = publish(client, "prod", json!({"flag": true})).await;
+    let large = "x".repeat(2 * api::INLINE_BYTES_MAX);
+    publish(client, "prod", json!({"large": large})).await;
+    let read_all = async || {
+        follow(client, "", &[]).await;
+        let path = format!("{SET}/events?cursor={first}");
+        client
+            .events(Method::GET, &path, &[])
+            .await
+            .expect("release")
+            .await;
+        assert_eq!(evaluate(client, "flags/flag").await["value"], true);
+        assert_eq!(evaluate(client, "flags").await["flags"][0]["value"], true);
+        client.get(SET).await.expect(200)
+    };
+    let mut document = read_all().await;
+    document["cursor"] = publish(client, "other", json!({"a": 1})).await.into();
+    document["revision"] = member.handle().revision().get().into();
+    let share = member.handle().limiters().encoding.share(Tenant::Trusted);
+    let all_permits: Vec<_> = std::iter::from_fn(|| share.try_acquire(1)).collect();
+    assert_eq!(read_all().await, document);
+    drop(all_permits);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_release_with_the_number_of_a_deleted_one_has_its_own_values() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let mut events = follow(client, "", &[]).await;
+    for value in [true, false, true] {
+        publish(client, "prod", json!({"flag": value})).await;
+        let document = client.get(SET).await.expect(200);
+        assert_eq!(document["version"], 1);
+        assert_eq!(document["values"]["flag"], value);
+        assert_eq!(evaluate(client, "flags/flag").await["value"], value);
+        assert_eq!(
+            next(&mut events, "release").await.data["changes"][0]["value"],
+            value
+        );
+        client.delete(SET).await.expect(204);
+        client
+            .get(&format!("{SET}?version=1"))
+            .await
+            .problem(404, "config-not-found");
+        assert_eq!(
+            evaluate(client, "flags/flag").await["errorCode"],
+            "FLAG_NOT_FOUND"
+        );
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn any_item_of_a_higher_layer_replaces_a_flag() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, "base", json!({"a": true, "b": true, "c": true})).await;
+    publish(client, "prod", json!({"b": false, "c": "text"})).await;
+    let a = evaluate(client, "flags/a").await;
+    let b = evaluate(client, "flags/b").await;
+    assert_eq!([&a["value"], &b["value"]], [true, false]);
+    assert_eq!(
+        evaluate(client, "flags/c").await["errorCode"],
+        "PARSE_ERROR"
+    );
+    assert_eq!(evaluate(client, "flags").await["flags"], json!([a, b]));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let mut revealing = follow(client, "secrets=reveal", &[]).await;
+    let mut hiding = follow(client, "", &[]).await;
+    let accept = [("accept", "application/x-ndjson")];
+    let mut lines = client
+        .events(Method::GET, &format!("{SET}/events"), &accept)
+        .await;
+    lines.line().await;
+    client
+        .put(&format!("{SET}/draft/pin?secret=true"), "1234")
+        .await
+        .expect(201);
+    client
+        .post(&format!("{SET}/releases"), "{}")
+        .await
+        .expect(201);
+    assert_eq!(
+        next(&mut revealing, "release").await.data["changes"][0]["value"],
+        1234
+    );
+    let hidden = next(&mut hiding, "release").await.data;
+    assert_eq!(hidden["changes"][0].get("value"), None);
+    let mut line = String::new();
+    while !line.contains("release") {
+        line = lines.line().await;
+    }
+    let line: Value = serde_json::from_str(&line).expect("JSON");
+    assert_eq!(line["data"], hidden);
+    let get = async |query| client.get(&format!("{SET}?{query}")).await.expect(200);
+    assert_eq!(get("secrets=reveal").await["values"], json!({"pin": 1234}));
+    assert_eq!(get("").await["values"], json!({}));
+    assert_eq!(get("view=values").await, json!({}));
+    assert_eq!(get("version=1").await.get("label"), None);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_cached_release_needs_the_right_to_its_key() {
+    let member = secured(None).await;
+    let handle = member.handle();
+    for pointer in ["base/labels/", "base/rollout", "prod/"] {
+        let root = Identity::of_user(ROOT.to_owned(), handle.auth().current().revision());
+        let grant = AuthCommand::RoleGrantPermission {
+            role: "alice".to_owned(),
+            permission: Permission {
+                access: Access::Read,
+                range: KeyRange::prefix(format!("/default/config/shop/{pointer}").into()),
+            },
+        };
+        handle.auth().change(root, grant).await.expect("allowed");
+    }
+    let svc = User::of(&member, "svc").await;
+    let alice = User::of(&member, "alice").await;
+    let publish = async |env| {
+        let path = format!("/v1/configs/shop/{env}/releases");
+        svc.call(Method::POST, &path, r#"{"changes":{"a":true}}"#)
+            .await
+            .expect(201);
+    };
+    publish("prod").await;
+    let mut allowed = follow(member.client, "", &[("authorization", &svc.token)]).await;
+    let mut denied = follow(member.client, "", &[("authorization", &alice.token)]).await;
+    publish("base").await;
+    next(&mut allowed, "release").await;
+    assert_eq!(next(&mut denied, "problem").await.data["status"], 403);
+    for (user, status) in [(&svc, 200), (&alice, 403)] {
+        user.call(Method::GET, SET, "").await.expect(status);
+        let flag = format!("{SET}/ofrep/v1/evaluate/flags/a");
+        user.call(Method::POST, &flag, "{}").await.expect(status);
+    }
+    drop(handle);
+    member.stop().await;
+}
+
+/// Otherwise, a rollout would cost the square of the number of its clients.
+#[tokio::test]
+async fn a_report_within_a_step_wakes_no_follower() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, "prod", json!({"a": 1})).await;
+    let rollout = json!({"steps": [{"percent": 100, "min_acks": 2}]});
+    let request = json!({"changes": {"a": 2}, "rollout": rollout}).to_string();
+    client
+        .post(&format!("{SET}/releases"), &request)
+        .await
+        .expect(201);
+    let mut events = client
+        .events(Method::GET, &format!("{SET}/ofrep/v1/events"), &[])
+        .await;
+    let report = json!({"session": client.session().await, "version": 2, "status": "applied"});
+    client
+        .put(&format!("{SET}/clients/web-1"), &report.to_string())
+        .await
+        .expect(201);
+    let id = publish(client, "base", json!({"b": 1})).await;
+    assert_eq!(next(&mut events, "message").await.id, id);
+    member.stop().await;
+}
