@@ -14,12 +14,12 @@ pub const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The share of the tenant that the head of a request names. The body is decoded before a handler
 /// identifies the caller.
 pub(crate) fn share_of(handle: &Handle, account: &Account) -> Share {
-    let tenant = if handle.auth().is_enabled() {
-        Tenant::Named(account.tenant())
+    let encoding = &handle.limiters().encoding;
+    if handle.auth().is_enabled() {
+        account.encoding_share(encoding)
     } else {
-        Tenant::Trusted
-    };
-    handle.limiters().encoding.share(tenant)
+        encoding.share(Tenant::Trusted)
+    }
 }
 
 /// Converts a message of `bytes` bytes: a small one at once, and a large one on the blocking pool.

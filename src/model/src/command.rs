@@ -2,6 +2,7 @@
 //! choose itself.
 
 use std::borrow::Cow;
+use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -130,6 +131,9 @@ pub struct Identity {
 /// revision.
 const OF_THE_CLUSTER: u64 = u64::MAX;
 
+/// Maximum number of decimal digits of a revision of the auth store.
+const REVISION_DIGITS_MAX: usize = 20;
+
 impl Identity {
     /// The cluster itself, with all permissions. It expires leases, compacts automatically, and
     /// returns claims that a disconnected client left behind. No client gets this identity.
@@ -169,8 +173,11 @@ impl Identity {
     /// the auth store.
     #[must_use]
     pub fn with_logins_since(self, since: u64) -> Self {
+        // Each request needs this name, and `format!` would grow it in steps.
+        let mut tenant = String::with_capacity(REVISION_DIGITS_MAX + 1 + self.user.len());
+        write!(tenant, "{since}:{}", self.user).expect("a string takes any text");
         Self {
-            user_tenant: Some(format!("{since}:{}", self.user)),
+            user_tenant: Some(tenant),
             ..self
         }
     }

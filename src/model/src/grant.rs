@@ -7,6 +7,7 @@
 //! part  = rights:u8 shared:u8 length:u16 octets      keys that begin with: `shared` bytes of the part before, and the octets
 //! ```
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -31,13 +32,21 @@ const TENANT_BYTES: usize = 6;
 /// Length of the tenant's hash at the start of [`Grant::digest`].
 pub(crate) const TENANT_DIGITS: usize = 2 * TENANT_BYTES;
 
+/// Bit of the first byte that marks a grant of all rights.
+const EVERYTHING: u8 = 1;
+
 /// Bit of the first byte that marks a grant with the hash of a tenant.
 const HAS_TENANT: u8 = 2;
+
+/// Maximum size of the binary forms in a [`GrantCache`]. Compiled rights take up to 250 times as
+/// much memory, and usually a tenth of that.
+const CACHED_BYTES_MAX: usize = 64 * 1024;
 
 /// Rights with their binary form.
 #[derive(Clone, Debug)]
 pub struct Grant {
-    rights: Rights,
+    /// Compiled from `encoded` at the first use. That takes longer than most commands.
+    rights: OnceLock<Rights>,
     encoded: Bytes,
     digest: OnceLock<String>,
     /// End of the token. Log entries do not contain it.
@@ -67,7 +76,7 @@ impl Grant {
     /// All rights to all keys.
     #[must_use]
     pub fn everything() -> Self {
-        Self::of(Rights::all().clone(), Bytes::from_static(&[1]))
+        Self::of(Bytes::from_static(&[EVERYTHING]))
     }
 
     /// Rights to the keys that begin with each prefix; `None` if their binary form is too large.
@@ -94,12 +103,12 @@ impl Grant {
             out.put_slice(rest);
             before = prefix;
         }
-        (out.len() <= GRANT_BYTES_MAX).then(|| Self::of(rights(&parts), out.freeze()))
+        (out.len() <= GRANT_BYTES_MAX).then(|| Self::of(out.freeze()))
     }
 
-    const fn of(rights: Rights, encoded: Bytes) -> Self {
+    const fn of(encoded: Bytes) -> Self {
         Self {
-            rights,
+            rights: OnceLock::new(),
             encoded,
             digest: OnceLock::new(),
             end: None,
@@ -124,11 +133,10 @@ impl Grant {
     #[must_use]
     pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
         let tenant = format!("\0{issuer}#{namespaces}");
-        let parts = &self.encoded[1 + self.tenant_hash().len()..];
         let encoded = [
             &[self.encoded[0] | HAS_TENANT],
             &Sha256::digest(&tenant)[..TENANT_BYTES],
-            parts,
+            self.parts(),
         ]
         .concat();
         Self {
@@ -162,8 +170,20 @@ impl Grant {
 
     /// The rights.
     #[must_use]
-    pub const fn rights(&self) -> &Rights {
-        &self.rights
+    pub fn rights(&self) -> &Rights {
+        self.rights.get_or_init(|| {
+            let mut ranges = Vec::new();
+            let add = |rights, prefix: &[u8]| {
+                ranges.push((rights, KeyRange::prefix(Bytes::copy_from_slice(prefix))));
+            };
+            for_each_part(self.parts(), add).expect("each constructor ensures a valid form");
+            Rights::new(self.encoded[0] & EVERYTHING != 0, &ranges)
+        })
+    }
+
+    /// The binary form of the parts.
+    fn parts(&self) -> &[u8] {
+        &self.encoded[1 + self.tenant_hash().len()..]
     }
 
     /// The hash of the tenant and a hash of the binary form, in hexadecimal.
@@ -187,39 +207,65 @@ impl Grant {
                 .map_err(|_| CodecError::new("cut short"))?;
         }
         match kind & !HAS_TENANT {
-            0 => {}
-            1 if !from.has_remaining() => return Ok(Self::of(Rights::all().clone(), encoded)),
+            0 => for_each_part(&from, |_, _| {})?,
+            EVERYTHING if !from.has_remaining() => {}
             _ => return Err(CodecError::new("unknown kind of grant")),
         }
-        let mut parts: Vec<(RightSet, Bytes)> = Vec::new();
-        while from.has_remaining() {
-            let rights =
-                RightSet::of_bits(u8::get(&mut from)?).ok_or(CodecError::new("unknown right"))?;
-            let shared = usize::from(u8::get(&mut from)?);
-            let length = usize::from(
-                from.try_get_u16_le()
-                    .map_err(|_| CodecError::new("cut short"))?,
-            );
-            let before = parts.last().map_or(&[][..], |(_, prefix)| prefix);
-            let before = before
-                .get(..shared)
-                .ok_or(CodecError::new("a prefix shares more than there is"))?;
-            if length > from.remaining() || shared + length > PREFIX_BYTES_MAX {
-                return Err(CodecError::new("a prefix is too long"));
-            }
-            let prefix = [before, &from.split_to(length)].concat();
-            parts.push((rights, prefix.into()));
-        }
-        Ok(Self::of(rights(&parts), encoded))
+        Ok(Self::of(encoded))
     }
 }
 
-fn rights(parts: &[(RightSet, Bytes)]) -> Rights {
-    let ranges: Vec<_> = parts
-        .iter()
-        .map(|(rights, prefix)| (*rights, KeyRange::prefix(prefix.clone())))
-        .collect();
-    Rights::new(false, &ranges)
+/// The grants of recent log entries, so that the entries of one token share its compiled rights. A
+/// full cache starts again empty.
+#[derive(Debug, Default)]
+pub struct GrantCache {
+    grants: BTreeMap<Bytes, Arc<Grant>>,
+    bytes: usize,
+}
+
+impl GrantCache {
+    /// Returns the shared grant with the binary form of `decoded`.
+    pub fn get(&mut self, decoded: &Grant) -> Arc<Grant> {
+        if let Some(grant) = self.grants.get(&decoded.encoded) {
+            return Arc::clone(grant);
+        }
+        // A copy, because the cache outlives the log entry.
+        let encoded = Bytes::copy_from_slice(&decoded.encoded);
+        if self.bytes + encoded.len() > CACHED_BYTES_MAX {
+            *self = Self::default();
+        }
+        self.bytes += encoded.len();
+        let grant = Arc::new(Grant::of(encoded.clone()));
+        self.grants.insert(encoded, Arc::clone(&grant));
+        grant
+    }
+}
+
+/// Decodes parts, and passes the rights and the prefix of each to `visit`.
+fn for_each_part(
+    mut from: &[u8],
+    mut visit: impl FnMut(RightSet, &[u8]),
+) -> Result<(), CodecError> {
+    let mut prefix = Vec::new();
+    while !from.is_empty() {
+        let Some((&[rights, shared, low, high], rest)) = from.split_first_chunk() else {
+            return Err(CodecError::new("cut short"));
+        };
+        let rights = RightSet::of_bits(rights).ok_or(CodecError::new("unknown right"))?;
+        let shared = usize::from(shared);
+        let length = usize::from(u16::from_le_bytes([low, high]));
+        if shared > prefix.len() {
+            return Err(CodecError::new("a prefix shares more than there is"));
+        }
+        if length > rest.len() || shared + length > PREFIX_BYTES_MAX {
+            return Err(CodecError::new("a prefix is too long"));
+        }
+        prefix.truncate(shared);
+        prefix.extend_from_slice(&rest[..length]);
+        visit(rights, &prefix);
+        from = &rest[length..];
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -229,6 +275,31 @@ mod tests {
 
     const READ: RightSet = RightSet::of(&[Right::Read]);
     const BOTH: RightSet = RightSet::of(&[Right::Read, Right::TakePart]);
+
+    fn to_read(prefix: String) -> Grant {
+        Grant::new(vec![(READ, prefix.into())]).unwrap()
+    }
+
+    #[test]
+    fn the_cache_shares_only_equal_grants_and_keeps_no_log_entry() {
+        let mut cache = GrantCache::default();
+        let first = to_read("a".into());
+        let cached = cache.get(&first);
+        assert!(first.encoded.is_unique());
+        assert!(Arc::ptr_eq(&cached, &cache.get(&to_read("a".into()))));
+        let other = cache.get(&to_read("b".into()));
+        assert_eq!(cached.rights(), first.rights());
+        assert_ne!(other.rights(), first.rights());
+    }
+
+    #[test]
+    fn the_cache_is_bounded() {
+        let mut cache = GrantCache::default();
+        for number in 0..200 {
+            cache.get(&to_read(format!("{number:1000}")));
+            assert!(cache.grants.len() * 1000 <= CACHED_BYTES_MAX);
+        }
+    }
 
     #[test]
     fn a_grant_decodes_to_itself() {

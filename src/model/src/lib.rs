@@ -40,7 +40,7 @@ pub use codec::DEPTH_MAX;
 pub use command::{Command, Identity, LeaseCheckpoint, Proposal};
 pub use durations::{DurationCounts, Durations};
 pub use go_duration::{GoDurationError, go_duration};
-pub use grant::Grant;
+pub use grant::{Grant, GrantCache};
 pub use key::KeyRange;
 pub use key_set::KeySet;
 pub use kv::{Event, EventKind, KeyValue};

@@ -4,6 +4,7 @@
 //! Its other methods are in `sub_handles`, by subject.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 
 use admission::{MemoryAccount, MemoryReservation, Tenant};
@@ -16,8 +17,7 @@ use model::{
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
-use tokio::sync::{Notify, watch as latest};
-use tokio::time::Instant;
+use tokio::sync::Notify;
 use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
@@ -102,6 +102,7 @@ pub(crate) struct Inner {
     pub(crate) authentication: Authentication,
     pub(crate) hub: HubHandle,
     pub(crate) health: HealthCache,
+    pub(crate) is_stale_replica: AtomicBool,
     pub(crate) keeper: KeeperHandle,
     pub(crate) waiters: WaitersHandle,
     /// One permit for each queue whose consumers wait at this member. The consumer that has it
@@ -119,7 +120,6 @@ pub(crate) struct Inner {
     pub(crate) memory: MemoryAccount,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
-    pub(crate) stopping: latest::Receiver<bool>,
 }
 
 impl Handle {
@@ -329,13 +329,6 @@ impl Handle {
         self.context().consensus.measured()
     }
 
-    /// Channel that turns true when the member begins to stop. Then end streams and refuse new
-    /// requests.
-    #[must_use]
-    pub fn stopping(&self) -> latest::Receiver<bool> {
-        self.inner.stopping.clone()
-    }
-
     /// Writes a key.
     ///
     /// # Errors
@@ -452,8 +445,7 @@ impl Handle {
         let keys = range.range.clone();
         let may_read = |rights: &Rights| rights.may(Right::Read, &keys);
         let permission = ReadPermission::check(self.auth().current(), identity, may_read)?;
-        let begun = Instant::now();
-        let _phase = self.slow_requests().begin(Cause::StoreRead, || {
+        let phase = self.slow_requests().begin(Cause::StoreRead, || {
             format!("range {}", describe_range(&keys))
         });
         let response = self.read_range(identity, range).await;
@@ -463,7 +455,7 @@ impl Handle {
         } else {
             &metrics.ranges_refused
         };
-        durations.observe(begun.elapsed());
+        durations.observe(phase.begun().elapsed());
         let mut response = response?;
         response
             .kvs
@@ -497,10 +489,9 @@ impl Handle {
         } else {
             RESPONSE_BYTES_MAX
         };
-        self.read_blocking(identity, move |reader| {
-            reader.range_up_to(&range, bytes_max)
-        })
-        .await
+        let scan = move |reader: &Reader| reader.range_up_to(&range, bytes_max);
+        // On the heap, so that the futures of short reads stay small.
+        Box::pin(self.read_blocking(identity, scan)).await
     }
 
     /// Counts memory that a stream or a request keeps for a user, together with the keys that the
@@ -539,7 +530,8 @@ impl Handle {
             .min(RESPONSE_BYTES_MAX)
     }
 
-    /// The same as [`Self::watch`] for a client. Events from the history count for its tenant.
+    /// Returns a client's stream of watchers with a queue of `capacity` messages. Events from the
+    /// history count for its tenant.
     #[must_use]
     pub fn watch_for(&self, caller: &Identity, capacity: usize) -> WatchStream {
         let stream = self.watch(capacity);
@@ -575,7 +567,8 @@ impl Handle {
 
     /// Whether a client is trusted: it is root, or authentication is off.
     pub(crate) fn is_root(&self, identity: &Identity) -> bool {
-        !self.auth().is_enabled() || self.auth().permit_root(identity).is_ok()
+        let auth = self.auth().current();
+        !auth.is_enabled() || auth.permit_root(identity).is_ok()
     }
 
     /// Executes a recipe. Returns the revision of the store after it, and its outcome.
@@ -630,10 +623,10 @@ impl Handle {
     ///
     /// [`Unavailable`] when no quorum confirms it in time.
     pub async fn confirm_reads(&self) -> Result<(), Unavailable> {
-        let _phase = self
+        let phase = self
             .slow_requests()
             .begin(Cause::ReadIndex, || "linearizable read".to_owned());
-        let deadline = Instant::now() + self.inner.config.request_timeout();
+        let deadline = phase.begun() + self.inner.config.request_timeout();
         self.context()
             .consensus
             .read_index(deadline)

@@ -69,6 +69,13 @@ pub(crate) struct Phase<'a, D: Fn() -> String> {
     begun: Instant,
 }
 
+impl<D: Fn() -> String> Phase<'_, D> {
+    /// The start of the phase. It saves the caller a read of the clock.
+    pub(crate) const fn begun(&self) -> Instant {
+        self.begun
+    }
+}
+
 impl<D: Fn() -> String> Drop for Phase<'_, D> {
     fn drop(&mut self) {
         let took = self.begun.elapsed();

@@ -177,6 +177,9 @@ const REVISION_BYTES: usize = 168;
 /// 25 ms.
 const SORT_BATCH: usize = 8192;
 
+/// Maximum number of keys for which a new memtable reserves space, about 1 MiB.
+const RESERVED_KEYS_MAX: usize = 12_000;
+
 /// Head, membership and other changed records for a flush, fixed when the memtable is frozen.
 #[derive(Debug)]
 pub(crate) struct FlushMetadata {
@@ -229,7 +232,7 @@ pub(crate) struct Memtable {
     /// Whether ranges are read in this one.
     has_readers: AtomicBool,
     /// Number of events since the last full batch.
-    lot: AtomicUsize,
+    batch_len: AtomicUsize,
     bytes: AtomicUsize,
     metadata: OnceLock<FlushMetadata>,
 }
@@ -247,7 +250,7 @@ impl Memtable {
             sorting: Mutex::new(()),
             expects_readers: false,
             has_readers: AtomicBool::new(false),
-            lot: AtomicUsize::new(0),
+            batch_len: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
             metadata: OnceLock::new(),
         }
@@ -257,6 +260,8 @@ impl Memtable {
     pub(crate) fn successor(&self, base: Revision) -> Self {
         Self {
             expects_readers: self.has_readers.load(Ordering::Relaxed),
+            // A map that grows reads and hashes all its keys again.
+            newest: DashMap::with_capacity(self.newest.len().min(RESERVED_KEYS_MAX)),
             ..Self::new(base)
         }
     }
@@ -279,7 +284,7 @@ impl Memtable {
             "revisions follow each other"
         );
         let mut bytes = REVISION_BYTES;
-        let mut lot = self.lot.load(Ordering::Relaxed);
+        let mut batch_len = self.batch_len.load(Ordering::Relaxed);
         for indexes in ascending(&change.events) {
             let is_run = indexes.len() >= RUN_EVENTS_MIN;
             for at in indexes.clone() {
@@ -290,7 +295,7 @@ impl Memtable {
                         event.kv.key.clone(),
                         EventRef::new(Arc::clone(&change.events), at),
                     );
-                    lot += 1;
+                    batch_len += 1;
                 }
             }
             if is_run {
@@ -298,8 +303,11 @@ impl Memtable {
             }
         }
         self.account(bytes);
-        self.lot.store(lot % SORT_BATCH, Ordering::Relaxed);
-        if lot >= SORT_BATCH && (self.expects_readers || self.has_readers.load(Ordering::Relaxed)) {
+        self.batch_len
+            .store(batch_len % SORT_BATCH, Ordering::Relaxed);
+        if batch_len >= SORT_BATCH
+            && (self.expects_readers || self.has_readers.load(Ordering::Relaxed))
+        {
             self.sort(change.revision);
         }
     }
@@ -458,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_sorted_for_readers_and_in_lots_while_there_are_some() {
+    fn versions_are_sorted_for_readers_and_in_batches_while_there_are_some() {
         let memtable = Memtable::new(Revision::new(7));
         let mut revision = memtable.base();
         // Each key twice, in descending order.
@@ -481,7 +489,7 @@ mod tests {
         assert_eq!(
             memtable.versions.len(),
             2 * SORT_BATCH,
-            "somebody reads them: a full lot is sorted"
+            "with readers, a full batch is sorted"
         );
         let order: Vec<_> = memtable
             .versions(last)

@@ -63,7 +63,8 @@ impl AccessTokens {
         let token_grant = if is_service_token(token) {
             self.own.verify(handle, token).await
         } else {
-            self.external.as_ref()?.accept(token).await?
+            // On the heap, because the future of each request would have to hold this large one.
+            Box::pin(self.external.as_ref()?.accept(token)).await?
         };
         if let Err(refusal) = &token_grant {
             tracing::debug!(reason = %refusal, "refused an access token");

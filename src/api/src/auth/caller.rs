@@ -7,7 +7,7 @@ use crate::audit::{Audit, SharedOrigin};
 use crate::auth::logins::{LoginFrom, is_login};
 use crate::connection::account::ConnectionAccounts;
 use crate::connection::activity::Activity;
-use crate::connection::admission::Allowance;
+use crate::connection::admission::AddressRate;
 
 /// The verified certificate of a client. It is in the extensions of each of its requests, for gRPC
 /// and HTTP.
@@ -17,7 +17,7 @@ pub struct ClientCertificate {
     pub common_name: String,
 }
 
-/// Marks a request that came over TLS, in its extensions.
+/// Marks a request that came over TLS, in its extensions. gRPC calls have no such mark.
 #[derive(Clone, Copy, Debug)]
 pub struct Secured;
 
@@ -27,7 +27,7 @@ pub(crate) struct Caller {
     pub(crate) address: Option<IpAddr>,
     pub(crate) secured: Option<Secured>,
     pub(crate) certificate: Option<ClientCertificate>,
-    pub(crate) allowance: Option<Allowance>,
+    pub(crate) address_rate: Option<AddressRate>,
     pub(crate) activity: Activity,
     pub(crate) accounts: Arc<ConnectionAccounts>,
     /// The audit log, and the address for its lines.
@@ -35,7 +35,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// The same for a client that connected by TLS. Its certificate can name a `user`.
+    /// Marks the client as connected by TLS. Its certificate can name a `user`.
     pub(crate) fn over_tls(self, user: Option<String>) -> Self {
         Self {
             secured: Some(Secured),
@@ -44,26 +44,20 @@ impl Caller {
         }
     }
 
-    /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`:
-    /// whether authentication is on.
-    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool) {
-        if has_to_be_known {
-            request.extensions_mut().insert(self.activity.clone());
-        } else if !self.activity.is_known() {
-            self.activity.mark_trusted();
-        }
+    /// Adds the properties to a request. Each costs an allocation, and most gRPC calls need none.
+    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, speaks_grpc: bool) {
         if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
             request.extensions_mut().insert(LoginFrom(address));
         }
         let extensions = request.extensions_mut();
-        if let Some(secured) = self.secured {
+        if let Some(secured) = self.secured.filter(|_| !speaks_grpc) {
             extensions.insert(secured);
         }
         if let Some(certificate) = &self.certificate {
             extensions.insert(certificate.clone());
         }
-        if let Some(allowance) = &self.allowance {
-            extensions.insert(allowance.clone());
+        if let Some(address_rate) = &self.address_rate {
+            extensions.insert(address_rate.clone());
         }
         if let Some((audit, address)) = &self.audit {
             let certificate = self

@@ -7,13 +7,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName, HeaderValue};
 use jwt::issuers::{Refusal, name_of_issuer};
 use model::{Identity, Rejection};
 use node::Handle;
 use tonic::Extensions;
-use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
+use tonic::metadata::MetadataMap;
 
 use super::access_tokens::AccessTokens;
 use super::token_grant::TokenGrant;
@@ -22,23 +22,21 @@ use crate::connection::account::Account;
 use crate::connection::activity::Activity;
 
 /// The metadata for a token in etcd's clients.
-const TOKEN: &str = "token";
-
-/// The metadata for a token in proxies and other clients.
-const TOKEN_OF_PROXIES: &str = "authorization";
+const TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// The metadata that marks a request through the JSON gateway.
-const OF_GATEWAY: &str = "grpcgateway-accept";
+const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
 /// The prefix of a token in RFC 6750. Its case does not matter.
 const BEARER: &str = "Bearer ";
 
-/// The credentials of a request.
+/// The credentials of a request. Read them while the router polls the request, so that they find
+/// its connection and its account.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     token: Option<String>,
     common_name: Option<String>,
-    /// The connection, while authentication is on.
+    /// The connection of the request.
     activity: Option<Activity>,
     /// The request, if it has to move to the account of its user.
     account: Option<Account>,
@@ -47,36 +45,25 @@ pub struct Credentials {
 impl Credentials {
     /// Reads the credentials of a gRPC call.
     pub(crate) fn of_call(metadata: &MetadataMap, extensions: &Extensions) -> Self {
-        let text =
-            |value: &MetadataValue<Ascii>| String::from_utf8_lossy(value.as_bytes()).into_owned();
-        let token = metadata
-            .get(TOKEN)
-            .or_else(|| metadata.get(TOKEN_OF_PROXIES))
-            .map(text);
+        let headers: &HeaderMap = metadata.as_ref();
         let certificate = extensions
             .get::<ClientCertificate>()
-            .filter(|_| !metadata.contains_key(OF_GATEWAY));
-        Self::new(token, certificate, extensions.get())
+            .filter(|_| !headers.contains_key(OF_GATEWAY));
+        Self::new(token_in(headers).as_deref(), certificate)
     }
 
     /// Reads the credentials of an HTTP request.
     #[must_use]
     pub fn of_http(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
-        let token = headers
-            .get(AUTHORIZATION)
-            .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Self::new(
-            token,
-            extensions.get::<ClientCertificate>(),
-            extensions.get(),
-        )
+        let token = headers.get(AUTHORIZATION).map(text_of);
+        Self::new(token.as_deref(), extensions.get())
     }
 
     /// Reads the JSON Web Token in the head of a request of any API. Returns `None` if the request
     /// has none.
     pub(crate) fn of_signed_token(headers: &HeaderMap) -> Option<Self> {
         let token = token_in(headers).filter(|token| token.matches('.').count() == 2)?;
-        Some(Self::new(Some(token.into_owned()), None, None))
+        Some(Self::new(Some(&token), None))
     }
 
     /// Checks the credentials, and returns their user. It chooses
@@ -108,21 +95,12 @@ impl Credentials {
         }
     }
 
-    fn new(
-        token: Option<String>,
-        certificate: Option<&ClientCertificate>,
-        activity: Option<&Activity>,
-    ) -> Self {
-        let token = token.map(|mut token| {
-            token.replace_range(..token.len() - bare(&token).len(), "");
-            token
-        });
-        let common_name = certificate.map(|certificate| certificate.common_name.clone());
+    fn new(token: Option<&str>, certificate: Option<&ClientCertificate>) -> Self {
         Self {
-            token,
-            common_name,
-            activity: activity.cloned(),
-            account: activity.and_then(|_| Account::current_if_anonymous()),
+            token: token.map(|token| bare(token).to_owned()),
+            common_name: certificate.map(|certificate| certificate.common_name.clone()),
+            activity: Account::current_activity(),
+            account: Account::current_if_anonymous(),
         }
     }
 
@@ -208,12 +186,16 @@ impl Credentials {
 
 /// The token in the head of a request of any API.
 fn token_in(headers: &HeaderMap) -> Option<Cow<'_, str>> {
-    Some(String::from_utf8_lossy(
-        headers
-            .get(TOKEN)
-            .or_else(|| headers.get(AUTHORIZATION))?
-            .as_bytes(),
-    ))
+    headers
+        .get(TOKEN)
+        .or_else(|| headers.get(AUTHORIZATION))
+        .map(text_of)
+}
+
+/// The text of a header. The lossy conversion is slow also for valid text.
+fn text_of(value: &HeaderValue) -> Cow<'_, str> {
+    let bytes = value.as_bytes();
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// A token without its scheme.
@@ -232,8 +214,6 @@ fn user_of_cached(token: &str, handle: &Handle, access_tokens: &AccessTokens) ->
 
 #[cfg(test)]
 mod tests {
-    use http::HeaderValue;
-
     use super::*;
 
     fn certificate() -> http::Extensions {
@@ -290,6 +270,14 @@ mod tests {
             found(Credentials::of_http(&headers, &certificate())),
             expected(Some("t"))
         );
+    }
+
+    #[test]
+    fn a_token_that_is_not_text_still_precedes_the_certificate() {
+        let token = HeaderValue::from_bytes(b"\xff").unwrap();
+        let headers = HeaderMap::from_iter([(AUTHORIZATION, token)]);
+        let credentials = Credentials::of_http(&headers, &certificate());
+        assert_eq!(found(credentials), expected(Some("\u{fffd}")));
     }
 
     #[test]

@@ -50,8 +50,8 @@ pub(crate) struct Logins(Arc<Shared>);
 struct Shared {
     /// The permits of each address.
     slots: KeyedSemaphore,
-    /// The same for users who have logged in from that address. Behind a proxy, guesses come from
-    /// the address of all clients.
+    /// The permits for users who have logged in from that address. Behind a proxy, guesses come
+    /// from the address of all clients.
     known_slots: KeyedSemaphore,
     /// The one permit of each address in the queue of probable guesses.
     permits: KeyedSemaphore,
@@ -95,12 +95,14 @@ pub(crate) struct Login {
 /// Whether a request to `path` may be a login, over gRPC or JSON. The gateway decodes paths before
 /// it matches them.
 pub(crate) fn is_login(path: &str) -> bool {
-    let is_json = || {
+    let is_encoded = || {
         percent_decode_str(path)
             .decode_utf8()
             .is_ok_and(|path| path.ends_with("/authenticate"))
     };
-    path.ends_with("/Authenticate") || is_json()
+    path.ends_with("/Authenticate")
+        || path.ends_with("/authenticate")
+        || (path.contains('%') && is_encoded())
 }
 
 impl Default for Logins {
@@ -268,11 +270,11 @@ mod tests {
         let mut first: Vec<Login> = std::iter::from_fn(|| begin("10.0.0.1")).collect();
         assert_eq!(first.len(), LOGINS_MAX);
         begin("10.0.0.2")
-            .expect("a place for another client")
+            .expect("a permit for another client")
             .succeed();
         first.pop().expect("a login").succeed();
         begin("10.0.0.1")
-            .expect("the place of the first one")
+            .expect("the permit of the first one")
             .succeed();
         first.into_iter().for_each(Login::succeed);
         let state = logins.0.state.lock();
@@ -329,20 +331,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn addresses_take_turns_with_their_guesses() {
+    async fn the_guesses_of_addresses_run_round_robin() {
         let logins = Logins::default();
         let begin = |address| logins.begin(from(address), "alice").now_or_never();
         for _ in 0..FAILURES_OF_USER_MAX {
             drop(begin("10.0.0.1"));
         }
-        let guess = begin("10.0.0.1").expect("the turn of the address");
+        let guess = begin("10.0.0.1").expect("the permit of the address");
         assert!(
             begin("10.0.0.1").is_none(),
             "the next guess waits outside the queue"
         );
         assert_eq!(
             begin("10.0.0.2")
-                .expect("the turn of another address")
+                .expect("the permit of another address")
                 .priority(),
             LoginPriority::Low
         );
@@ -376,7 +378,7 @@ mod tests {
         assert_eq!(flood.len(), LOGINS_MAX);
         assert_eq!(
             begin(99, "bob")
-                .expect("a place for another user")
+                .expect("a permit for another user")
                 .priority(),
             LoginPriority::High
         );

@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
-use admission::{Limit, MemoryAccount, MemoryReservation, Purpose};
+use admission::{FairLimiter, Limit, MemoryAccount, MemoryReservation, Purpose, Share, Tenant};
 use model::Identity;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
@@ -58,6 +58,8 @@ struct Client {
     tenant: String,
     name: String,
     memory: MemoryAccount,
+    /// The tenant's share for encoding. Otherwise each request would look it up, or create it.
+    encoding: OnceLock<Share>,
 }
 
 /// The memory of one request. It counts until all clones are dropped.
@@ -165,6 +167,7 @@ impl ConnectionAccounts {
                     .client(&name, self.address),
                 tenant: tenant.to_owned(),
                 name: name.into_owned(),
+                encoding: OnceLock::new(),
             })
         }))
     }
@@ -185,6 +188,13 @@ impl Account {
     /// The request that this task is polling. Outside of a request, it has no limits.
     pub(crate) fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    /// The connection of the request that this task is polling.
+    pub(crate) fn current_activity() -> Option<Activity> {
+        CURRENT
+            .try_with(|account| account.connection().activity.clone())
+            .ok()
     }
 
     /// The request that this task is polling, if it is anonymous.
@@ -212,6 +222,15 @@ impl Account {
     /// The tenant; empty for an anonymous request, and without authentication.
     pub(crate) fn tenant(&self) -> &str {
         self.0.client.get().map_or("", |client| &client.tenant)
+    }
+
+    /// The tenant's share of `encoding`, the member's limiter for encoding.
+    pub(crate) fn encoding_share(&self, encoding: &FairLimiter) -> Share {
+        let look_up = || encoding.share(Tenant::Named(self.tenant()));
+        match self.0.client.get() {
+            Some(client) => client.encoding.get_or_init(look_up).clone(),
+            None => look_up(),
+        }
     }
 
     /// The user or subject for the log; empty as the tenant is.
@@ -330,6 +349,20 @@ pub(crate) mod tests {
             flood(&connect(&server), Some(&a), Purpose::Requests).len(),
             2
         );
+    }
+
+    #[test]
+    fn each_user_of_a_connection_has_its_own_share_for_encoding() {
+        let connection = connect(&server());
+        let encoding = FairLimiter::new(1, 3);
+        let permit = |name| {
+            let request = connection.open(Some(&user(name)), Purpose::Requests);
+            request.encoding_share(&encoding).try_acquire(1)
+        };
+        let _held = permit("a").unwrap();
+        assert!(permit("a").is_none());
+        assert!(permit("b").is_some());
+        assert!(permit("a").is_none());
     }
 
     #[test]

@@ -21,8 +21,7 @@ const PASSES: usize = 2;
 /// The origin of all times of use.
 static BEGINNING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// The activity of a connection. Cheap to clone; all clones describe the same connection. It is in
-/// the extensions of requests while authentication is on.
+/// The activity of a connection. Cheap to clone; all clones describe the same connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Activity(Arc<Inner>);
 

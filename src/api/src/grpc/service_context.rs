@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use admission::Limit;
 use admission::Share;
+use http::HeaderName;
 use jwt::issuers::Refusal;
 use model::{Identity, Rejection, Revision};
 use node::{Handle, Unavailable};
@@ -36,10 +37,10 @@ use crate::wake_queue::WakeQueues;
 
 /// Metadata of a client that requests an error at once if there is no leader, instead of waiting
 /// for one.
-const REQUIRE_LEADER: &str = "hasleader";
+const REQUIRE_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Metadata with the client's version.
-const CLIENT_VERSION: &str = "client-api-version";
+const CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
 /// The response to a call, or its refusal.
 pub(crate) type GrpcResult<T> = Result<Response<T>, Status>;
@@ -171,14 +172,14 @@ impl ServiceContext {
         if !self.handle().auth().is_enabled() {
             return Ok(Identity::default());
         }
-        // On the heap, because the future of each call would have to hold this large one.
-        let caller = Box::pin(self.identify(&Credentials::of_call(metadata, extensions)))
+        let caller = self
+            .identify(&Credentials::of_call(metadata, extensions))
             .await
             .map_err(status)?
             .0;
         SharedOrigin::identify(extensions, &caller.user);
         if extensions.get::<NeverRefused>().is_none()
-            && !self.shared.user_rates.has_one_more(&caller.client())
+            && !self.shared.user_rates.try_acquire(&caller.client())
         {
             return Err(status(Limit::UserRate));
         }
@@ -204,7 +205,7 @@ impl ServiceContext {
     /// before the first message. Each message checks the credentials again, and reports a refusal.
     pub(crate) async fn recognize(&self, credentials: &Credentials) {
         if self.handle().auth().is_enabled() {
-            let _refusal = Box::pin(self.identify(credentials)).await;
+            let _refusal = self.identify(credentials).await;
         }
     }
 
@@ -426,12 +427,12 @@ impl ServiceContext {
 
 /// The client's version, if it is in ASCII.
 fn client_version(metadata: &MetadataMap) -> Option<&str> {
-    metadata.get(CLIENT_VERSION)?.to_str().ok()
+    metadata.as_ref().get(CLIENT_VERSION)?.to_str().ok()
 }
 
 /// Checks that the client's version is UTF-8, as etcd does. Metadata may have any bytes from 32 on.
 fn check_client_version(metadata: &MetadataMap) -> Result<(), Status> {
-    match metadata.get(CLIENT_VERSION) {
+    match metadata.as_ref().get(CLIENT_VERSION) {
         Some(version) if std::str::from_utf8(version.as_bytes()).is_err() => Err(Status::new(
             Code::InvalidArgument,
             "etcdserver: invalid client api version",
@@ -442,6 +443,7 @@ fn check_client_version(metadata: &MetadataMap) -> Result<(), Status> {
 
 fn requires_leader(metadata: &MetadataMap) -> bool {
     metadata
+        .as_ref()
         .get(REQUIRE_LEADER)
         .is_some_and(|value| value.as_bytes() == b"true")
 }

@@ -28,7 +28,9 @@ use state::{Auth, DataSize, User};
 use tokio::time::timeout;
 
 use crate::auth::authentication::Tokens;
+use crate::auth::jwt_tokens::Jwt;
 use crate::auth::passwords::LoginPriority;
+use crate::auth::simple_tokens::SimpleTokens;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::AccessControl;
 
@@ -43,38 +45,42 @@ impl AccessControl<'_> {
     /// [`Rejection::InvalidAuthToken`]: the token is invalid or has expired. The client must
     /// authenticate again.
     pub async fn identify(self, token: Option<&str>) -> Result<Identity, Rejection> {
-        let auth = self.current();
-        let Some(token) = token.filter(|_| auth.is_enabled()) else {
+        let Some(token) = token.filter(|_| self.is_enabled()) else {
             return Ok(Identity::default());
         };
         let identity = match &self.handle.inner().authentication.tokens {
-            Tokens::Jwt(jwt) => jwt.identity(token),
-            Tokens::Simple(tokens) => tokens.user(token).await.and_then(|(user, login)| {
-                // The table of tokens gets a new password later than the users do.
-                let auth = self.current();
-                auth.is_login_current(&user, login)
-                    .then(|| Identity::of_user(user, auth.revision()))
-            }),
+            Tokens::Jwt(tokens) => self.identify_jwt(tokens, token).await,
+            Tokens::Simple(tokens) => self.identify_simple(tokens, token).await,
         };
-        let identity = identity.ok_or(Rejection::InvalidAuthToken)?;
+        identity.ok_or(Rejection::InvalidAuthToken)
+    }
+
+    async fn identify_jwt(self, tokens: &Jwt, token: &str) -> Option<Identity> {
+        let identity = tokens.identity(token)?;
         // A member that is ahead has signed this token. Here, its name may still belong to a
         // deleted user.
-        if self
+        let is_behind = self
             .revision()
-            .is_some_and(|known| known < identity.auth_revision)
-            && !self.catch_up().await
-        {
-            return Err(Rejection::InvalidAuthToken);
+            .is_some_and(|known| known < identity.auth_revision);
+        if is_behind && !self.catch_up().await {
+            return None;
         }
-        Ok(self.with_tenant(identity))
+        Some(Self::with_tenant(&self.current(), identity))
+    }
+
+    async fn identify_simple(self, tokens: &SimpleTokens, token: &str) -> Option<Identity> {
+        let (user, login) = tokens.user(token).await?;
+        // The table of tokens gets a new password later than the users do.
+        let auth = self.current();
+        auth.is_login_current(&user, login)
+            .then(|| Self::with_tenant(&auth, Identity::of_user(user, auth.revision())))
     }
 
     /// Names the tenant of a user. The name changes with the password, and when a new user takes
     /// the user's name. So the requests and the connections of earlier logins use up no limit of
     /// the present ones.
-    fn with_tenant(self, identity: Identity) -> Identity {
-        let since = self
-            .current()
+    fn with_tenant(auth: &Auth, identity: Identity) -> Identity {
+        let since = auth
             .logins_since(&identity.user)
             .filter(|since| *since <= identity.auth_revision);
         identity.with_logins_since(since.unwrap_or_default())
@@ -88,7 +94,7 @@ impl AccessControl<'_> {
             Tokens::Jwt(jwt) => jwt.cached_user(token),
             Tokens::Simple(tokens) => tokens.cached_user(token),
         };
-        identity.map(|identity| self.with_tenant(identity))
+        identity.map(|identity| Self::with_tenant(&self.current(), identity))
     }
 
     /// Runs a check of the local state. If the check refuses a user, this member catches up and
@@ -173,7 +179,10 @@ impl AccessControl<'_> {
     pub fn identify_certificate(self, common_name: &str) -> Identity {
         let auth = self.current();
         if auth.is_enabled() {
-            self.with_tenant(Identity::of_user(common_name.to_owned(), auth.revision()))
+            Self::with_tenant(
+                &auth,
+                Identity::of_user(common_name.to_owned(), auth.revision()),
+            )
         } else {
             Identity::default()
         }

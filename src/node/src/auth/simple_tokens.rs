@@ -111,7 +111,9 @@ impl SimpleTokens {
                 let now = self.now();
                 if now >= table.swept + SWEEP_INTERVAL {
                     table.swept = now;
-                    table.tokens.retain(|_, granted| self.lifetimes(granted));
+                    table
+                        .tokens
+                        .retain(|_, granted| self.is_alive(granted, now));
                 }
                 let granted = Granted {
                     user: user.clone(),
@@ -134,15 +136,19 @@ impl SimpleTokens {
         let (letters, index) = token.split_once('.')?;
         let index = index.parse().ok().filter(|_| letters.len() == LETTERS)?;
         if self.known.load(Ordering::SeqCst) < index {
-            timeout(self.timeout, self.reached(index)).await.ok()?;
+            // On the heap, because few requests need this future.
+            Box::pin(timeout(self.timeout, self.reached(index)))
+                .await
+                .ok()?;
         }
         let digest = digest(letters);
+        let now = self.now();
         let table = self.table.read();
         let granted = table.tokens.get(&digest)?;
-        if granted.index.get() != index || !self.lifetimes(granted) {
+        if granted.index.get() != index || !self.is_alive(granted, now) {
             return None;
         }
-        granted.used_ms.store(millis(self.now()), Ordering::Relaxed);
+        granted.used_ms.store(millis(now), Ordering::Relaxed);
         Some((granted.user.clone(), granted.auth_revision))
     }
 
@@ -155,11 +161,12 @@ impl SimpleTokens {
                 .filter(|(letters, _)| letters.len() == LETTERS)?
                 .0,
         );
+        let now = self.now();
         let table = self.table.read();
         let granted = table
             .tokens
             .get(&digest)
-            .filter(|granted| self.lifetimes(granted))?;
+            .filter(|granted| self.is_alive(granted, now))?;
         Some(Identity::of_user(
             granted.user.clone(),
             granted.auth_revision,
@@ -176,9 +183,9 @@ impl SimpleTokens {
         }
     }
 
-    fn lifetimes(&self, granted: &Granted) -> bool {
+    fn is_alive(&self, granted: &Granted, now: Duration) -> bool {
         let used = Duration::from_millis(granted.used_ms.load(Ordering::Relaxed));
-        self.now() < used.saturating_add(self.ttl)
+        now < used.saturating_add(self.ttl)
     }
 
     fn now(&self) -> Duration {

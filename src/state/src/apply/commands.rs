@@ -65,10 +65,13 @@ impl Machine {
         encoded: Bytes,
     ) -> Result<Result<Outcome, Rejection>, Fault> {
         group.entry_bytes = encoded.len();
-        let proposal = Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry {
+        let mut proposal = Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry {
             log_id,
             reason: error.to_string(),
         })?;
+        if let Some(grant) = &mut proposal.identity.grant {
+            *grant = self.grants.get(grant);
+        }
         group.meter = Meter::new(proposal.budget);
         let permitted = access::permit_command(
             &self.auth,
