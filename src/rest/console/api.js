@@ -19,7 +19,7 @@ export const isSilent = () =>
   !auth.needsSignIn && Date.now() - connection.lastResponseAt > SILENCE_MS;
 
 // The member's time. It stops soon after the last response, so that no lease
-// counts down without news.
+// counts down without events.
 export const now = () =>
   Math.min(Date.now(), connection.lastResponseAt + SILENCE_MS / 2) +
   connection.clockOffsetMs;

@@ -135,10 +135,13 @@ const names = {
   "rw-locks": "Read-write lock",
 };
 
+/** @param {string} text */
+export const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
+
 /** @param {string} kind */
 export const kindName = (kind) =>
   names[kind] ??
-  (kind[0].toUpperCase() + kind.slice(1))
+  capitalised(kind)
     .replace(/(?<=ch)es$|s$/, "")
     .replace("-", " ");
 
@@ -183,14 +186,16 @@ export const icon = (id) =>
 
 /**
  * The members as seats of an assembly: present, leading or missing. The logo
- * shows the health of the cluster.
+ * shows the health of the cluster. Read replicas have no seat.
  * @param {Api["Member"][]} members
  * @param {number} size
  */
 export function seats(members, size = 20) {
   /** @type {Api["Member"][]} */
   const all = members
-    ? order(members, ({ name }) => name)
+    ? order(members, ({ name }) => name).filter(
+        ({ role }) => role !== "replica",
+      )
     : Array(3).fill({ role: "learner" });
   const isLarge = size > 40;
   const isAlone = all.length === 1;
@@ -526,6 +531,6 @@ export const definitions = (known) =>
   h(
     "dl",
     Object.entries(known)
-      .filter(([, fact]) => fact || fact === 0)
-      .map(([term, fact]) => h("div", h("dt", term), h("dd", fact))),
+      .filter(([, value]) => value || value === 0)
+      .map(([term, value]) => h("div", h("dt", term), h("dd", value))),
   );

@@ -88,6 +88,11 @@ const tab = (id) =>
     views[id].title,
   );
 
+/** @param {Api["Me"]} [me] */
+const signedInAs = (me) =>
+  me?.authentication &&
+  h("a.me", { href: href("access") }, me.user ?? me.subject);
+
 let isMenuOpen = false;
 
 /** @param {Api["Member"][]} members */
@@ -147,9 +152,7 @@ function sidebar(members) {
     ),
     h(
       "footer",
-      auth.user !== undefined &&
-        live("v1/me", 10000).value?.authentication &&
-        h("a.me", { href: href("access") }, auth.user || "signed in by token"),
+      auth.user !== undefined && signedInAs(live("v1/me", 10000).value),
       h(
         "span.live",
         { class: (isSilent() || !members) && "warn" },
@@ -401,7 +404,7 @@ const signInForm = () =>
     h("h2", "Sign in"),
     h(
       "p",
-      "Use a cluster user, or leave the name empty and paste an access token.",
+      "Use a cluster user, or leave the name empty and paste a service token or an access token.",
     ),
     field(
       "Name",

@@ -90,7 +90,7 @@ const sets = [
     cell: ({ live }) => ago(live?.released_at),
   },
   { head: "By", width: "7rem", from: 1000, cell: ({ live }) => live?.author },
-  { head: "State", width: 1, from: 640, cell: statusCell },
+  { head: "State", width: 1.5, from: 640, cell: statusCell },
 ];
 
 /** @param {ConfigSet} configSet */

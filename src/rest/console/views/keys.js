@@ -1,6 +1,7 @@
 // Keys: the whole store as folders. The keys of locks and other recipes are
 // read-only.
 import {
+  auth,
   bind,
   confirm,
   enc,
@@ -71,7 +72,9 @@ const columns = [
 ];
 
 export function show() {
-  const [prefix = `/${page.ns}/`, selected] = page.parts;
+  // A token may list only the plain keys, not all folders of its namespace.
+  const home = auth.token && !auth.user ? `/${page.ns}/kv/` : `/${page.ns}/`;
+  const [prefix = home, selected] = page.parts;
   /** @param {string} key */
   const inside = (key) => key.slice(prefix.length);
   /** @type {Source<{ items: KeyRow[], folders?: KeyRow[] }>} */

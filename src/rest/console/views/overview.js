@@ -44,7 +44,7 @@ const columns = [
   { head: "Version", width: "5rem", from: 640, cell: (row) => row.version },
   {
     head: "Behind",
-    width: "6rem",
+    width: "4rem",
     end: true,
     from: 760,
     cell: ({ behind }) => h("span", { class: !behind && "quiet" }, behind),
@@ -71,7 +71,7 @@ const columns = [
   },
   {
     head: "Address",
-    width: 1.3,
+    width: 1.7,
     from: 1040,
     cell: (row) => h("code.quiet", row.client_urls.join(", ")),
   },

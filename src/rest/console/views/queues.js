@@ -15,6 +15,7 @@ import {
   ago,
   bar,
   button,
+  capitalised,
   count,
   definitions,
   emptyState,
@@ -41,7 +42,7 @@ const waiters = (waiting) => waiting > 0 && `, ${count(waiting)} waiting`;
 
 /** @param {Api["PartyBarrier"]} partyBarrier */
 const party = ({ state, arrived, parties }) =>
-  `${state}${parties ? `, ${arrived} of ${parties} there` : ""}`;
+  `${state}${parties ? `, ${arrived} of ${parties} arrived` : ""}`;
 
 /**
  * Summaries of states, for kinds whose numbers do not explain themselves.
@@ -109,18 +110,19 @@ function soon(at) {
 const numbers = (state) =>
   Object.entries(state)
     .filter(
-      ([id, fact]) =>
-        ["number", "boolean"].includes(typeof fact) && !id.endsWith("revision"),
+      ([id, value]) =>
+        ["number", "boolean"].includes(typeof value) &&
+        !id.endsWith("revision"),
     )
-    .map(([id, fact]) => [
-      id === "in_flight" ? "in progress" : id.replaceAll("_", " "),
-      typeof fact === "number" ? count(fact) : fact ? "yes" : "no",
+    .map(([id, value]) => [
+      id === "in_flight" ? "In progress" : capitalised(id.replaceAll("_", " ")),
+      typeof value === "number" ? count(value) : value ? "yes" : "no",
     ]);
 
 /** @param {Json} state */
 const summary = (state) =>
   numbers(state)
-    .map((fact) => fact.join(" "))
+    .map((pair) => pair.join(" "))
     .join(", ");
 
 /** @param {Resource} row */
@@ -136,11 +138,16 @@ const stateCell = ({ kind, name, state }) =>
 
 /** @type {Column<Resource>[]} */
 const columns = [
-  named("Name", 1.3, (row) => name(row.name), stateCell),
+  named(
+    "Name",
+    1.3,
+    (row) => name(row.name),
+    (row) => [kindName(row.kind), ": ", stateCell(row)],
+  ),
   {
     head: "Kind",
     width: "9rem",
-    from: 480,
+    from: 640,
     sort: (row) => row.kind,
     cell: (row) => kindName(row.kind),
   },
@@ -262,7 +269,7 @@ const timing = ({
   skipped,
   queue: name,
 }) => ({
-  Times: h("code", cron),
+  Cron: h("code", cron),
   "Time zone": zone,
   Next: next && soon(next),
   Last: ago(last),

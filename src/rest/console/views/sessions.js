@@ -128,7 +128,7 @@ function details(id) {
           "li",
           { key: resource },
           link(url, name(what)),
-          quiet(state === "queued" ? "waits" : kindName(kind)),
+          quiet(kindName(kind) + (state === "queued" ? ", waiting" : "")),
         );
       }),
     ),

@@ -37,7 +37,12 @@ const columns = [
   named("Service", 1, (row) => row.name, namespaceOf),
   { head: "Namespace", width: 1, from: 640, cell: namespaceOf },
   { head: "Id", width: 1, from: 860, cell: (row) => quiet(row.id) },
-  { head: "Expires", width: 1, cell: expiryOf },
+  {
+    head: "Expires",
+    width: 1,
+    sort: (row) => row.expires_at ?? "never",
+    cell: expiryOf,
+  },
 ];
 
 /**

@@ -174,3 +174,18 @@ export const checks = {
     }
   },
 };
+
+// Checks as a client that is not an administrator.
+export const limitedChecks = {
+  "a service token signs in, and finds its keys": async (page, space) => {
+    const service = { name: "billing", namespace: space.name };
+    const { token } = await send("POST", "/v1/tokens", service);
+    const key = encodeURIComponent(`/${space.name}/kv/rates`);
+    await send("PUT", `/v1/kv/${key}`, "1.08", {});
+    await space.open(page, "keys");
+    await dialog(page).getByLabel("Password or token").fill(token);
+    await dialog(page).getByRole("button", { name: "Sign in" }).click();
+    await page.locator(".row", { hasText: "rates" }).waitFor();
+    assert.match(await page.locator(".me").textContent(), /billing/);
+  },
+};
