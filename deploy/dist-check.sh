@@ -4,8 +4,8 @@
 # installs the client packages into a temporary folder and loads them. It ends every process by its
 # id. With an argument, it expects only the files of `dist.sh PROGRAM`.
 #
-# Needs root, because images start with their own user and root directory. Needs curl and Python 3.
-# For the architecture of other machines it needs Debian's qemu-user-static.
+# Needs root, because images start with their own user and root directory. Needs curl, Python 3 and
+# npm. For the architecture of other machines it installs Debian's qemu-user-static.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../dist"
@@ -33,6 +33,7 @@ trap finish EXIT
 main() { # [PROGRAM]
     local architecture architectures=(amd64 arm64)
     [ $# = 0 ] || architectures=("$(dpkg --print-architecture)")
+    [ $# != 0 ] || ../tests/clients/install.sh qemu
     sha256sum --check --quiet --strict SHA256SUMS
     mkdir "$work/layout"
     tar -xf quorate-*-image.tar -C "$work/layout"

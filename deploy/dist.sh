@@ -26,6 +26,7 @@ declare -A targets=([amd64]=x86_64-unknown-linux-gnu [arm64]=aarch64-unknown-lin
 glibc=2.17
 
 profile=${DIST_PROFILE:-dist}
+target_dir=${CARGO_TARGET_DIR:-$PWD/target}
 version=$(cargo pkgid | sed 's/.*[#@]//')
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
@@ -82,7 +83,7 @@ compile() {
 
 compiled() { # ARCHITECTURE
     # The folder of the profile `dev` is called `debug`.
-    echo "${ready_program:-$PWD/target/${targets[$1]}/${profile/#dev/debug}/quorate}"
+    echo "${ready_program:-$target_dir/${targets[$1]}/${profile/#dev/debug}/quorate}"
 }
 
 # Writes the files that all archives contain besides the program.

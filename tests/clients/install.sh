@@ -40,6 +40,7 @@ main() {
             from_debian redis-server redis-server || missing+=(redis-server)
         python_environment bench
         ;;
+    charts) python_environment charts ;;
     deploy)
         has helm || from_conda kubernetes-helm=4.2.0 helm ||
             from_go helm.sh/helm/v4/cmd/helm@v4.2.0 || missing+=(helm)
@@ -47,6 +48,10 @@ main() {
             from_go github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 || missing+=(actionlint)
         ;;
     nfpm) has nfpm || from_go github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3 || missing+=(nfpm) ;;
+    qemu)
+        has qemu-aarch64-static || apt_install --no-install-recommends qemu-user-static ||
+            missing+=(qemu-user-static)
+        ;;
     kubernetes)
         has kube-apiserver ||
             from_conda kubernetes=1.34.3 kube-{apiserver,controller-manager,scheduler,proxy} \
