@@ -249,7 +249,7 @@ impl Proclaim {
 /// Whether its request was repeated before.
 fn is_known(candidacy: &KeyValue) -> bool {
     #[cfg(feature = "seeded-bugs")]
-    if model::seeded_bug("candidacy asked for again without a trace") {
+    if model::seeded_bug("repeated candidacy that is not recorded") {
         return true;
     }
     candidacy.version > 1

@@ -171,7 +171,7 @@ impl GiveUp {
             GiveUpExtent::Whole | GiveUpExtent::Broken(_) => {}
             #[cfg(feature = "seeded-bugs")]
             GiveUpExtent::IfUnseen
-                if model::seeded_bug("claim given back although others know of it") => {}
+                if model::seeded_bug("abandoned claim released despite a retry") => {}
             GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) if kv.version > 1 => {
                 return Ok(GiveUpOutcome::Stays { holds });
             }

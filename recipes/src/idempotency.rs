@@ -135,7 +135,7 @@ impl Idempotent {
         self.execute(ledger).map(Box::new)
     }
 
-    /// The present key at the place of the record.
+    /// The current content of the record's key.
     fn known<L: Ledger>(&self, ledger: &mut L) -> Result<Option<KeyValue>, L::Fault> {
         ledger.as_member(|ledger| ledger.get(&self.record))
     }

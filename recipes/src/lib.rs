@@ -7,8 +7,8 @@
 //! token.
 //!
 //! Recipes use no clock, randomness, network or thread. The proposer chooses times and ids, which
-//! travel in the command. Recipes do not wait: the outcome has the place of a waiting contender in
-//! the wait queue, and the member that serves the contender follows the applied changes.
+//! travel in the command. Recipes do not wait: the outcome has the position of a waiting contender
+//! in the wait queue, and the member that serves the contender follows the applied changes.
 
 mod command;
 mod invalid;

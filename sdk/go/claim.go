@@ -36,7 +36,7 @@ type claim struct {
 	hold       string          // makes a late withdrawal miss the next claim
 	ctx        context.Context // ends when the claim is lost or released
 	end        context.CancelCauseFunc
-	news       chan struct{}
+	updated    chan struct{}
 	released   chan struct{}
 	leaveGates func()
 
@@ -66,7 +66,7 @@ func (s *session) addClaimLocked(spec claimSpec, leaveGates func()) *claim {
 		claimSpec:  spec,
 		session:    s,
 		hold:       rand.Text(),
-		news:       make(chan struct{}, 1),
+		updated:    make(chan struct{}, 1),
 		released:   make(chan struct{}),
 		leaveGates: leaveGates,
 	}
@@ -92,7 +92,7 @@ func (c *claim) await(ctx context.Context, limit waitLimit) error {
 			return heldError(c.resource, response.Leader)
 		}
 		select {
-		case <-c.news:
+		case <-c.updated:
 		case <-time.After(limit.remaining()):
 		case <-c.ctx.Done():
 			return context.Cause(c.ctx)
@@ -152,7 +152,7 @@ func (c *claim) noteLossLocked(upTo int64, reason string) {
 	if c.token != 0 && c.token <= upTo {
 		c.end(lost(reason))
 	}
-	notify(c.news)
+	notify(c.updated)
 }
 
 func (c *claim) noteReleaseRequestLocked(reason string) {

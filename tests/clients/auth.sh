@@ -2,21 +2,10 @@
 # Tests users, roles and permissions with etcdctl (Debian's, 3.4) on a new member at $1, from the
 # first user to denied commands and back.
 set -euo pipefail
+. "$(dirname "$0")/expect.sh"
 # The login is part of the connection. The default timeout of two seconds is too short for it.
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$1 ETCDCTL_DIAL_TIMEOUT=30s
 
-expect() { # what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    [ "$got" = "$expected" ] || { printf '%s\n  said     %s\n  expected %s\n' "$*" "$got" "$expected"; exit 1; }
-}
-expect_in() { # a part of what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    case $got in *"$expected"*) ;; *) printf '%s\n  said %s\n  without %s\n' "$*" "$got" "$expected"; exit 1 ;; esac
-}
 root() { etcdctl --user root:secret "$@"; }
 alice() { etcdctl --user alice:pass "$@"; }
 

@@ -4,6 +4,7 @@
 # every member, adds a fourth, loses one for ever, moves the leader, and restarts one member after
 # the other. It ends every process by its id.
 set -euo pipefail
+. "$(dirname "$0")/expect.sh"
 . "$(dirname "$0")/tools.sh"
 cd "$here/../.."
 binary=$1
@@ -37,18 +38,6 @@ at() { # member, command...
     etcdctl --endpoints "$endpoint" "$@"
 }
 
-expect() { # what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    [ "$got" = "$expected" ] || { printf '%s\n  said     %s\n  expected %s\n' "$*" "$got" "$expected"; exit 1; }
-}
-expect_in() { # a part of what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    case $got in *"$expected"*) ;; *) printf '%s\n  said %s\n  without %s\n' "$*" "$got" "$expected"; exit 1 ;; esac
-}
 # Repeats a command for at least ten seconds until its output is as expected.
 soon() { # what is expected, command...
     local got=

@@ -1,22 +1,10 @@
 #!/usr/bin/env bash
 # Tests etcdctl (Debian's, 3.4) with the member at $1: put, get, del, txn, watch, lease, compaction.
 set -euo pipefail
+. "$(dirname "$0")/expect.sh"
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-
-expect() { # what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    [ "$got" = "$expected" ] || { printf '%s\n  said     %s\n  expected %s\n' "$*" "$got" "$expected"; exit 1; }
-}
-expect_in() { # a part of what is expected, command...
-    local expected=$1 got
-    shift
-    got=$("$@" 2>&1) || true
-    case $got in *"$expected"*) ;; *) printf '%s\n  said %s\n  without %s\n' "$*" "$got" "$expected"; exit 1 ;; esac
-}
 
 expect OK etcdctl put foo bar
 expect $'foo\nbar' etcdctl get foo

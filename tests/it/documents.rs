@@ -78,7 +78,7 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
 ];
 
 #[test]
-fn every_flag_and_variable_that_is_told_of_is_there() {
+fn every_documented_flag_and_variable_exists() {
     let flags = words(&output("quorate", &["completion", "bash"]), is_flag);
     let helps = [
         output("quorate", &["server", "--help"]),

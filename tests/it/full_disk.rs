@@ -63,7 +63,7 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
     for count in 0..1000 {
         kv.put(put(&format!("k{count:03}")))
             .await
-            .expect("there is room");
+            .expect("there is space");
     }
     disk.fill();
     put_until(&mut kv, true).await;
@@ -106,7 +106,7 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
     .await
     .expect("a compaction");
     assert_eq!(
-        kv.put(put("k")).await.expect_err("no room").code(),
+        kv.put(put("k")).await.expect_err("no space").code(),
         Code::ResourceExhausted
     );
 
@@ -157,7 +157,7 @@ async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
             value: value.clone(),
             ..PutRequest::default()
         };
-        kv.put(put).await.expect("there is room");
+        kv.put(put).await.expect("there is space");
         acknowledged.insert(key, value);
     }
     disk.fill();

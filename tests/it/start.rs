@@ -141,7 +141,7 @@ fn a_data_directory_is_used_by_one_member_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_member_stays_who_it_is_whatever_it_is_told_later() {
+async fn a_member_keeps_its_identity_when_its_flags_change() {
     async fn identity(server: &Server) -> (u64, u64) {
         let response = server
             .kv()

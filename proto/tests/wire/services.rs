@@ -45,7 +45,7 @@ async fn unary_call_reaches_its_method() {
             lease: 7,
         })
         .await
-        .expect("an answer")
+        .expect("a response")
         .into_inner();
     assert_eq!(response.key, "name");
     assert_eq!(response.header, None);

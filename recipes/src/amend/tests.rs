@@ -96,7 +96,7 @@ fn a_writer_that_lets_readers_in_keeps_position_and_token() {
     assert_eq!(
         submit(&mut ledger, 5, 'r').1,
         ClaimStatus::Queued { ahead: 4 },
-        "the key that admits readers is no place"
+        "the key that admits readers is no claim"
     );
     let before = ledger.clone();
     assert_eq!(token(down(&mut ledger, 1)), mine);

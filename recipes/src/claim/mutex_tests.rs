@@ -291,7 +291,7 @@ fn a_waiter_whose_session_ended_is_not_granted() {
     assert_eq!(
         enqueue(&mut ledger, 2),
         ClaimOutcome::SessionExpired,
-        "it would be first in line"
+        "it would be first in the queue"
     );
     assert_eq!(token(&enqueue(&mut ledger, 3)), Revision::new(4));
 }

@@ -144,7 +144,7 @@ fn a_dated_claim_notes_when_it_was_made_and_whether_it_had_to_wait() {
 }
 
 #[test]
-fn asking_again_finds_the_same_place_and_from_the_second_time_on_writes_nothing() {
+fn a_repeated_claim_keeps_its_position_and_from_the_second_time_on_writes_nothing() {
     let mut ledger = with_leases(2);
     claimed(&mut ledger, &claim(1, &[mutex(LOCK)]));
     let first = claimed(&mut ledger, &claim(2, &[mutex(LOCK)]));
@@ -413,7 +413,7 @@ fn a_semaphore_gives_whole_claims_in_the_order_of_the_wait_queue() {
     assert_eq!(
         stands(&mut ledger, 3, &[permits(1)]),
         queued(2),
-        "it would fit, but it is not its turn"
+        "it would fit, but an older claim waits"
     );
     assert_eq!(
         submit(&mut ledger, &claim(2, &[permits(1)])),

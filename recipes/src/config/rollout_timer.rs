@@ -50,7 +50,7 @@ impl Timer {
     }
 }
 
-/// The present key at the place of a set's timer.
+/// The current content of a set's timer key.
 pub(super) fn read<L: Ledger>(ledger: &mut L, set: &[u8]) -> Result<Option<KeyValue>, L::Fault> {
     ledger.as_member(|ledger| ledger.get(&timer_key(set)))
 }

@@ -169,7 +169,7 @@ fn live() -> MemoryLedger {
     live_with(&[])
 }
 
-/// The same, with these items in the release and in the draft.
+/// A published set with these items in the release and in the draft.
 fn live_with(items: &[(&str, &str)]) -> MemoryLedger {
     let mut store = MemoryLedger::default();
     assert!(store.grant(LEASE, 10));

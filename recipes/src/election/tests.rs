@@ -98,7 +98,7 @@ fn a_candidate_whose_session_ended_never_leads() {
     assert_eq!(
         campaign(&mut ledger, candidate(2, "v")),
         ClaimOutcome::SessionExpired,
-        "it would be first in line"
+        "it would be first in the queue"
     );
     assert_eq!(
         term(&campaign(&mut ledger, candidate(3, "v"))),
@@ -107,7 +107,7 @@ fn a_candidate_whose_session_ended_never_leads() {
 }
 
 #[test]
-fn to_stand_again_returns_the_same_place_and_from_the_second_time_on_writes_nothing() {
+fn a_repeated_candidacy_keeps_its_position_and_from_the_second_time_on_writes_nothing() {
     let mut ledger = with_leases(2);
     term(&campaign(&mut ledger, candidate(1, "one")));
     let second = Campaign {

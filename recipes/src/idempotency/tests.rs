@@ -330,7 +330,7 @@ fn a_position_that_was_taken_with_a_new_session_is_found_again() {
         assert_eq!(
             keys,
             [format!("{wait_queue}5")],
-            "one place, that of the session that was opened"
+            "one claim, that of the session that was opened"
         );
         assert_eq!(
             apply(&mut ledger, once("a", 2, Some(command(8)))),
@@ -341,7 +341,7 @@ fn a_position_that_was_taken_with_a_new_session_is_found_again() {
         assert_eq!(
             ledger.range(&KeyRange::prefix(wait_queue.into())).count(),
             0,
-            "{wait_queue}: a repetition does not take the place again"
+            "{wait_queue}: a repetition does not claim again"
         );
     }
     let mut ledger = store();

@@ -65,11 +65,11 @@ pub struct ScheduleTimer {
 /// Definition of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduleSpec {
-    /// See [`Schedule`].
+    /// The cron expression.
     pub cron: String,
-    /// See [`Schedule`].
+    /// The time zone of the expression, such as `Europe/Berlin`.
     pub time_zone: String,
-    /// See [`Schedule`].
+    /// The queue that gets the messages.
     pub queue: String,
     /// `None` keeps the present state.
     pub paused: Option<bool>,

@@ -260,7 +260,7 @@ fn state(store: &MemoryLedger, claim: &Claim, record_key: &Bytes, is_new: bool) 
     let mut worst: (Option<usize>, Option<KeyValue>) = (None, None);
     let mut token = Revision::ZERO;
     for (at, target) in claim.targets.iter().enumerate() {
-        let own = read(store, &target.key(lease)).expect("the place is there");
+        let own = read(store, &target.key(lease)).expect("the claim exists");
         if at == 0 {
             token = own.create_revision;
         }

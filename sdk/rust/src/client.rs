@@ -23,7 +23,7 @@ impl Quorate {
     /// Makes a client with the defaults of [`Self::builder`].
     ///
     /// # Errors
-    /// Those of [`Builder::build`].
+    /// [`Error::Invalid`] if the environment names a wrong endpoint or TLS file.
     pub fn new() -> Result<Self> {
         Self::builder().build()
     }
@@ -36,7 +36,8 @@ impl Quorate {
         }))
     }
 
-    /// The same as [`Self::close_within`] 30 seconds.
+    /// Shuts down this client and its clones. It waits up to 30 seconds for handlers, leaders and
+    /// held locks; [`Self::close_within`] takes another limit.
     pub async fn close(&self) {
         self.close_within(DRAIN).await;
     }

@@ -51,19 +51,19 @@ impl Schedule {
         self
     }
 
-    /// See [`Work::max_attempts`]. The default is 3.
+    /// Moves a tick to the dead-letter queue after so many attempts. The default is 3.
     pub fn max_attempts(mut self, count: u32) -> Self {
         self.work = self.work.max_attempts(count);
         self
     }
 
-    /// See [`Work::timeout`].
+    /// Drops the handler's future after this time, and counts the attempt as failed.
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.work = self.work.timeout(limit);
         self
     }
 
-    /// See [`Work::on_error`].
+    /// Calls `hook` with each error of this schedule and its handler.
     pub fn on_error(mut self, hook: impl Fn(&Error) + Send + Sync + 'static) -> Self {
         self.work = self.work.on_error(hook);
         self

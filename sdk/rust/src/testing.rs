@@ -30,7 +30,7 @@ impl Member {
     /// Starts the program that `QUORATE_PROGRAM` names, or else `quorate` from the `PATH`.
     ///
     /// # Errors
-    /// Those of [`Self::start_program`].
+    /// The program is missing, ends, or is not ready within two minutes.
     pub async fn start() -> io::Result<Self> {
         Self::start_program(std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(|| "quorate".into()))
             .await

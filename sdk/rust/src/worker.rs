@@ -45,7 +45,8 @@ impl Worker {
         Ok(Self { signals, task })
     }
 
-    /// The same as [`Self::stop_within`] 30 seconds.
+    /// Takes no more work, and waits up to 30 seconds for the running handlers.
+    /// [`Self::stop_within`] takes another limit.
     pub async fn stop(self) {
         self.stop_within(DRAIN).await;
     }

@@ -24,7 +24,7 @@ export interface Barrier {
 }
 
 /**
- * Opens for good after a number of count-downs.
+ * Opens permanently after a number of count-downs.
  * @example
  * await q.latch("shards", 8).countDown({ by: "shard-3" });
  */

@@ -76,7 +76,7 @@ enum Owner {
 struct Part {
     bytes_max: usize,
     used: AtomicUsize,
-    /// Whether somebody has asked for memory in vain since the part became full.
+    /// Whether a request for memory has failed since the part became full.
     is_wanted: AtomicBool,
     /// Keeps the calls of [`MemoryAccount::wait`] in order.
     queue: Semaphore,
@@ -185,7 +185,7 @@ impl MemoryAccount {
         self.0.part(purpose).bytes_max
     }
 
-    /// Whether this account or one above it is full, and has refused or delayed somebody.
+    /// Whether this account or one above it is full, and has refused or delayed a client.
     #[must_use]
     pub fn is_contended(&self) -> bool {
         self.path()

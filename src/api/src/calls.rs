@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_codes_are_their_places() {
+    fn numbers_of_codes_are_their_indexes() {
         assert_eq!(CODES[Code::Unauthenticated as usize], "Unauthenticated");
         assert_eq!(CODES[Code::Unavailable as usize], "Unavailable");
     }

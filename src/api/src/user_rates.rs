@@ -41,7 +41,7 @@ impl<C: Clock> UserRates<C> {
 
     /// Counts a request of `user`. Returns whether it is within the rate. Anonymous requests are
     /// not counted.
-    pub fn has_one_more(&self, user: &str) -> bool {
+    pub fn try_acquire(&self, user: &str) -> bool {
         let Some(limiter) = self.0.as_ref().filter(|_| !user.is_empty()) else {
             return true;
         };
@@ -79,9 +79,9 @@ mod tests {
     #[test]
     fn users_have_shares_of_their_own_that_come_back_with_time() {
         let (rates, clock) = two_a_second();
-        let alice = || rates.has_one_more("alice");
+        let alice = || rates.try_acquire("alice");
         assert_eq!([alice(), alice(), alice()], [true, true, false]);
-        assert!(rates.has_one_more("bob"));
+        assert!(rates.try_acquire("bob"));
         clock.advance(Duration::from_millis(500));
         assert_eq!([alice(), alice()], [true, false]);
         clock.advance(Duration::from_secs(10));
@@ -95,19 +95,19 @@ mod tests {
     #[test]
     fn nobody_in_particular_and_no_bound_are_never_too_many() {
         let (rates, _clock) = two_a_second();
-        assert!((0..10).all(|_| rates.has_one_more("")));
+        assert!((0..10).all(|_| rates.try_acquire("")));
         let unbounded = UserRates::new(None);
-        assert!((0..10).all(|_| unbounded.has_one_more("alice")));
+        assert!((0..10).all(|_| unbounded.try_acquire("alice")));
     }
 
     #[test]
     fn users_that_rest_are_forgotten() {
         let (rates, clock) = two_a_second();
         for user in 0..=REMEMBERED_MAX {
-            assert!(rates.has_one_more(&user.to_string()));
+            assert!(rates.try_acquire(&user.to_string()));
         }
         clock.advance(Duration::from_secs(60));
-        assert!(rates.has_one_more("alice"));
+        assert!(rates.try_acquire("alice"));
         assert_eq!(rates.0.as_ref().expect("a bound").len(), 1);
     }
 }

@@ -72,8 +72,8 @@ impl Meta {
     /// Returns the newer one of the metas that are whole.
     fn newest(file: &[u8]) -> Result<Self, BoltError> {
         let first = Self::at(file, 0);
-        // The first meta has the page size, and so the place of the second one. If the first one is
-        // damaged, all sizes are tried.
+        // The first meta has the page size, and so the offset of the second one. If the first one
+        // is damaged, all sizes are tried.
         let sizes = PAGE_SIZES
             .iter()
             .filter(|size| first.is_none_or(|first| first.page_size == **size));

@@ -102,7 +102,7 @@ mod tests {
         let (inbox, mut messages) = mpsc::channel(1);
         send_to_shared(&inbox, 1)
             .now_or_never()
-            .expect("the inbox has room")
+            .expect("the inbox has capacity")
             .unwrap();
         let mut unpolled = Box::pin(send_to_shared(&inbox, 2));
         assert!((&mut unpolled).now_or_never().is_none());

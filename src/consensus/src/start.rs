@@ -28,7 +28,8 @@ use crate::leader::last_heartbeat::LastHeartbeat;
 use crate::leader::leadership::{LeaderLease, LeadershipTask};
 use crate::leader::reachability::ReachabilityTask;
 use crate::leader::read_index::{READ_INBOX, ReadIndexTask};
-use crate::leader::succession;
+use crate::leader::{failover, succession};
+use crate::log::log_reader::LogView;
 use crate::log::log_store::{LogStore, LogThread};
 use crate::log::owner::Owner;
 use crate::log::purge::purge;
@@ -57,7 +58,7 @@ use crate::{Config, Error, Leadership, OpenedLog};
 pub struct Parts {
     /// The state machine, as of the end of the last process.
     pub machine: Machine,
-    /// The place of its store, where a received one is also built.
+    /// The location of its store, where a received one is also built.
     pub location: Arc<dyn StoreLocation>,
     /// The log.
     pub log: OpenedLog,
@@ -136,11 +137,12 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     // Before openraft, because replaying may fill the machine's memory and then waits for a flush.
     let admission = Admission::new(config.proposals_max, config.proposal_bytes_max);
     let mut tasks = Tasks::new(admission, thread, fault.clone());
-    tasks.spawn("the state's maintenance", maintenance.run(tasks.phase()));
+    tasks.spawn("the flush and cleanup task", maintenance.run(tasks.phase()));
 
     let is_new = log.is_empty();
     let known_commit = KnownCommit::default();
     let mark = log.commit_mark();
+    let log_view = log.view.clone();
     let log_activity = log.writer.activity();
     let heartbeat_pause = Arc::<AtomicBool>::default();
     let network = Network {
@@ -166,8 +168,16 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
         log_retention,
         config.kept_entries(),
     );
-    tasks.spawn("the purge of the log", purge);
-    let handle = serve(&config, &mut tasks, raft, peers, heartbeat_pause, applied);
+    tasks.spawn("the log purge task", purge);
+    let handle = serve(
+        &config,
+        &mut tasks,
+        raft,
+        log_view,
+        peers,
+        heartbeat_pause,
+        applied,
+    );
     let removal = RemovalTask {
         handle: handle.clone(),
         was_in,
@@ -271,6 +281,7 @@ fn serve(
     config: &Config,
     tasks: &mut Tasks,
     raft: Raft,
+    log: Arc<LogView>,
     peers: Peers,
     heartbeat_pause: Arc<AtomicBool>,
     applied: Applied,
@@ -296,10 +307,11 @@ fn serve(
         ),
         tick: config.heartbeat,
     };
-    tasks.spawn("the watch of the leadership", task.run());
+    tasks.spawn("the leadership task", task.run());
     let (submissions, inbox) = mpsc::channel(SUBMISSION_INBOX);
     let task = SubmissionTask {
         raft: raft.clone(),
+        applied: applied.watermark.clone(),
         inbox,
     };
     tasks.spawn_until_stopping("the submission of proposals", task.run());
@@ -321,6 +333,7 @@ fn serve(
         config: config.clone(),
         server: raft.server_metrics(),
         raft,
+        log,
         peers,
         applied,
         silent_members: SilentMembers::default(),
@@ -340,6 +353,7 @@ fn serve(
         is_stopping: AtomicBool::new(false),
         waits: Mutex::default(),
         heartbeat_sender: Mutex::default(),
+        down_leader: Mutex::default(),
     };
     let handle = Handle {
         shared: Arc::new(shared),
@@ -366,19 +380,20 @@ fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
         "the calls of a member without a vote",
         call_voters(handle.clone()),
     );
-    tasks.spawn_until_stopping("the watch of the membership", removal.run());
+    tasks.spawn_until_stopping("the membership task", removal.run());
     let task = ReachabilityTask {
         handle: handle.clone(),
         interval: config.response_timeout(),
     };
     tasks.spawn_until_stopping("the calls to the leader", task.run());
+    tasks.spawn_until_stopping("the fast failover", failover::run(handle.clone()));
     let drops = config.reconfiguration.is_automatic && config.join_policy.is_authenticated;
     let task = VotesTask {
         handle,
         interval: config.election_timeout.min(CHECK_INTERVAL_MAX),
         drops,
     };
-    tasks.spawn_until_stopping("the watch of the votes", task.run());
+    tasks.spawn_until_stopping("the votes task", task.run());
 }
 
 pub(crate) fn not_a_member() -> Error {

@@ -113,7 +113,7 @@ impl Token {
     ///
     /// # Errors
     ///
-    /// Those of the source's function.
+    /// The source's function failed. This is its error, unchanged.
     pub async fn fetch(&self) -> Result<String, BoxError> {
         (self.0)().await
     }

@@ -121,7 +121,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::snapshot`].
+    /// [`Error::Status`]: a member refused the request. [`Error::TimedOut`]: no member responded in
+    /// time. A retry is safe.
     pub async fn serializable_snapshot(&self) -> Result<Snapshot, Error> {
         let send = |channel, mut request: Request<SnapshotRequest>| async move {
             request.metadata_mut().insert(

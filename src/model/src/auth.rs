@@ -21,20 +21,6 @@ pub enum Access {
     ReadWrite,
 }
 
-impl Access {
-    /// Whether it includes reading.
-    #[must_use]
-    pub const fn allows_read(self) -> bool {
-        matches!(self, Self::Read | Self::ReadWrite)
-    }
-
-    /// Whether it includes writing.
-    #[must_use]
-    pub const fn allows_write(self) -> bool {
-        matches!(self, Self::Write | Self::ReadWrite)
-    }
-}
-
 /// A permission of a role for a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permission {

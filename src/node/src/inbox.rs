@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_read_of_the_state_showed_is_not_told_again() {
+    async fn what_a_read_of_the_state_showed_is_not_delivered_again() {
         let (sender, mut receiver) = apply_events();
         for index in 1..=5 {
             sender.send(&batch(index));

@@ -225,7 +225,7 @@ impl Drop for Pending<'_> {
 
 fn unavailable(error: ProposeError) -> Unavailable {
     #[cfg(feature = "seeded-bugs")]
-    if model::seeded_bug("unknown outcome called a refusal") {
+    if model::seeded_bug("unknown outcome reported as a refusal") {
         return Unavailable::NoLeader;
     }
     match error {

@@ -170,7 +170,9 @@ fn frames_of_a_snapshot_fuzzed() {
         ready(transport::snapshot_frames(SnapshotHead::default(), pieces, None).collect());
     let mut good = BytesMut::new();
     for frame in &frames {
-        frame.encode_length_delimited(&mut good).expect("room");
+        frame
+            .encode_length_delimited(&mut good)
+            .expect("a vector grows");
     }
     bolero::check!()
         .with_generator(Edits::of([good]))

@@ -329,7 +329,7 @@ pub(crate) fn metadata_key(name: &[u8]) -> Bytes {
 pub(crate) fn decode_metadata_key(key: &[u8]) -> Result<Bytes, Fault> {
     key.get(1..)
         .map(Bytes::copy_from_slice)
-        .ok_or(Fault::Damaged("fact"))
+        .ok_or(Fault::Damaged("metadata record"))
 }
 
 pub(crate) fn is_tenant(key: &[u8]) -> bool {

@@ -1,4 +1,4 @@
-//! Warnings about failed handshakes. Strangers can cause any number of them, so the log gets at
+//! Warnings about failed handshakes. Any client can cause any number of them, so the log gets at
 //! most one in ten seconds.
 
 use std::io;

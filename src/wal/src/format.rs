@@ -33,7 +33,7 @@
 //! - The guard covers the head alone. A head lies within one sector, so the disk writes it whole or
 //!   not at all.
 //! - The checksum does not depend on earlier records, so recovery recognises valid records after a
-//!   gap. It includes the place of the frame, so a copy of a frame in a payload or at a wrong
+//!   gap. It includes the position of the frame, so a copy of a frame in a payload or at a wrong
 //!   offset is not valid.
 //! - The chain connects the records to one history.
 //! - `durable` shows whether an interrupted write can have left a gap.
@@ -206,7 +206,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Place of a frame. It is part of the frame's checksum.
+/// Position of a frame. It is part of the frame's checksum.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FramePosition {
     pub(crate) sequence: u64,

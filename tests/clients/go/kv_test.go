@@ -146,9 +146,9 @@ func TestWatching(t *testing.T) {
 	_, err = client.Delete(ctx, "watch/a")
 	must(t, err)
 	next := 0
-	for answer := range events {
-		must(t, answer.Err())
-		for _, event := range answer.Events {
+	for response := range events {
+		must(t, response.Err())
+		for _, event := range response.Events {
 			if next == 100 {
 				equal(t, event.Type, mvccpb.DELETE)
 				equal(t, string(event.PrevKv.Value), "99")
@@ -160,8 +160,8 @@ func TestWatching(t *testing.T) {
 	}
 compacted:
 	must(t, client.RequestProgress(ctx))
-	for answer := range events {
-		if answer.IsProgressNotify() {
+	for response := range events {
+		if response.IsProgressNotify() {
 			break
 		}
 	}
@@ -169,9 +169,9 @@ compacted:
 	must(t, err)
 	_, err = client.Compact(ctx, now.Header.Revision, clientv3.WithCompactPhysical())
 	must(t, err)
-	answer := <-client.Watch(ctx, "watch/a", clientv3.WithRev(first.Header.Revision))
-	equal(t, errors.Is(answer.Err(), rpctypes.ErrCompacted), true)
-	equal(t, answer.CompactRevision, now.Header.Revision)
+	response := <-client.Watch(ctx, "watch/a", clientv3.WithRev(first.Header.Revision))
+	equal(t, errors.Is(response.Err(), rpctypes.ErrCompacted), true)
+	equal(t, response.CompactRevision, now.Header.Revision)
 }
 
 func TestMaintenance(t *testing.T) {
@@ -208,8 +208,8 @@ func TestWrappers(t *testing.T) {
 
 	base, failed := mirror.NewSyncer(client, "wrapped/", 0).SyncBase(ctx)
 	copied := 0
-	for answer := range base {
-		copied += len(answer.Kvs)
+	for response := range base {
+		copied += len(response.Kvs)
 	}
 	must(t, <-failed)
 	equal(t, copied, 1)

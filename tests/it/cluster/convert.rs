@@ -75,7 +75,7 @@ async fn send_transaction(
         Some(response_op::Response::ResponsePut(put)) => put_done(put),
         Some(response_op::Response::ResponseDeleteRange(deleted)) => deleted_done(deleted),
         Some(response_op::Response::ResponseRange(read)) => read_done(op, read),
-        other => panic!("{op:?} was answered {other:?}"),
+        other => panic!("{op:?} returned {other:?}"),
     };
     let results = branch.iter().zip(response.responses).map(done).collect();
     Ok(Response {

@@ -40,7 +40,7 @@ async fn k28_writes_go_on_while_most_members_have_capacity() {
         ..PutRequest::default()
     };
     let mut kv = KvClient::new(cluster.channel(first));
-    kv.put(put("k")).await.expect("two members have room");
+    kv.put(put("k")).await.expect("two members have space");
 
     disks[next].fill();
     let refused = async || {

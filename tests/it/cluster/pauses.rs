@@ -60,7 +60,7 @@ async fn k20_a_majority_that_was_paused_goes_on() {
 /// A member is paused while the wait of a request ends, and while the session receives the lock at
 /// another member. After the pause, the member must not release the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
+async fn a_wait_that_ends_late_releases_no_lock_that_is_held() {
     const WAIT: Duration = Duration::from_secs(6);
     let cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = cluster.leader().await;
@@ -88,7 +88,7 @@ async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
             .expect("a response")
     });
     let queued = async || (send(&awake, "GET", &claims[1], "").await.status == 200).then_some(());
-    cluster.until("a place in line", queued).await;
+    cluster.until("a waiting claim", queued).await;
 
     cluster.members[sleeper].signal(Signal::STOP);
     assert_eq!(send(&awake, "DELETE", &claims[0], "").await.status, 204);
@@ -100,7 +100,7 @@ async fn a_wait_that_ends_late_gives_back_no_lock_that_is_held() {
     let now = send(&awake, "GET", &claims[1], "").await;
     assert_eq!(
         now.body["token"], held.body["token"],
-        "the first request was told {late:?}"
+        "the first request returned {late:?}"
     );
     assert_eq!(late.body["token"], held.body["token"], "{late:?}");
 }

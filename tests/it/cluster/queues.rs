@@ -192,11 +192,11 @@ fn check(all: &[Seen]) {
     );
     let mut tokens = BTreeSet::new();
     for (message, token) in all.iter().flat_map(|seen| &seen.deliveries) {
-        assert!(tokens.insert(*token), "two loans under token {token}");
+        assert!(tokens.insert(*token), "two deliveries under token {token}");
         let end = settled.get(message).copied().unwrap_or(i64::MAX);
         assert!(
             *token <= end,
-            "{message} was settled under {end} and lent again under {token}"
+            "{message} was settled under {end} and delivered again under {token}"
         );
     }
     assert!(

@@ -159,7 +159,7 @@ impl Run {
         );
         assert!(
             completed(&history) > 200,
-            "{name}: only {} requests were answered",
+            "{name}: only {} requests completed",
             completed(&history)
         );
         history
@@ -247,7 +247,7 @@ fn summary(history: &History) -> String {
         .map(|delivery| delivery.events.len())
         .sum();
     format!(
-        "{} requests answered, {unknown} of unknown outcome, {events} events watched, {} lease \
+        "{} requests completed, {unknown} of unknown outcome, {events} events watched, {} lease \
          calls, {} holds of locks",
         completed(history),
         history.leases.len(),

@@ -47,11 +47,15 @@ async fn a_cluster_is_upgraded_member_by_member_and_can_go_back_until_its_cluste
         }
     }
     for member in &run.cluster.members {
-        assert_eq!(member.has_logged(MOVED), 0, "the level has risen too early");
+        assert_eq!(
+            member.has_logged(MOVED),
+            0,
+            "the cluster version has risen too early"
+        );
     }
     for member in &run.cluster.members {
         run.cluster
-            .until("the next level", async || {
+            .until("the next cluster version", async || {
                 (member.has_logged(MOVED) > 0).then_some(())
             })
             .await;

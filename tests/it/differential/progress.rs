@@ -103,7 +103,7 @@ pub(crate) const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 ];
 const BEFORE_3_6: &[Release] = &[Release::V3_4, Release::V3_5];
 const EAGER: &str =
-    "these releases answer whether or not the watchers of the stream are that far (issue 15220)";
+    "these releases respond whether or not the watchers of the stream are that far (issue 15220)";
 
 /// Key with its own watcher. When the watcher receives its change, the server has responded to all
 /// earlier requests, if it responds to them at all.

@@ -192,7 +192,7 @@ impl Target {
                 };
             }
         }
-        panic!("{url} does not answer");
+        panic!("{url} does not respond");
     }
 
     /// Runs a step. Returns the response as text, without values that differ between any two
@@ -380,7 +380,7 @@ impl Target {
 fn outcome<T>(responded: Result<Response<T>, Status>) -> String {
     responded.map_or_else(
         |status| format!("{:?}: {}", status.code(), status.message()),
-        |_| "answered".to_owned(),
+        |_| "responded".to_owned(),
     )
 }
 

@@ -110,13 +110,13 @@ impl fmt::Display for Message<'_> {
             Self::Append(request) => append(f, "append", request),
             Self::Heartbeat(request) => append(f, "heartbeat", request),
             Self::Appended(response) => appended(f, "appended", response),
-            Self::HeartbeatResponse(response) => appended(f, "heartbeat answer", response),
+            Self::HeartbeatResponse(response) => appended(f, "heartbeat response", response),
             Self::Vote(request) => vote(f, "vote", request),
             Self::PreVote(request) => vote(f, "pre-vote", request),
-            Self::VoteResponse(_, response) => voted(f, "vote answer", response),
-            Self::PreVoteResponse(response) => voted(f, "pre-vote answer", response),
+            Self::VoteResponse(_, response) => voted(f, "vote response", response),
+            Self::PreVoteResponse(response) => voted(f, "pre-vote response", response),
             Self::Other(name) => write!(f, "{name}"),
-            Self::OtherResponse(name) => write!(f, "{name} answer"),
+            Self::OtherResponse(name) => write!(f, "{name} response"),
             Self::Failed(name) => write!(f, "{name} failed"),
         }
     }

@@ -22,6 +22,7 @@ pub(crate) struct Campaign {
     threads: usize,
     completed: usize,
     requests: usize,
+    replica_reads: usize,
 }
 
 /// Runs all seeds, or until enough have failed.
@@ -37,6 +38,7 @@ pub(crate) fn run(seeds: Range<u64>) -> Campaign {
         threads,
         completed: 0,
         requests: 0,
+        replica_reads: 0,
     };
     let campaign = Mutex::new(empty);
     std::thread::scope(|scope| {
@@ -65,6 +67,7 @@ impl Campaign {
         self.simulated += report.simulated;
         self.completed += report.completed.0;
         self.requests += report.completed.1;
+        self.replica_reads += report.replica_reads;
         if self.runs.is_multiple_of(100) {
             eprintln!("{} seeds", self.runs);
         }
@@ -95,12 +98,14 @@ impl fmt::Display for Campaign {
         let took = self.took.as_secs_f64();
         write!(
             f,
-            "{} seeds, {} failed; {} of {} requests answered; {simulated:.0} s simulated in \
-             {took:.0} s on {} threads: {:.0} times real time a thread",
+            "{} seeds, {} failed; {} of {} requests completed, {} linearizable reads at replicas; \
+             {simulated:.0} s simulated in {took:.0} s on {} threads: {:.0} times real time a \
+             thread",
             self.runs,
             self.failures.len(),
             self.completed,
             self.requests,
+            self.replica_reads,
             self.threads,
             simulated / took / self.threads as f64,
         )

@@ -386,7 +386,7 @@ fn a_rollback_reverts_the_release_and_keeps_later_edits() {
 }
 
 #[test]
-fn a_release_can_take_the_place_of_a_rollout() {
+fn a_release_can_replace_a_rollout() {
     let mut store = live_with(&[("a", "1"), ("b", "1")]);
     roll_out(&mut store, OnFailure::Halt, &[("a", "2"), ("b", "2")]);
     let urgent = |aborts| Publish {

@@ -198,7 +198,7 @@ fn a_delayed_message_waits_for_the_end_of_its_lease() {
     assert_eq!(
         settle(&mut ledger, &now, Verdict::Done),
         SettleOutcome::Lost,
-        "a delay is no loan"
+        "a delay is no delivery"
     );
     ledger.revoke(lease(8));
     assert_eq!(taken(take(&mut ledger, existing(1))).1, 2);

@@ -57,7 +57,7 @@ class AsyncBarrier:
 
 
 class Latch:
-    """Opens for good after `count` count-downs.
+    """Opens permanently after `count` count-downs.
 
     For example:
 

@@ -178,7 +178,7 @@ impl Claim {
                     return Err(Error::LockHeld(response.leader));
                 }
                 tokio::select! {
-                    _ = timeout(limit.remaining(), self.state.news.notified()) => {}
+                    _ = timeout(limit.remaining(), self.state.updated.notified()) => {}
                     cause = self.session.ending.wait() => return Err(cause),
                 }
                 token = self.state.accept(response.token, response.revision);
@@ -240,7 +240,7 @@ impl Claim {
         self.released.cancel();
     }
 
-    /// Gives back whatever the members may have. Returns whether no request can arrive late.
+    /// Releases whatever the members may have. Returns whether no request can arrive late.
     async fn delete(&self) -> bool {
         let presence = *self.presence.lock();
         if presence == Presence::Absent {

@@ -54,7 +54,7 @@ pub(crate) struct ClaimState {
     /// The locks or the election that the claim occupies.
     exclusive: Vec<Resource>,
     tokens: Mutex<Tokens>,
-    pub(super) news: Notify,
+    pub(super) updated: Notify,
     pub(crate) ending: Ending,
     pub(crate) release_request: watch::Sender<Option<String>>,
 }
@@ -99,7 +99,7 @@ impl ClaimState {
         if tokens.held.is_some_and(|token| token <= up_to) {
             self.ending.end(Error::lost(reason));
         }
-        self.news.notify_one();
+        self.updated.notify_one();
     }
 }
 

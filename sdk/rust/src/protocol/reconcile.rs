@@ -52,10 +52,10 @@ impl Session {
         Ok(())
     }
 
-    fn update_claim(&self, event: &str, news: ListedClaim) {
-        let token = news.token.unwrap_or_default();
-        let reasons: Vec<_> = news.reason.into_iter().chain(news.detail).collect();
-        match (self.ledger.lock().claims.get(&news.resource), event) {
+    fn update_claim(&self, event: &str, update: ListedClaim) {
+        let token = update.token.unwrap_or_default();
+        let reasons: Vec<_> = update.reason.into_iter().chain(update.detail).collect();
+        match (self.ledger.lock().claims.get(&update.resource), event) {
             // Usually the event is just late, so it is not worth a request.
             (None, "granted") => self.reconcile_soon.notify_one(),
             (None, _) => {}
@@ -108,7 +108,7 @@ impl Session {
         }
     }
 
-    /// Gives back what the session holds although the program does not. That comes from requests
+    /// Releases what the session holds although the program does not. That comes from requests
     /// that a member executed after the client had given them up.
     pub(super) async fn reconcile(self: &Arc<Self>) -> Result<()> {
         let response = self.transport.send(self.request(Method::GET, "")).await;

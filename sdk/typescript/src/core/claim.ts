@@ -7,7 +7,7 @@ import { randomUUID } from "node:crypto";
 import { LockHeld, LockLost, Problem, Unavailable } from "../errors.js";
 import type { LockOptions } from "../lock.js";
 import type { Context } from "./context.js";
-import { type ClaimNews, claimPath } from "./reconcile.js";
+import { type ClaimUpdate, claimPath } from "./reconcile.js";
 import { Request } from "./request.js";
 import { type Session, SessionEnded, Use } from "./session.js";
 import { Flag, type Limit, RESPONSE_MS, Wait, within } from "./time.js";
@@ -85,7 +85,7 @@ export class Claim extends Use {
     #mayExist = false;
     #grantedToken = 0;
     #lostUpTo = 0;
-    #hasNews = false;
+    #hasUpdate = false;
 
     constructor(
         context: Context,
@@ -179,14 +179,14 @@ export class Claim extends Use {
     }
 
     override onSessionEnd(reason: string): void {
-        this.#hasNews = true;
+        this.#hasUpdate = true;
         this.changed.notify();
         this.lose(`its session ended: ${reason}`);
     }
 
     override onEvent(
         event: string,
-        { token = 0, reason = "", detail }: ClaimNews,
+        { token = 0, reason = "", detail }: ClaimUpdate,
     ): void {
         if (event === "revoke-requested") {
             this.#releaseReason = reason;
@@ -198,7 +198,7 @@ export class Claim extends Use {
         const isGrant = event === "granted";
         if (isGrant) this.#grantedToken = Math.max(this.#grantedToken, token);
         this.#lostUpTo = Math.max(this.#lostUpTo, isGrant ? token - 1 : token);
-        this.#hasNews = true;
+        this.#hasUpdate = true;
         this.changed.notify();
         if (this.token <= this.#lostUpTo) {
             this.lose(detail ? `${reason}: ${detail}` : reason || "replaced");
@@ -253,15 +253,15 @@ export class Claim extends Use {
         }, limit);
     }
 
-    /** Sends the claim and waits for news, which may be the grant. */
+    /** Sends the claim and waits for an update, which may be the grant. */
     async #claim(session: Session, wait: Wait): Promise<void> {
-        this.#hasNews = false;
+        this.#hasUpdate = false;
         this.#grantedToken = 0;
         this.#lostUpTo = 0;
         this.document = await this.#put(session, wait);
         let token = this.document.token ?? 0;
         if (!token) {
-            if (!(await this.#waitFor(() => this.#hasNews, wait.until)))
+            if (!(await this.#waitFor(() => this.#hasUpdate, wait.until)))
                 throw await this.#timedOut(wait);
             // A lower token may be that of an earlier claim. The next PUT will tell.
             if (this.#grantedToken >= this.document.revision)

@@ -10,7 +10,7 @@ const INTERVAL_MS = 10_000;
 const SOON_MS = 500;
 const REMEMBERED_RELEASES = 128;
 
-export interface ClaimNews {
+export interface ClaimUpdate {
     resource: string;
     token?: number;
     reason?: string;
@@ -19,7 +19,7 @@ export interface ClaimNews {
 
 interface SessionState {
     revision: number;
-    claims: ClaimNews[];
+    claims: ClaimUpdate[];
     deliveries: { resource: string; claim: string }[];
 }
 
@@ -37,7 +37,7 @@ export function returnUnhandled(delivery: string): Request {
     });
 }
 
-/** Passes a session's news on to its uses, and releases what has no use. */
+/** Passes a session's events on to its uses, and releases what has no use. */
 export class Reconciler {
     readonly #releasedTokens: number[] = [];
     readonly #takes = new Map<Promise<void>, string>();
@@ -50,10 +50,11 @@ export class Reconciler {
             if (this.#compareClaims(data as SessionState).length > 0)
                 this.runSoon();
         } else if (["granted", "lost", "revoke-requested"].includes(event)) {
-            const news = data as ClaimNews;
-            if (news.token && this.#releasedTokens.includes(news.token)) return;
-            const use = this.session.uses.get(resourceOf(news.resource));
-            if (use) use.onEvent(event, news);
+            const update = data as ClaimUpdate;
+            if (update.token && this.#releasedTokens.includes(update.token))
+                return;
+            const use = this.session.uses.get(resourceOf(update.resource));
+            if (use) use.onEvent(event, update);
             else if (event === "granted") this.runSoon();
         }
     }

@@ -8,7 +8,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { Unavailable } from "../errors.js";
 import type { RawResponse, StreamEvent } from "../raw.js";
 import type { Context } from "./context.js";
-import { type ClaimNews, Reconciler } from "./reconcile.js";
+import { type ClaimUpdate, Reconciler } from "./reconcile.js";
 import { AttemptFailed, Request } from "./request.js";
 import {
     Backoff,
@@ -87,7 +87,7 @@ export class Use {
     }
 
     /** Gets the session's events about the resource `key`. */
-    onEvent(_event: string, _news: ClaimNews): void {}
+    onEvent(_event: string, _update: ClaimUpdate): void {}
 
     #chooseSession(): Session {
         this.context.checkOpen();

@@ -95,7 +95,7 @@ pub(crate) struct Admitted {
 
 /// The request rate of an address. It is in the extensions of its requests, if there is a limit.
 #[derive(Clone, Debug)]
-pub struct Allowance {
+pub struct AddressRate {
     addresses: Arc<Addresses>,
     network: IpAddr,
 }
@@ -253,12 +253,12 @@ impl Open {
 
 impl Admitted {
     /// The request rate for this connection; `None` without a limit.
-    pub(crate) fn allowance(&self) -> Option<Allowance> {
+    pub(crate) fn address_rate(&self) -> Option<AddressRate> {
         let rates = self.addresses.rates.as_ref()?;
         if rates.len() > REMEMBERED_MAX {
             rates.retain_recent();
         }
-        Some(Allowance {
+        Some(AddressRate {
             addresses: Arc::clone(&self.addresses),
             network: self.network,
         })
@@ -271,9 +271,9 @@ impl Drop for Admitted {
     }
 }
 
-impl Allowance {
+impl AddressRate {
     /// Counts a request. Returns whether it is within the rate.
-    pub fn has_one_more(&self) -> bool {
+    pub fn try_acquire(&self) -> bool {
         self.addresses
             .rates
             .as_ref()
@@ -292,8 +292,8 @@ pub(crate) fn exceeds_call_limit(path: &str, extensions: &mut http::Extensions) 
         return false;
     }
     extensions
-        .get::<Allowance>()
-        .is_some_and(|allowance| !allowance.has_one_more())
+        .get::<AddressRate>()
+        .is_some_and(|address_rate| !address_rate.try_acquire())
 }
 
 /// The address as limits count it.
@@ -331,7 +331,7 @@ mod tests {
         let admitted = admission
             .admit(address(from), is_auth_on)
             .await
-            .expect("room");
+            .expect("a free slot");
         let activity = admitted.activity.clone();
         let task = tokio::spawn(async move {
             let _admitted = admitted;
@@ -346,12 +346,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn places_are_bounded_by_address_and_altogether_and_come_back() {
+    async fn connections_are_limited_by_address_and_in_total_until_they_close() {
         let admission = Admission::new(3, 2, None);
         let a = address("10.0.0.1");
         let b = address("10.0.0.2");
-        let first = admission.admit(a, false).await.expect("room");
-        let _second = admission.admit(a, false).await.expect("room");
+        let first = admission.admit(a, false).await.expect("a free slot");
+        let _second = admission.admit(a, false).await.expect("a free slot");
         assert_eq!(
             admission.admit(a, false).await.expect_err("two are there"),
             Full::Address
@@ -359,7 +359,7 @@ mod tests {
         let _third = admission
             .admit(b, false)
             .await
-            .expect("a place for another address");
+            .expect("a slot for another address");
         assert_eq!(
             admission
                 .admit(b, false)
@@ -368,12 +368,12 @@ mod tests {
             Full::Everywhere
         );
         drop(first);
-        let again = admission.admit(a, false).await.expect("a place came back");
-        assert!(again.allowance().is_none(), "there is no rate limit");
+        let again = admission.admit(a, false).await.expect("a slot came back");
+        assert!(again.address_rate().is_none(), "there is no rate limit");
     }
 
     #[tokio::test]
-    async fn one_address_cannot_take_the_last_places() {
+    async fn one_address_cannot_take_the_last_slots() {
         let admission = Admission::new(16, usize::MAX, None);
         let greedy = address("10.0.0.1");
         let other = address("10.0.0.2");
@@ -385,7 +385,7 @@ mod tests {
         let _first = admission
             .admit(other, false)
             .await
-            .expect("a place for another one");
+            .expect("a slot for another one");
         assert_eq!(
             admission
                 .admit(other, false)
@@ -397,7 +397,7 @@ mod tests {
         admission
             .admit(greedy, false)
             .await
-            .expect("places came back");
+            .expect("slots came back");
     }
 
     #[tokio::test]
@@ -419,7 +419,7 @@ mod tests {
                 admission
                     .admit(address("10.0.0.1"), false)
                     .await
-                    .expect("the place of another one"),
+                    .expect("the slot of another one"),
             );
             assert!(was_closed(next).await);
         }
@@ -534,7 +534,7 @@ mod tests {
         }
         assert!(
             !flood[268].1.is_finished() && flood[269].1.is_finished(),
-            "the oldest one got the free place"
+            "the oldest one got the free slot"
         );
     }
 
@@ -637,13 +637,13 @@ mod tests {
         let early = admission
             .admit(address("10.0.0.1"), false)
             .await
-            .expect("room");
+            .expect("a free slot");
         early.activity.mark_authenticated("user", "user", None);
         drop(early);
         let late = admission
             .admit(address("10.0.0.1"), false)
             .await
-            .expect("room")
+            .expect("a free slot")
             .activity
             .clone();
         late.mark_authenticated("user", "user", None);
@@ -667,7 +667,7 @@ mod tests {
             admission
                 .admit(address("10.0.0.1"), false)
                 .await
-                .expect("the place of the first"),
+                .expect("the slot of the first"),
         );
         assert!(was_closed(first).await);
         let open = admission.addresses.open.lock();
@@ -689,14 +689,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_above_the_pace_are_refused_but_those_that_give_back() {
+    async fn the_rate_limit_refuses_all_requests_but_releases() {
         let admission = Admission::new(10, 10, NonZeroU32::new(2));
         let admitted = admission
             .admit(address("10.0.0.1"), false)
             .await
-            .expect("room");
+            .expect("a free slot");
         let mut extensions = http::Extensions::new();
-        extensions.insert(admitted.allowance().expect("there is a bound"));
+        extensions.insert(admitted.address_rate().expect("there is a bound"));
         let mut refused = |path| exceeds_call_limit(path, &mut extensions);
         let range = "/etcdserverpb.KV/Range";
         assert_eq!(
@@ -713,9 +713,12 @@ mod tests {
         let other = admission
             .admit(address("10.0.0.2"), false)
             .await
-            .expect("room");
+            .expect("a free slot");
         assert!(
-            other.allowance().expect("there is a bound").has_one_more(),
+            other
+                .address_rate()
+                .expect("there is a bound")
+                .try_acquire(),
             "each address has its own limit"
         );
     }

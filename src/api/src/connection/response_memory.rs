@@ -75,7 +75,7 @@ pub fn range_bytes(response: &RangeResponse) -> usize {
     response.kvs.iter().map(bytes).sum()
 }
 
-/// The same for the ranges of a transaction.
+/// Bytes of the ranges in the response of a transaction.
 pub(crate) fn txn_bytes(response: &TxnResponse) -> usize {
     let bytes = |response: &OpResponse| match response {
         OpResponse::Range(range) => range_bytes(range),

@@ -286,5 +286,5 @@ async fn a_stream_of_requests_lets_other_tasks_run() {
         reading.as_mut().poll(cx)
     });
     assert_eq!(read.await.expect("requests").to_bytes(), requests);
-    assert!(polls >= 10, "{polls} turns");
+    assert!(polls >= 10, "{polls} polls");
 }

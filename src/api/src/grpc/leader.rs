@@ -1,5 +1,5 @@
 //! Streams that end without a leader: a client that sent `hasleader` prefers another member to one
-//! that is cut off.
+//! that is cut off. A stale replica counts as cut off, even if it gets heartbeats.
 //!
 //! A new stream waits for a leader. etcd refuses it at once, but a starting member of etcd serves
 //! no client before it has a leader. Go's client ends a refused watch, so a restart of all members
@@ -26,7 +26,7 @@ impl StreamEnd {
     ///
     /// # Cancel safety
     ///
-    /// As [`RequiredLeader::lost`].
+    /// The call can be repeated after it was dropped, and continues to count.
     pub(crate) async fn reached(&mut self) -> Unavailable {
         tokio::select! {
             biased;
@@ -85,7 +85,8 @@ impl RequiredLeader {
                 missing,
             } => loop {
                 checks.tick().await;
-                *missing = if handle.status().leader.is_some() {
+                let has_leader = handle.status().leader.is_some();
+                *missing = if has_leader && !handle.cluster().is_stale_replica() {
                     0
                 } else {
                     *missing + 1

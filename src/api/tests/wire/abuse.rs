@@ -432,7 +432,7 @@ async fn a_client_that_opens_connections_without_end_keeps_no_other_out() {
 }
 
 #[tokio::test]
-async fn an_address_asks_as_much_as_it_may_and_gives_back_all_it_has() {
+async fn the_rate_limit_of_an_address_exempts_releases() {
     let requests_per_second = NonZeroU32::new(2);
     let member = Member::start_with(Options {
         requests_per_second,

@@ -111,7 +111,7 @@ async fn secured() -> Member {
     secured_with(Options::default()).await
 }
 
-/// The same with these options.
+/// A member with authentication and these options.
 pub(crate) async fn secured_with(options: Options) -> Member {
     let member = Member::start_with(options).await;
     let mut auth = auth(&member).await;
@@ -1227,7 +1227,7 @@ async fn over_http_nobody_is_401_and_the_wrong_one_403() {
 /// Every API refuses a user's requests beyond the rate, except releases. Other users are not
 /// affected.
 #[tokio::test]
-async fn a_user_asks_as_much_as_they_may_and_gives_back_all_they_have() {
+async fn the_rate_limit_of_a_user_exempts_releases() {
     let requests_per_second_per_user = std::num::NonZeroU32::new(2);
     let member = secured_with(Options {
         requests_per_second_per_user,

@@ -157,7 +157,7 @@ async fn without_a_lease_one_of_a_minute_is_granted() {
 }
 
 #[tokio::test]
-async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
+async fn k01_a_waiter_whose_session_ends_is_notified_at_once() {
     let member = Member::start().await;
     grant(&member, 2).await;
     lock(&member)
@@ -192,7 +192,7 @@ async fn k01_a_waiter_whose_session_ends_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_call_that_is_given_up_gives_its_position_back() {
+async fn a_cancelled_call_leaves_the_wait_queue() {
     let member = Member::start().await;
     grant(&member, 2).await;
     lock(&member)

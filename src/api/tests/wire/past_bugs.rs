@@ -36,7 +36,7 @@ fn delete(key: &'static str) -> DeleteRangeRequest {
 /// exactly that revision. The deleted version is gone, though, which kube-apiserver takes as the
 /// sign that it is too late.
 #[tokio::test]
-async fn k16_a_delete_at_the_compact_revision_is_still_told() {
+async fn k16_a_delete_at_the_compact_revision_is_still_delivered() {
     let member = Member::start().await;
     let mut kv = member.kv().await;
     kv.put(put("k", "v")).await.expect("a put");
@@ -87,7 +87,7 @@ async fn k19_a_watcher_of_the_future_receives_nothing_of_the_past() {
     kv.put(put("k", "6")).await.expect("a put");
     let response = stream.next().await;
     let [event] = &response.events[..] else {
-        panic!("the first answer is the event: {response:?}")
+        panic!("the first response is the event: {response:?}")
     };
     assert_eq!(event.kv.as_ref().expect("a pair").value, "6");
     member.stop().await;

@@ -75,7 +75,7 @@ async fn who_does_not_say_what_it_wants_is_closed_at_the_deadline() {
         let response = read_to_end(stream).await;
         assert!(
             !response.contains("200 OK"),
-            "{beginning:?} was answered: {response}"
+            "{beginning:?} got a response: {response}"
         );
         assert!(
             begun.elapsed() >= DEADLINE,
@@ -279,7 +279,7 @@ async fn an_http1_connection_may_rest_between_requests_but_not_within_a_head() {
 }
 
 #[tokio::test]
-async fn a_connection_above_the_cap_takes_the_place_of_one_that_rests() {
+async fn a_connection_above_the_cap_replaces_an_idle_one() {
     let member = Member::start_with(Options {
         connections_max: 1,
         ..Options::default()
@@ -305,7 +305,7 @@ async fn a_connection_above_the_cap_takes_the_place_of_one_that_rests() {
     drop(second);
     let poller = Poller::start();
     while !is_served(&mut member.connect().await).await {
-        poller.wait("no place became free").await;
+        poller.wait("no slot became free").await;
     }
     member.stop().await;
 }
@@ -385,7 +385,7 @@ async fn stopping_ends_streams_and_idle_connections_at_once() {
             request_union: Some(create),
         })
         .await
-        .expect("room");
+        .expect("the channel has capacity");
     let requests_to_come = ReceiverStream::new(receiver);
     let mut watch = member.watch().await;
     let mut responses = watch

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_key_is_named_and_not_told() {
+    fn a_file_without_a_key_is_named_but_not_shown() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("signing");
         std::fs::write(&path, "swordfish").unwrap();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_64_digits_and_is_not_told() {
+    fn a_key_is_64_digits_and_is_not_shown() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         let read = |text: &str| {

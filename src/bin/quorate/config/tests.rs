@@ -436,7 +436,7 @@ fn a_cluster_of_one_may_be_spelled_out() {
 }
 
 #[test]
-fn http_is_open_as_etcds_unless_it_is_told() {
+fn http_is_open_as_etcds_by_default() {
     let api = |flags: &[&str]| settings(flags).unwrap().api;
     let open = api(&[]);
     assert!(open.serves_gateway);
@@ -682,6 +682,8 @@ fn bounds_of_addresses_are_off_unless_they_are_reported() {
 fn refusals_name_the_flag_and_the_reason() {
     const HTTPS: &str = "--listen-client-urls=https://127.0.0.1:1";
     const PEERS: &str = "--listen-peer-urls=https://127.0.0.1:1";
+    let folder = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}", folder.path().display());
     let cases: &[(&[&str], &str)] = &[
         (
             &["--election-timeout=400"],
@@ -721,7 +723,12 @@ fn refusals_name_the_flag_and_the_reason() {
             "not a cipher suite",
         ),
         (
-            &["--peer-auto-tls", "--peer-client-cert-auth", PEERS],
+            &[
+                "--peer-auto-tls",
+                "--peer-client-cert-auth",
+                PEERS,
+                &data_dir,
+            ],
             "--peer-client-cert-auth needs",
         ),
         (

@@ -58,7 +58,7 @@ impl CheckQuorum {
 
     fn pauses(&self, unacknowledged: Duration) -> bool {
         #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("leader that gives up too soon") {
+        if model::seeded_bug("leader that steps down too soon") {
             return unacknowledged > self.timeout / 3;
         }
         let over = unacknowledged.checked_sub(self.timeout);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_without_responses_goes_on_for_a_while_and_is_then_silent_by_turns() {
+    async fn a_leader_without_responses_continues_for_a_while_and_then_pauses_periodically() {
         let pause = Arc::<AtomicBool>::default();
         let mut watch = CheckQuorum::new(pause.clone(), ms(1000), ms(700));
         let mut kept = |leads, unacknowledged| {

@@ -130,7 +130,7 @@ impl Handle {
     /// member with these URLs is no longer there.
     async fn call_back(&self, member: &Member) -> Result<(), NotAdmitted> {
         #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("admission without a call back") {
+        if model::seeded_bug("join without a reachability check") {
             return Ok(());
         }
         let name = &member.info.name;
@@ -173,7 +173,7 @@ fn decide(
             return Ok(Step::Nothing);
         }
         let started = MemberInfo {
-            voting_role: known.voting_role,
+            voting_role: inherited_role(known.voting_role, info.voting_role),
             ..info.clone()
         };
         return Ok(Step::Infos([(id.get(), started)].into()));
@@ -212,7 +212,9 @@ fn decide(
     let former = here.or(namesake).map(|(former, _)| *former);
     let voting_role = former
         .and_then(|former| members.infos.remove(&former))
-        .map(|former| former.voting_role);
+        .map_or(info.voting_role, |former| {
+            inherited_role(former.voting_role, info.voting_role)
+        });
     if former.is_none() && context.is_removed {
         return refused(format!(
             "{name} was removed by an operator. To let it in again: {add_it}"
@@ -224,9 +226,6 @@ fn decide(
              --cluster-secret-file). To add it: {add_it}"
         ));
     }
-    let voting_role = voting_role
-        .filter(|_| info.voting_role != VotingRole::Learner)
-        .unwrap_or(info.voting_role);
     members.infos.insert(
         id.get(),
         MemberInfo {
@@ -241,6 +240,16 @@ fn decide(
         return refused("too few other members respond to agree on a new one".to_owned());
     }
     Ok(members.members())
+}
+
+/// The role of an applicant that takes over an entry of the membership. Only its own `--vote`
+/// decides whether it is a replica. Other roles are an operator's choice, and stay.
+fn inherited_role(former: VotingRole, requested: VotingRole) -> VotingRole {
+    if former == VotingRole::Replica || requested == VotingRole::Replica {
+        requested
+    } else {
+        former
+    }
 }
 
 #[cfg(test)]
@@ -355,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_takes_the_place_of_its_former_self() {
+    fn a_member_replaces_its_former_self() {
         assert_eq!(
             case().admits(info("n3", "u3")),
             (vec![1, 2], vec![1, 2, 4, 9])
@@ -387,6 +396,16 @@ mod tests {
             [1, 2],
             "also without authentication of callers"
         );
+    }
+
+    #[test]
+    fn the_flag_of_an_applicant_decides_whether_it_is_a_replica() {
+        use VotingRole::{Learner, Replica, Spare, Voter};
+        for former in [Spare, Learner, Voter] {
+            assert_eq!(inherited_role(former, Replica), Replica);
+            assert_eq!(inherited_role(former, Spare), former);
+        }
+        assert_eq!(inherited_role(Replica, Spare), Spare);
     }
 
     #[test]
@@ -436,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_was_added_by_hand_is_taken_under_its_own_id() {
+    fn a_member_that_was_added_by_hand_joins_under_its_own_id() {
         let by_hand = Case {
             is_automatic: false,
             ..case()

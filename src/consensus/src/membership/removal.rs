@@ -140,7 +140,7 @@ impl RemovalTask {
         let peers = &self.handle.peers;
         let own = self.handle.config.member;
         #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("removal that any member may tell")
+        if model::seeded_bug("removal accepted from any member")
             && reply.members.iter().all(|member| member.id != own.get())
         {
             return Some(Error::Removed);

@@ -17,6 +17,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::handle::Handle;
 use crate::membership::reconfiguration::{Draft, quorum};
+use crate::membership::silent_members::SilentMembers;
 use crate::types::VotingRole;
 
 /// Maximum time between two checks.
@@ -28,9 +29,13 @@ const VOTERS_MAX: usize = 7;
 /// Number of consecutive checks without a response after which a voter may lose its vote.
 const SILENT_CHECKS: u32 = 60;
 
-/// Number of consecutive checks without a response after which a member without a vote is removed:
-/// a day, with one check a second.
-const DROPPED_CHECKS: u32 = 24 * 60 * 60;
+/// Number of consecutive checks without a response after which a member without a vote is removed.
+/// There is one check a second. Replicas come and go with the load, and the cluster needs none of
+/// their data.
+const DROPPED_CHECKS: [(VotingRole, u32); 2] = [
+    (VotingRole::Spare, 24 * 60 * 60),
+    (VotingRole::Replica, 10 * 60),
+];
 
 /// Change of the votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +75,20 @@ fn next(
     request.or(spare).map(|(id, _)| Move::Give(*id))
 }
 
+/// A member without a vote that has been silent for too long.
+fn abandoned(members: &Draft, silent_members: &SilentMembers) -> Option<u64> {
+    DROPPED_CHECKS.into_iter().find_map(|(role, checks)| {
+        let has_role = |id: &u64| {
+            members
+                .infos
+                .get(id)
+                .is_some_and(|info| info.voting_role == role)
+        };
+        let silent = silent_members.silent(checks);
+        silent.difference(&members.voters).copied().find(has_role)
+    })
+}
+
 /// Checks the members while this one leads.
 pub(crate) struct VotesTask {
     pub(crate) handle: Handle,
@@ -104,13 +123,15 @@ impl VotesTask {
             .count(draft.infos.keys().copied(), &health.active);
         let is_ready = |id: &u64| health.ready.contains(id);
         #[cfg(feature = "seeded-bugs")]
-        let is_ready = |id: &u64| is_ready(id) || model::seeded_bug("vote before the log is there");
+        let is_ready = |id: &u64| {
+            is_ready(id) || model::seeded_bug("promotion of a learner that lacks the log")
+        };
         let may_vote =
             |id: &u64| health.active.contains(id) && is_ready(id) && !draft.voters.contains(id);
         let waiting = draft
             .infos
             .iter()
-            .filter(|(id, info)| info.voting_role != VotingRole::Learner && may_vote(id));
+            .filter(|(id, info)| info.voting_role.is_eligible() && may_vote(id));
         let waiting = waiting.map(|(id, info)| (*id, info.voting_role)).collect();
         let silent = self.handle.silent_members.silent(SILENT_CHECKS);
         let done = match next(&draft.voters, &waiting, &silent, health.rules.is_automatic) {
@@ -126,22 +147,12 @@ impl VotesTask {
                 Some((id, "a member votes from now on"))
             }
             None => {
-                let is_spare = |id: &u64| {
-                    draft
-                        .infos
-                        .get(id)
-                        .is_some_and(|info| info.voting_role == VotingRole::Spare)
-                };
-                let gone = self.handle.silent_members.silent(DROPPED_CHECKS);
-                let gone = gone
-                    .difference(&draft.voters)
-                    .copied()
-                    .find(|id| self.drops && is_spare(id));
-                gone.map(|id| {
+                let gone = abandoned(&draft, &self.handle.silent_members);
+                gone.filter(|_| self.drops).map(|id| {
                     draft.infos.remove(&id);
                     (
                         id,
-                        "a member without a vote has been silent for a day, and is dropped. It can \
+                        "a member without a vote has been silent for long, and is dropped. It can \
                          join again",
                     )
                 })
@@ -168,6 +179,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::types::MemberInfo;
 
     fn set(ids: &[u64]) -> BTreeSet<u64> {
         ids.iter().copied().collect()
@@ -277,6 +289,25 @@ mod tests {
         }
         let by_itself = next(&set(&[1, 2, 3]), &spares(&[4, 5]), &set(&[3]), false);
         assert_eq!(by_itself, None, "no other vote changes");
+    }
+
+    #[test]
+    fn a_silent_replica_is_dropped_after_ten_minutes_and_other_members_stay() {
+        let roles = [VotingRole::Spare, VotingRole::Learner, VotingRole::Replica];
+        let infos = roles.map(|voting_role| MemberInfo {
+            voting_role,
+            ..MemberInfo::default()
+        });
+        let members = Draft {
+            voters: set(&[]),
+            infos: (1..).zip(infos).collect(),
+        };
+        let silent = SilentMembers::default();
+        for _ in 0..600 {
+            assert_eq!(abandoned(&members, &silent), None);
+            silent.count(1..=3, &set(&[]));
+        }
+        assert_eq!(abandoned(&members, &silent), Some(3));
     }
 
     /// The votes of a simulated cluster.

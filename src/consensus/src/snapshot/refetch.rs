@@ -157,7 +157,7 @@ impl FetchContext {
         lost: Error,
         timeout: Duration,
     ) -> Result<(Durable, Imported), Error> {
-        let others: Vec<_> = self
+        let mut others: Vec<_> = self
             .membership
             .nodes()
             .filter(|(member, _)| **member != self.identity.member.get())
@@ -165,6 +165,8 @@ impl FetchContext {
         if others.is_empty() {
             return Err(lost);
         }
+        // Replicas and learners come last, because they may be slow or far behind.
+        others.sort_by_key(|(_, info)| !info.voting_role.is_eligible());
         tracing::error!(%lost, "the state of this member is lost: fetching that of another member");
         let deadline = Instant::now() + timeout;
         loop {
@@ -236,7 +238,7 @@ fn install(
     options: Options,
 ) -> Result<(OpenedLog, Machine), Error> {
     #[cfg(feature = "seeded-bugs")]
-    if model::seeded_bug("fetched state that the log is not told of") {
+    if model::seeded_bug("refetched state that the log does not record") {
         return Ok((log, Machine::open_imported(imported, options)?));
     }
     log.record_installing(durable)?;

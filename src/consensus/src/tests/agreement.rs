@@ -33,7 +33,7 @@ async fn every_member_takes_writes_and_linearizable_reads() {
 
 /// An entry that cannot be executed would stop every member, at each replay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for() {
+async fn a_leader_logs_nothing_that_members_cannot_execute_or_may_not_request() {
     let cluster = Cluster::stable(&[1, 2, 3]).await;
     let follower = cluster.follower().await;
     let of_the_cluster = |command| {

@@ -100,7 +100,7 @@ impl Cluster {
         Self::with_snapshots_every(first, 10_000).await
     }
 
-    /// As [`Self::stable`].
+    /// Members with a stable leader, and a snapshot after every `snapshot_count` entries.
     pub(super) async fn with_snapshots_every(first: &[u64], snapshot_count: u64) -> Self {
         Self::run_by(Execution::Threads, first, snapshot_count).await
     }

@@ -240,7 +240,7 @@ impl Peer for Bootstrapped {
 /// One of the others had another list in its settings, and has founded a cluster that can never
 /// have a leader.
 #[tokio::test]
-async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_that_counts_on_it() {
+async fn of_two_clusters_without_a_leader_a_member_joins_the_one_that_counts_on_it() {
     let wires = Wires::default();
     let disks = Disks::new();
     let serve: Serve = Arc::new(|_peer| {});
@@ -256,7 +256,7 @@ async fn of_two_clusters_without_a_leader_a_member_takes_its_place_in_the_one_th
             Duration::from_secs(20),
             find_cluster(&log, &newcomer, &wires, &serve),
         );
-        let bootstrap = found.await.expect("a place").unwrap();
+        let bootstrap = found.await.expect("a cluster").unwrap();
         assert!(
             bootstrap.members.contains_key(&MemberId::new(2)),
             "{bootstrap:?}"

@@ -111,7 +111,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     assert_eq!(
         nobody,
         Err(NotLeading),
-        "it does not lead, and has no lease authority"
+        "it does not lead, and has no lease source"
     );
     cluster.shutdown().await;
 }

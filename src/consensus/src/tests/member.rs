@@ -169,7 +169,7 @@ async fn a_revocation_is_taken_when_proposals_are_full() {
     let revoked = responses
         .pop()
         .unwrap()
-        .expect("the revocation has a place");
+        .expect("the revocation has a permit");
     assert_eq!(
         revoked.reply.result.unwrap_err(),
         model::Rejection::LeaseNotFound
@@ -311,7 +311,7 @@ async fn a_member_ends_when_the_cluster_is_at_a_newer_cluster_version_than_its_b
 }
 
 #[tokio::test]
-async fn a_failed_write_of_the_log_is_a_fault_and_is_told_once() {
+async fn a_failed_write_of_the_log_is_a_fault_and_is_reported_once() {
     let disks = Disks::new();
     let member = disks.start().await;
     member.put("k", "v").await;

@@ -251,7 +251,7 @@ mod tests {
         assert_eq!(
             guess,
             Err(Rejection::AuthFailed.into()),
-            "the other queue has places of its own"
+            "the other queue has permits of its own"
         );
     }
 

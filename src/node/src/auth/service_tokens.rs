@@ -28,7 +28,9 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::change`]. If the outcome is unknown, a record may exist whose token nobody has.
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`] or
+    /// [`Error::Fault`]: the token may still be valid; retry with backoff. If the outcome is
+    /// unknown, a record may exist whose token nobody has.
     pub async fn create_service_token(
         self,
         identity: Identity,
@@ -64,7 +66,8 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// As [`Self::change`].
+    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`] or
+    /// [`Error::Fault`]: the token may still be valid; retry with backoff.
     pub async fn revoke_service_token(
         self,
         identity: Identity,

@@ -62,8 +62,9 @@ impl Maintenance<'_> {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::serializable_backup`]. [`Error::Unavailable`] also if no leader confirms
-    /// this member's data.
+    /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: no leader
+    /// confirms this member's data, or it cannot read them; retry with backoff, or at another
+    /// member.
     pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
         self.handle
             .auth()

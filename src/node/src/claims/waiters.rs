@@ -711,7 +711,7 @@ fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> Claim
     }
     #[cfg(feature = "seeded-bugs")]
     if state == (ClaimStatus::Queued { ahead: 1 })
-        && model::seeded_bug("lock granted to the second in line")
+        && model::seeded_bug("lock granted to the second claim")
     {
         return Some(ClaimStatus::Granted);
     }

@@ -1,7 +1,7 @@
 //! One copy of each large value for all requests that keep it.
 //!
 //! Each read of the store can copy a value. Thousands of waiting requests can read the same key,
-//! and keep its value until they have their turn. No limit of memory counts these copies.
+//! and keep its value until they run. No limit of memory counts these copies.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl LargeValues {
         *value = Bytes::from_owner(Shared(shared));
     }
 
-    /// The same for a key with its value.
+    /// Shares the value of `kv`, if it is large.
     pub(crate) fn share_kv(&self, kv: &mut KeyValue) {
         if kv.value.len() >= SHARED_BYTES_MIN {
             // The key can be in the same memory as the value.

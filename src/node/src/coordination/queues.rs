@@ -158,7 +158,7 @@ impl Queues<'_> {
             verdict: Verdict::Unhandled { mark },
         };
         if let Err(error) = self.handle.run(identity, settle).await {
-            tracing::debug!(%error, "could not give back the message of a consumer that hung up");
+            tracing::debug!(%error, "could not release the message of a consumer that disconnected");
         }
     }
 

@@ -255,8 +255,8 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_takes_the_place_of_the_former_one_wherever_it_was_broken_off() {
-        for broken_off_after in 0..4 {
+    fn a_new_cluster_replaces_the_former_one_wherever_it_was_interrupted() {
+        for interrupted_after in 0..4 {
             let folder = tempfile::tempdir().unwrap();
             let data = DataDir(folder.path());
             data.request_recovery().unwrap();
@@ -270,7 +270,7 @@ mod tests {
             ];
             steps
                 .iter()
-                .take(broken_off_after)
+                .take(interrupted_after)
                 .for_each(|step| step().unwrap());
             data.settle().unwrap();
             assert_eq!(
@@ -287,8 +287,8 @@ mod tests {
     }
 
     #[test]
-    fn a_new_log_on_a_disk_of_its_own_takes_its_place_wherever_that_was_broken_off() {
-        for broken_off_after in 0..4 {
+    fn a_new_log_on_a_disk_of_its_own_is_installed_wherever_that_was_interrupted() {
+        for interrupted_after in 0..4 {
             let folder = tempfile::tempdir().unwrap();
             let data = DataDir(folder.path());
             let disk = folder.path().join("disk");
@@ -305,7 +305,7 @@ mod tests {
             ];
             steps
                 .iter()
-                .take(broken_off_after)
+                .take(interrupted_after)
                 .for_each(|step| step().unwrap());
             data.settle().unwrap();
             let logs = [data.at(LOG), data.at(GONE).join(LOG)]

@@ -41,6 +41,7 @@ use crate::maintenance::{self, store_health};
 use crate::metrics::Metrics;
 use crate::peer_checks;
 use crate::proposer::Proposer;
+use crate::replica::watch_staleness;
 use crate::tasks::Tasks;
 use crate::writes::source::Source;
 use crate::writes::writer::Writer;
@@ -258,26 +259,19 @@ impl Node {
         }));
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());
-        tasks.spawn_to_end("watch hub", watch_hub.run(stopping.clone()));
-        let handle = spawn_services(
-            config,
-            context,
-            authentication,
-            hub,
-            followers,
-            stopping,
-            &mut tasks,
-        );
+        tasks.spawn_to_end("watch hub", watch_hub.run(stopping));
+        let handle = spawn_services(config, context, authentication, hub, followers, &mut tasks);
         let announced = announcement::spawn(&handle, &mut tasks);
         if !disks.is_empty() {
             let data_dir = &handle.config().data_dir;
             let watch = DataDirWatch::open(data_dir);
-            tasks.spawn("watch of the data directory", watch.run(report.clone()));
+            tasks.spawn("data directory", watch.run(report.clone()));
         }
         tasks.spawn(
-            "watch of the store",
+            "store health",
             store_health::run(handle.context().clone(), report),
         );
+        tasks.spawn("replica staleness", watch_staleness(handle.clone()));
         let diverged = peer_checks::spawn(&handle, &mut tasks);
         maintenance::spawn(&handle, disks, &mut tasks);
         serve(started.peer);
@@ -301,7 +295,6 @@ fn spawn_services(
     authentication: Authentication,
     hub: HubHandle,
     followers: Followers,
-    stopping: latest::Receiver<bool>,
     tasks: &mut Tasks,
 ) -> Handle {
     let memory = MemoryAccount::of_member(config.client_memory_max);
@@ -311,7 +304,7 @@ fn spawn_services(
         context: context.clone(),
         apply_events: followers.timers,
     };
-    tasks.spawn("clock of timers", timer_clock.run());
+    tasks.spawn("timers", timer_clock.run());
     tasks.spawn("queue census", queue_census::run(context.clone()));
     if let Some(quota_bytes) = config.maintenance.quota_bytes {
         tasks.spawn(
@@ -325,6 +318,7 @@ fn spawn_services(
         authentication,
         hub,
         health: HealthCache::default(),
+        is_stale_replica: false.into(),
         keeper,
         waiters,
         take_permits: KeyedSemaphore::new(1),
@@ -337,7 +331,6 @@ fn spawn_services(
         memory,
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
-        stopping,
     })
 }
 

@@ -109,7 +109,11 @@ mod tests {
         };
         assert_eq!(inspect(1, 5, Duration::ZERO), None);
         assert_eq!(inspect(1, 5, SUPPORTED_FOR - CHECK_INTERVAL), None);
-        assert_eq!(inspect(1, 5, SUPPORTED_FOR), Some(4), "one level at a time");
+        assert_eq!(
+            inspect(1, 5, SUPPORTED_FOR),
+            Some(4),
+            "one version at a time"
+        );
         assert_eq!(
             inspect(2, 5, SUPPORTED_FOR),
             None,

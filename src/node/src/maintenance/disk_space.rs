@@ -103,7 +103,7 @@ mod tests {
         );
         assert!(
             is_full(287, 1 << 10, false) && !is_full(288, 1 << 10, false),
-            "and half as much again to have room"
+            "and half as much again to have enough space"
         );
     }
 

@@ -36,18 +36,18 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
     let wanted = Arc::clone(&handle.inner().defragment);
     tasks.spawn("defragmenter", defragmenter::run(context.clone(), wanted));
     tasks.spawn(
-        "raise of the cluster version",
+        "cluster version clock",
         cluster_version_raise::run(context.clone()),
     );
     tasks.spawn(
-        "notes of the traffic",
+        "traffic",
         record_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
     );
     let maintenance = config.maintenance;
     let (capacity, has_capacity) = latest::channel(true);
     if !disks.is_empty() {
         tasks.spawn(
-            "watch of the disks",
+            "disk space",
             DiskSpaceWatch {
                 disks,
                 has_capacity: capacity,
@@ -56,7 +56,7 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         );
     }
     tasks.spawn(
-        "watch of the space",
+        "store quota",
         QuotaWatch {
             context: context.clone(),
             maintenance,

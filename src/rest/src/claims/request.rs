@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_keeps_its_place_only_on_request() {
+    fn a_claim_keeps_its_position_only_on_request() {
         let tries = check(ResourceKind::Locks, "{}").unwrap();
         assert_eq!(
             (tries.wait, tries.keep_position, tries.waiting_max),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_lock_has_places_of_its_own() {
+    fn each_kind_of_lock_has_targets_of_its_own() {
         let targets = |kind, json| check(kind, json).map(|claim| (claim.targets, claim.records));
         let prefix = Bytes::from("/default/locks/a/");
         assert_eq!(

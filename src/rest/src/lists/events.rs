@@ -45,7 +45,7 @@ const KEYS_MAX: usize = 50_000;
 const ITEMS_MAX: usize = 500;
 
 /// Shortest time between two events with changes, unless there are more changes than fit in one.
-const PACE: Duration = Duration::from_millis(300);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Maximum number of changed entries that wait to be sent. At the limit, the stream reads no more
 /// changes.
@@ -393,7 +393,7 @@ impl ListStream {
     /// Renders the changes, or as many as fit in an event.
     async fn send_changes(&mut self) -> Option<Frame> {
         let _permit = self.rest.rendering.permit_to_read(&self.list.caller).await;
-        self.due = Instant::now() + PACE;
+        self.due = Instant::now() + UPDATE_INTERVAL;
         let names: Vec<Bytes> = self.changed.names.iter().take(ITEMS_MAX).cloned().collect();
         let revision = self.rest.handle.revision();
         let mut change = ListChange {

@@ -91,7 +91,7 @@ impl Holder {
         }
     }
 
-    /// The same with the remaining lifetime of its session.
+    /// Adds the remaining lifetime of its session.
     pub(crate) fn with_lifetime(self, expires_in: Option<ApiDuration>) -> Self {
         Self { expires_in, ..self }
     }
@@ -112,7 +112,7 @@ impl Waiter {
         }
     }
 
-    /// The same with the name of its session, from the local store.
+    /// Adds the name of its session, from the local store.
     pub(crate) async fn with_name(
         self,
         rest: &Rest,

@@ -102,7 +102,7 @@ impl RequiredScope {
         }
     }
 
-    /// The same for a user of the cluster, whose roles grant keys instead of scopes: the keys of
+    /// The refusal for a user of the cluster, whose roles grant keys instead of scopes: the keys of
     /// the resource, its metadata, and the sessions that hold it.
     pub(crate) fn of_role(self, callers: Callers) -> Problem {
         let is_report =

@@ -156,13 +156,13 @@ impl Problem {
         Self::new(Kind::InvalidRequest, detail)
     }
 
-    /// The same with a delay before the next try.
+    /// Adds a delay before the next try.
     pub(crate) fn retry_after(mut self, delay: Duration) -> Self {
         self.0.retry_after = Some(delay);
         self
     }
 
-    /// The same as a refusal by a limit, which it reports and names.
+    /// Names the limit that caused this refusal, and reports it.
     pub(crate) fn by_limit(mut self, limit: node::Limit) -> Self {
         let refusal = api::report_refusal(limit);
         self.0.detail = format!("{}; {refusal}", self.0.detail);
@@ -170,13 +170,13 @@ impl Problem {
         self
     }
 
-    /// The same as of `revision`.
+    /// Adds the revision at which the member saw the problem.
     pub(crate) fn seen_at(mut self, revision: Revision) -> Self {
         self.0.revision = Some(revision);
         self
     }
 
-    /// The same with extension members.
+    /// Adds extension members.
     pub(crate) fn with(mut self, extensions: ProblemExtensions) -> Self {
         self.0.extensions = extensions;
         self

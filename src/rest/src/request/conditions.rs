@@ -10,7 +10,7 @@ use model::Revision;
 use recipes::config::Expect;
 
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::reply::short_header;
+use crate::request::header::short_header;
 
 /// Maximum number of tags in a header.
 const TAGS_MAX: usize = 64;

@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_contains_its_place() {
+    fn a_token_contains_its_position() {
         let token = cursor().encode();
         let page = page(&format!("page_token={token}&limit=7"), "/a/").unwrap();
         assert_eq!(

@@ -253,7 +253,7 @@ async fn a_waiting_claim_holds_when_all_before_it_are_gone() {
 }
 
 #[tokio::test]
-async fn a_client_that_hangs_up_gives_its_position_back_unless_it_keeps_it() {
+async fn a_client_that_disconnects_loses_its_position_unless_it_keeps_it() {
     let member = RestMember::start().await;
     let client = member.client;
     client.put(&claim(client).await, "").await.expect(201);
@@ -285,7 +285,7 @@ async fn a_client_that_hangs_up_gives_its_position_back_unless_it_keeps_it() {
     assert_eq!(
         client.get(&mine).await.expect(200)["state"],
         "queued",
-        "a place from before stays"
+        "an earlier claim stays"
     );
     member.stop().await;
 }

@@ -450,7 +450,7 @@ async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
 }
 
 #[tokio::test]
-async fn one_request_takes_the_place_of_a_rollout() {
+async fn one_request_replaces_a_rollout() {
     let member = RestMember::start().await;
     let client = member.client;
     edit(client, json!({"checkout": true, "pool": 1})).await;

@@ -53,7 +53,7 @@ async fn a_position_that_another_request_has_reported_is_kept() {
 }
 
 #[tokio::test]
-async fn an_unreported_place_is_released() {
+async fn an_unreported_claim_is_released() {
     let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();

@@ -148,7 +148,7 @@ async fn a_deleted_user_gets_no_lock_and_loses_the_position() {
     assert_eq!(
         (&lock["state"], &lock["waiting"]),
         (&"held".into(), &0.into()),
-        "all places are given back"
+        "all claims are released"
     );
     let release = format!("{claims}/{}", held["session"].as_str().expect("a session"));
     svc.call(Method::DELETE, &release, "").await.expect(204);

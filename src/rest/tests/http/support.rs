@@ -541,7 +541,7 @@ impl Issuer {
         self.token_in(&json!({"ns": self.namespace}), subject, scope, seconds)
     }
 
-    /// The same for exactly these claims, without a `typ`.
+    /// An access token with exactly these claims, without a `typ`.
     pub(crate) fn plain_token(&self, claims: &Value) -> String {
         let mut header = Header::new(Algorithm::ES256);
         header.typ = None;
@@ -549,7 +549,7 @@ impl Issuer {
         format!("Bearer {token}")
     }
 
-    /// The same for one entry of `coord`.
+    /// An access token for one entry of `coord`.
     pub(crate) fn token_in(
         &self,
         prefix: &Value,

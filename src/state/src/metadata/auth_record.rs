@@ -31,10 +31,10 @@ pub(crate) const TOKENS: &[u8] = b"auth/token/";
 
 const _: () = assert!(
     AUTH_NAME_BYTES_MAX + ROLES.len() <= METADATA_NAME_BYTES_MAX,
-    "every name is one of a fact"
+    "every name is one of a metadata record"
 );
 
-const DAMAGED: Fault = Fault::Damaged("fact about users and roles");
+const DAMAGED: Fault = Fault::Damaged("record of users and roles");
 
 /// The name of the metadata entry about `name`.
 pub(crate) fn name_under(prefix: &[u8], name: &str) -> Bytes {

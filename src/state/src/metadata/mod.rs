@@ -94,7 +94,7 @@ impl MetadataTable {
     pub(crate) fn set(&mut self, name: Bytes, value: Bytes) {
         assert!(
             name.len() <= METADATA_NAME_BYTES_MAX,
-            "a fact's name is checked before it is set"
+            "a record's name is checked before it is set"
         );
         self.mark_unflushed(&name, Some(value.clone()));
         Arc::make_mut(&mut self.metadata)

@@ -58,7 +58,7 @@ impl Resident {
         #[cfg(feature = "seeded-bugs")]
         let marks = marks
             .into_iter()
-            .filter(|_| !model::seeded_bug("store that gets its mark with its first flush"));
+            .filter(|_| !model::seeded_bug("store without a format marker before a flush"));
         storage.ingest(&mut marks.into_iter())?;
         Ok(Self {
             head,

@@ -785,7 +785,7 @@ fn increment_once(key: &str) -> Command {
         max: None,
     };
     let command = Some(Box::new(recipes::Command::Increment(increment)));
-    let record = bytes("z/answer");
+    let record = bytes("z/response");
     let lease = LeaseId::of_the_cluster(90);
     let once = recipes::Idempotent {
         record,
@@ -806,7 +806,7 @@ fn a_response_is_kept_where_its_user_may_not_write() {
     allowed(&mut harness, "writer", increment_once("b"));
     assert_eq!(
         harness.keys_of(LeaseId::of_the_cluster(90)),
-        [bytes("z/answer")]
+        [bytes("z/response")]
     );
 }
 

@@ -334,7 +334,7 @@ fn the_membership_comes_along() {
 }
 
 #[test]
-fn another_membership_takes_the_place_of_the_one_that_comes_in() {
+fn another_membership_replaces_the_one_that_comes_in() {
     let mut without = Harness::in_memory();
     without.put("a", "1");
     without.flush();

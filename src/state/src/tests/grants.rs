@@ -380,7 +380,7 @@ fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
 }
 
 #[test]
-fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
+fn a_session_needs_a_token_for_its_scope_and_no_user_of_the_same_name_owns_it() {
     let mut harness = secured();
     let owner = member("a");
     let elsewhere = subject("a", &[Right::Read, Right::Write], "/other/");

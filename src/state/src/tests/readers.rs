@@ -234,7 +234,7 @@ fn a_compaction_before_a_reader_opens_its_view_makes_it_start_again() {
             .reader
             .range(&read("k", "").at(Revision::new(10)))
             .is_err(),
-        "refused, not answered wrongly"
+        "a refusal, not a wrong result"
     );
 }
 

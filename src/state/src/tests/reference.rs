@@ -146,10 +146,10 @@ impl Reference {
             Command::LeaseShorten { .. } => panic!("programs have no streams"),
             Command::Guarded { .. } => panic!("programs have no guards"),
             Command::Alarm(_) | Command::Downgrade { .. } | Command::Cluster(_) => {
-                panic!("programs change no facts")
+                panic!("programs change no metadata")
             }
             Command::SetQuota(_) => panic!("programs have no quotas"),
-            Command::RaiseClusterVersion(_) => panic!("programs stay at their level"),
+            Command::RaiseClusterVersion(_) => panic!("programs stay at their cluster version"),
         }
     }
 

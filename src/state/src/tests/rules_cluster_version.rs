@@ -26,7 +26,7 @@ fn the_cluster_version_only_rises_and_is_kept() {
 }
 
 #[test]
-fn a_build_ends_where_the_log_goes_beyond_its_levels() {
+fn a_build_ends_where_the_log_goes_beyond_its_cluster_versions() {
     let mut harness = Harness::in_memory();
     let beyond = entry(
         0,

@@ -410,7 +410,7 @@ fn read_only_transactions_are_of_one_revision_and_refused_like_ranges() {
 }
 
 #[test]
-fn a_guarded_command_is_carried_out_only_while_its_claims_hold() {
+fn a_guarded_command_is_executed_only_while_its_claims_hold() {
     let mut harness = Harness::in_memory();
     harness.apply([
         grant(1),

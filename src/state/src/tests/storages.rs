@@ -221,7 +221,7 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
 /// Some disks block other requests while they free a large file. So merged, discarded and replaced
 /// tables are deleted gradually.
 #[test]
-fn deleted_tables_give_their_space_back_bit_by_bit() {
+fn deleted_tables_free_their_space_in_steps() {
     let directory = tempfile::tempdir().unwrap();
     let location = FjallLocation::at(directory.path().join("state")).unwrap();
     let storage = location.open().unwrap();
@@ -406,10 +406,10 @@ fn a_store_of_another_program_or_cluster_version_is_refused() {
 
     let marked = |magic: &[u8], head: Option<u32>| {
         let storage = MemoryStorage::new();
-        let head = head.map(|level| {
+        let head = head.map(|version| {
             (
                 format::HEAD_KEY,
-                Some(Bytes::copy_from_slice(&level.to_be_bytes())),
+                Some(Bytes::copy_from_slice(&version.to_be_bytes())),
             )
         });
         let magic = (format::MAGIC_KEY, Some(Bytes::copy_from_slice(magic)));

@@ -23,7 +23,7 @@ use crate::certified_name::common_name;
 use crate::files::{certificates, private_key};
 use crate::{Acceptor, Callers, Client, ServerName, Trust};
 
-fn authority(params: &mut CertificateParams) {
+fn make_ca(params: &mut CertificateParams) {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
 }
 
@@ -60,12 +60,12 @@ async fn a_self_signed_certificate_serves_calls_and_is_the_ca() {
 #[tokio::test]
 async fn a_ca_that_another_one_signed_is_checked_like_any_certificate() {
     let ours = Ca::generate();
-    ours.sign_with("good", 1, Validity::Now, authority);
-    ours.sign_with("expired", 2, Validity::Past, authority);
-    ours.sign_with("early", 3, Validity::Future, authority);
-    ours.sign_with("revoked", 4, Validity::Now, authority);
+    ours.sign_with("good", 1, Validity::Now, make_ca);
+    ours.sign_with("expired", 2, Validity::Past, make_ca);
+    ours.sign_with("early", 3, Validity::Future, make_ca);
+    ours.sign_with("revoked", 4, Validity::Now, make_ca);
     ours.sign_with("serving", 5, Validity::Now, |params| {
-        authority(params);
+        make_ca(params);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     ours.revoke(&[4]);
@@ -342,7 +342,7 @@ async fn call_as_v1(
         .with_protocol_versions(&[version])
         .expect("a version");
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(&ours.path("ca.pem")).expect("an authority"));
+    roots.add_parsable_certificates(certificates(&ours.path("ca.pem")).expect("a CA"));
     let client = client.with_root_certificates(roots);
     let client = client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     ours.sign("server", 1, Validity::Now);
@@ -372,11 +372,11 @@ async fn callers_may_show_a_certificate_of_x509_v1() {
     for version in [&TLS12, &TLS13] {
         let name = call_as_v1(callers("tests/v1/ca.pem".into()), version)
             .await
-            .expect("its authority is trusted");
+            .expect("its CA is trusted");
         assert_eq!(name.as_deref(), Some("anna"), "{version:?}");
         let refused = call_as_v1(callers(outsider.path("ca.pem")), version)
             .await
-            .expect_err("another authority");
+            .expect_err("another CA");
         assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
     }
 }

@@ -86,7 +86,34 @@ async fn replication_finds_a_member_that_is_back() {
 }
 
 #[tokio::test]
-async fn urls_are_tried_in_turn() {
+async fn a_member_is_down_only_when_its_connection_has_closed_and_its_port_refuses() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let mut down = Network::default().dial(&[url]).down();
+    for _ in 0..10 {
+        tokio::select! {
+            biased;
+            () = &mut down => panic!("the port accepts connections"),
+            accepted = listener.accept() => drop(accepted.expect("a connection")),
+        }
+    }
+    drop(listener);
+    timeout(TIMEOUT, down).await.expect("the port refuses");
+}
+
+#[tokio::test]
+async fn a_member_that_was_never_reached_is_not_down() {
+    let closed = TcpSocket::new_v4().expect("a socket");
+    closed
+        .bind(([127, 0, 0, 1], 0).into())
+        .expect("a free port");
+    let url = format!("http://{}", closed.local_addr().expect("an address"));
+    let down = Network::default().dial(&[url]).down();
+    assert!(timeout(Duration::from_millis(200), down).await.is_err());
+}
+
+#[tokio::test]
+async fn urls_are_tried_in_order() {
     // Bound, so that no other process gets the port, and not listening.
     let silent = TcpSocket::new_v4().expect("a socket");
     silent

@@ -99,7 +99,7 @@ async fn a_source_that_fails_leaves_out_the_tail() {
 }
 
 #[tokio::test]
-async fn every_frame_that_is_lost_doubled_or_out_of_place_is_noticed() {
+async fn every_frame_that_is_lost_duplicated_or_reordered_is_noticed() {
     let whole = example().await;
     assert_eq!(read(whole.clone()).await, Ok(b"onetwothree".to_vec()));
     for at in 0..whole.len() {

@@ -72,7 +72,7 @@ fn a_segment_under_a_wrong_name_is_refused() {
 
 /// Some disks block other requests while they free a large file.
 #[test]
-fn purged_segments_give_their_space_back_bit_by_bit() {
+fn purged_segments_free_their_space_in_steps() {
     const LARGE: u32 = 12 << 20;
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("wal");

@@ -495,7 +495,7 @@ impl World {
                     .pending
                     .iter()
                     .any(|pending| matches!(pending, PendingRequest::Create(_))),
-                "not answered"
+                "no response"
             );
             client.pending.clear();
             client.notified = Revision::ZERO;

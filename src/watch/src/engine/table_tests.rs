@@ -729,7 +729,7 @@ fn dropping_a_stream_forgets_all_of_it() {
 }
 
 #[test]
-fn a_change_of_long_keys_is_delivered_in_turns() {
+fn a_change_of_long_keys_is_delivered_in_steps() {
     for (length, behind) in [(1, 0), (4000, 1)] {
         let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
         let (stream, _) = harness.watch(all());
@@ -742,7 +742,7 @@ fn a_change_of_long_keys_is_delivered_in_turns() {
 }
 
 #[test]
-fn readers_take_turns_in_the_history() {
+fn readers_run_round_robin_in_the_history() {
     let store = TestStore::with_read_max(1);
     for _ in 0..5 {
         store.write(&[("a", Some("1"))]);
@@ -764,7 +764,7 @@ fn readers_take_turns_in_the_history() {
 }
 
 #[test]
-fn readers_take_turns_in_the_recent_changes() {
+fn readers_run_round_robin_in_the_recent_changes() {
     let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
     let streams = ["greedy", "greedy", "greedy", "other"].map(|user| {
         let stream = harness.handle.open_stream(100);
@@ -842,7 +842,7 @@ fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
 }
 
 #[test]
-fn a_turn_and_a_scan_take_few_long_ranges() {
+fn a_step_and_a_scan_take_few_long_ranges() {
     let mut harness = restarted(4);
     let long = WatchRequest::new(single(&"k".repeat(RANGE_BYTES_MAX))).starting_at(revision(2));
     let streams = [(); 2].map(|()| harness.handle.open_stream(100));

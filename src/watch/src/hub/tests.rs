@@ -249,7 +249,7 @@ fn requests_wait_while_their_responses_are_not_read() {
         accepted += usize::from(now(stream.create(WatchRequest::new(prefix("")))).is_some());
         harness.settle();
     }
-    assert_eq!(accepted, 1 + 16, "one answered, a queue of requests");
+    assert_eq!(accepted, 1 + 16, "one response, a queue of requests");
     for id in 0..17 {
         assert_eq!(
             harness.received(&stream),

@@ -12,7 +12,7 @@ use super::writers::put;
 use super::{Recorded, Shared};
 
 /// Prefix of its keys. Each write has a number, and each attempt its own key below that.
-const PREFIX: &str = "patient/";
+const PREFIX: &str = "retries/";
 
 /// Milliseconds between writes, and between attempts.
 const PAUSE_MS: u64 = 20;

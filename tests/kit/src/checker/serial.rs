@@ -83,7 +83,7 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
     }
     for (revision, records) in by_revision {
         violations.push(violation(format!(
-            "{:?} was answered at {revision}, which nobody saw",
+            "{:?} completed at {revision}, which nobody saw",
             records[0].request
         )));
     }
@@ -114,7 +114,7 @@ fn check_unchanging(state: &State, record: &Record, violations: &mut Vec<Violati
         )));
     } else if expected != *response {
         violations.push(violation(format!(
-            "{:?} was told {response:?}, but the log says {expected:?}",
+            "{:?} returned {response:?}, but the log says {expected:?}",
             record.request
         )));
     }
@@ -128,7 +128,7 @@ fn check_time(
 ) {
     if revision < lowest {
         violations.push(violation(format!(
-            "{:?}, called at {} us, got revision {revision}, though others had been told of {} \
+            "{:?}, called at {} us, got revision {revision}, though others had seen {} \
              before",
             record.request, record.called, lowest
         )));

@@ -281,7 +281,7 @@ fn broken(expected: &str, breaking: impl FnOnce(&mut History)) {
 
 fn respond(record: &mut Record) -> &mut Response {
     let Outcome::Completed(response) = &mut record.outcome else {
-        panic!("the record is not answered")
+        panic!("the record has no response")
     };
     response
 }
@@ -319,7 +319,7 @@ fn members_that_disagree_are_found() {
 
 #[test]
 fn a_stale_read_is_found() {
-    broken("though others had been told", |history| {
+    broken("though others had seen", |history| {
         let response = respond(&mut history.records[2]);
         (response.revision, response.results) = (1, vec![Done::Got(None)]);
     });
@@ -338,7 +338,7 @@ fn a_stale_serializable_read_is_allowed_and_a_wrong_one_is_found() {
 
 #[test]
 fn a_read_from_the_future_is_found() {
-    broken("though others had been told", |history| {
+    broken("though others had seen", |history| {
         let mut early = history.records[9].clone();
         (early.called, early.returned) = (900, 910);
         history.records.push(early);
@@ -360,10 +360,10 @@ fn a_wrong_response_is_found() {
 
 #[test]
 fn a_write_seen_before_it_was_asked_for_is_found() {
-    broken("though others had been told", |history| {
+    broken("though others had seen", |history| {
         history.watches[0].deliveries[1].at = 1001
     });
-    broken("though others had been told", |history| {
+    broken("though others had seen", |history| {
         (history.records[5].called, history.records[5].returned) = (5 * SECOND, 5 * SECOND);
     });
 }
@@ -414,7 +414,7 @@ fn an_unknown_request_happens_at_most_once() {
 }
 
 #[test]
-fn events_with_wrong_facts_are_found() {
+fn events_with_wrong_fields_are_found() {
     broken("should be", |history| {
         let Some(put) = &mut history.watches[0].deliveries[2].events[0].put else {
             panic!("a put")

@@ -92,7 +92,7 @@ class Claim(Use):
         self._is_ending = False
         self._granted_token = 0
         self._lost_up_to = 0
-        self._has_news = False
+        self._has_update = False
         self._release_hooks: list[Callable[[str], object]] = []
         self._release_reason: str | None = None
 
@@ -173,7 +173,7 @@ class Claim(Use):
             self._call_hook(hook)
 
     def on_session_end(self, reason: str) -> None:
-        self._has_news = True
+        self._has_update = True
         self.changed.notify()
         self.lose(f"its session ended: {reason}")
 
@@ -190,7 +190,7 @@ class Claim(Use):
         self._lost_up_to = max(
             self._lost_up_to, token - 1 if event == "granted" else token
         )
-        self._has_news = True
+        self._has_update = True
         self.changed.notify()
         if self.token <= self._lost_up_to:
             reason = data.get("reason", "replaced")
@@ -248,13 +248,13 @@ class Claim(Use):
         return is_met
 
     async def _claim(self, session: Session, wait: Wait) -> None:
-        """Sends the claim and waits for news. Sets the token if that is the grant."""
-        self._has_news = False
+        """Sends the claim and waits for an update. A grant sets the token."""
+        self._has_update = False
         self._granted_token = self._lost_up_to = 0
         self.document = await self._put(session, wait.deadline)
         token = self.document.get("token", 0)
         if not token:
-            if not await self._wait_for(lambda: self._has_news, wait.until):
+            if not await self._wait_for(lambda: self._has_update, wait.until):
                 raise await self._timed_out(wait)
             # A lower token may be that of an earlier claim. The next PUT will tell.
             if self._granted_token >= self.document["revision"]:

@@ -34,7 +34,7 @@ def return_unhandled(delivery: str) -> Request:
 
 
 class Reconciler:
-    """Passes the news of a session on to its uses, and releases what has no use."""
+    """Passes a session's events on to its uses, and releases what has no use."""
 
     def __init__(self, session: "Session") -> None:
         self.released_tokens = deque[int](maxlen=128)

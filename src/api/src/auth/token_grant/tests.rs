@@ -25,7 +25,7 @@ fn token(scope: &str, coord: Option<&str>) -> AccessToken {
         issuer: "https://a".to_owned(),
         subject: "billing".to_owned(),
         scopes: scope.split(' ').map(str::to_owned).collect(),
-        key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("places")),
+        key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("key scopes")),
         expires_at: SystemTime::now() + Duration::from_secs(60),
         withdrawal: Withdrawal::default(),
     }

@@ -118,7 +118,7 @@ fn nothing_is_promised_when_the_entry_failed_or_the_leadership_is_over() {
 }
 
 #[test]
-fn an_entry_of_which_nothing_is_told_holds_nothing_up() {
+fn an_entry_without_an_outcome_blocks_nothing() {
     let (mut checkpoints, mut table, mut response, now) = renewed(Ok(LogIndex::new(7)));
     table.remove(id(1));
     let proposed = checkpoints.proposed().now_or_never().unwrap();

@@ -37,7 +37,7 @@ fn a_lease_ends_when_its_time_is_up_and_is_taken_once() {
 }
 
 #[test]
-fn a_keepalive_gives_the_full_lifetime_back() {
+fn a_keepalive_restores_the_full_lifetime() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 10, start);
@@ -383,7 +383,7 @@ fn an_absurd_ttl_is_held() {
 }
 
 #[test]
-fn a_lease_that_somebody_shortens_ends_sooner_unless_it_is_renewed() {
+fn a_shortened_lease_ends_sooner_unless_it_is_renewed() {
     let start = Instant::now();
     let mut table = LeaseTable::default();
     table.promote(start, Duration::ZERO, |_| String::new());

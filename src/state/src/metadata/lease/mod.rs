@@ -72,8 +72,8 @@ pub(crate) struct Lease {
     /// renewed the lease. Empty if there is none.
     charged_to: Box<str>,
     is_chosen: bool,
-    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at). It is only in memory, so
-    /// no command may depend on it.
+    /// The index of the entry that granted a lease; 0 if the lease came from the store. It is only
+    /// in memory, so no command may depend on it.
     granted_at: LogIndex,
 }
 
@@ -101,7 +101,7 @@ impl Lease {
         .encode()
     }
 
-    /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
+    /// Whether another client owns the lease and chose its id.
     pub(crate) fn is_foreign(&self, client: &Identity) -> bool {
         !client.user.is_empty() && self.is_chosen && self.is_of_another(client)
     }
@@ -265,7 +265,7 @@ impl LeaseTable {
         })
     }
 
-    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at).
+    /// The index of the entry that granted a lease; 0 if the lease came from the store.
     pub(crate) fn granted_at(&self, id: LeaseId) -> Option<LogIndex> {
         self.leases.get(&id).map(|lease| lease.granted_at)
     }
@@ -292,7 +292,7 @@ impl LeaseTable {
             .is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
-    /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
+    /// Whether another client owns the lease and chose its id.
     pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
         self.get(id).is_some_and(|lease| lease.is_foreign(identity))
     }

@@ -32,7 +32,7 @@ final class Claim {
   private final Session session;
   private final String hold = Long.toHexString(ThreadLocalRandom.current().nextLong());
   private final List<Consumer<String>> releaseListeners = new ArrayList<>();
-  private CompletableFuture<Void> news = new CompletableFuture<>();
+  private CompletableFuture<Void> update = new CompletableFuture<>();
   private long newestGrant;
   private long goneUpTo;
   private String releaseRequest;
@@ -58,9 +58,9 @@ final class Claim {
   boolean acquire(Json body, Call call) {
     session.claims().put(resource, this);
     while (session.isAlive()) {
-      CompletableFuture<Void> nextNews = expectNews();
+      CompletableFuture<Void> nextUpdate = expectUpdate();
       Optional<Json> response = request(body, call);
-      if (response.isPresent() && awaitGrant(response.get(), nextNews, call)) {
+      if (response.isPresent() && awaitGrant(response.get(), nextUpdate, call)) {
         return true;
       }
     }
@@ -130,7 +130,7 @@ final class Claim {
   /** Notes that the session has no claim with a token up to this one. A waiter asks again. */
   synchronized void onGone(long upToToken, String reason) {
     onHolderGone(upToToken, reason);
-    news.complete(null);
+    update.complete(null);
   }
 
   /**
@@ -176,12 +176,12 @@ final class Claim {
     }
   }
 
-  private boolean awaitGrant(Json response, CompletableFuture<Void> nextNews, Call call) {
+  private boolean awaitGrant(Json response, CompletableFuture<Void> nextUpdate, Call call) {
     resourcePath = response.text("resource");
     if (response.has("token")) {
       return accept(response.number("token"));
     }
-    if (!call.await(nextNews, call.waitEnd())) {
+    if (!call.await(nextUpdate, call.waitEnd())) {
       throw Locks.heldBy(resource, response);
     }
     return acceptGrantSince(lowestOwnToken(response));
@@ -210,9 +210,9 @@ final class Claim {
     return token != 0;
   }
 
-  private synchronized CompletableFuture<Void> expectNews() {
-    news = new CompletableFuture<>();
-    return news;
+  private synchronized CompletableFuture<Void> expectUpdate() {
+    update = new CompletableFuture<>();
+    return update;
   }
 
   private synchronized boolean end(String reason) {

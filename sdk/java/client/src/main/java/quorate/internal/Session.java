@@ -107,7 +107,7 @@ final class Session {
     retired.add(resource);
   }
 
-  /** Returns the claims that get the news of their resources. {@link #leave} removes one. */
+  /** Returns the claims that get the updates of their resources. {@link #leave} removes one. */
   Map<Resource, Claim> claims() {
     return claims;
   }
