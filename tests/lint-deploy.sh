@@ -48,8 +48,25 @@ refuses voters=4 voters
 refuses bakup.to=/backups bakup
 refuses tls.existingSecret=a,tls.certManager.issuerRef.name=b "only one of"
 
+# Read replicas only add objects, and none of these selects a voter or makes backups.
+workloads() { # READ REPLICAS
+    render --set "readReplicas.count=$1,podMonitor.enabled=true,backup.to=/backups" \
+        --show-only=templates/{statefulset,services,poddisruptionbudget,podmonitor,configmap}.yaml
+}
+added=$(diff --minimal <(workloads 0) <(workloads 2) || true)
+! grep '^<' <<<"$added" || fail "read replicas change the voters"
+! grep -E 'component: voter|BACKUP_TO' <<<"$added" || fail "read replicas act as voters"
+for line in 'replicas: 2' 'QUORATE_VOTE, value: "false"' kind:\ {Service,PodDisruptionBudget,PodMonitor}; do
+    [[ $added == *"$line"* ]] || fail "read replicas lack $line"
+done
+[[ $(render --set restore.from=/backup,readReplicas.count=2) != *"replicas: 2"* ]] ||
+    fail "read replicas run in a restore"
+refuses readReplicas.count=-1 count
+
 # Python 3.13 verifies certificates with these strict rules.
 objects=$(render --show-only templates/tls.yaml)
 pem() { sed -n "s/^  $1: //p" <<<"$objects" | tail -n 1 | base64 --decode; }
-pem tls.crt | openssl verify -x509_strict -purpose sslserver -CAfile <(pem ca.crt) \
-    -verify_hostname test-quorate >/dev/null
+for service in test-quorate test-quorate-replica; do
+    pem tls.crt | openssl verify -x509_strict -purpose sslserver -CAfile <(pem ca.crt) \
+        -verify_hostname "$service" >/dev/null
+done

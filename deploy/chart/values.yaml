@@ -8,12 +8,18 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of members: 1, 3, 5 or 7. A change restarts no pod.
+# The number of voting members: 1, 3, 5 or 7. A change restarts no pod.
 voters: 3
 
 resources:
   requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 2Gi }
+
+# Members without a vote, behind the Service NAME-replica. They serve the whole API to more clients.
+readReplicas:
+  count: 0
+  # Default: the resources of the voters.
+  resources: {}
 
 # The volume of each member. Kubernetes refuses a change of these values after the installation.
 storage:
@@ -22,7 +28,7 @@ storage:
   className: ""
 
 scheduling:
-  # One member on each node: required or preferred.
+  # One voter on each node: required or preferred. For read replicas, it is always preferred.
   spreadOverNodes: required
   # Equal numbers of members in all zones: required or preferred.
   spreadOverZones: preferred

@@ -19,6 +19,7 @@ main() {
     scale 5
     scale 3
     # The leader takes the votes of the stopped members after a minute. These checks use that time.
+    read_replicas
     kubernetes_itself
     store_is_compacted
     eventually prints 3 voters
@@ -42,7 +43,7 @@ admin() { kubectl exec quorate-0 -- quorate "$@"; }
 
 # Runs a command of the program as an application does: through the Service, with a token.
 client() {
-    QUORATE=https://quorate.default.svc.cluster.local:2379 QUORATE_CA_FILE=$work/ca.crt \
+    QUORATE=https://${service:-quorate}.default.svc.cluster.local:2379 QUORATE_CA_FILE=$work/ca.crt \
         QUORATE_TOKEN=$token "$binary" "$@"
 }
 
@@ -185,6 +186,19 @@ scale() { # VOTERS
     traffic_goes_on
     prints "$before" containers
     passed "scaling to $1 members restarts no pod"
+}
+
+read_replicas() {
+    local before
+    before=$(containers)
+    release --set readReplicas.count=2
+    eventually prints 2 field statefulset/quorate-replica '{.status.readyReplicas}'
+    admin status | prints 2 grep -c ' replica [|]'
+    service=quorate-replica eventually client lock other-job -- true
+    release
+    traffic_goes_on
+    prints "$before" containers
+    passed "two read replicas join and grant a lock; adding and stopping them restarts no voter"
 }
 
 upgrade() {

@@ -2,6 +2,7 @@
 image:
   pullSecrets: [{ name: registry }]
 voters: 5
+readReplicas: { count: 2, resources: { limits: { memory: 8Gi } } }
 storage: { className: ssd }
 scheduling:
   spreadOverNodes: preferred

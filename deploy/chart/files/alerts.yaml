@@ -20,8 +20,8 @@ groups:
           runbook: docs/runbooks/QuorateMembersDown.md
       - alert: QuorateInsufficientMembers
         expr: |
-          sum without (instance, pod) (up{job=~".*quorate.*"} == bool 1)
-            < (count without (instance, pod) (up{job=~".*quorate.*"}) + 1) / 2
+          sum without (instance, pod) (up{job=~".*quorate.*", job!~".*-replica"} == bool 1)
+            < (count without (instance, pod) (up{job=~".*quorate.*", job!~".*-replica"}) + 1) / 2
         for: 3m
         labels: { severity: critical }
         annotations:

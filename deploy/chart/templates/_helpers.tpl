@@ -15,6 +15,24 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 
+{{/* The voters and the read replicas, as a YAML list. Each group has its own StatefulSet, Service, budget and Prometheus job. */}}
+{{- define "quorate.groups" -}}
+- name: {{ include "quorate.fullname" . }}
+  votes: true
+  count: {{ .Values.voters }}
+  resources: {{ toJson .Values.resources }}
+  labels: {{- include "quorate.selectorLabels" . | nindent 4 }}
+    app.kubernetes.io/component: voter
+{{- if .Values.readReplicas.count }}
+- name: {{ include "quorate.fullname" . }}-replica
+  votes: false
+  count: {{ .Values.readReplicas.count }}
+  resources: {{ .Values.readReplicas.resources | default .Values.resources | toJson }}
+  labels: {{- include "quorate.selectorLabels" . | nindent 4 }}
+    app.kubernetes.io/component: replica
+{{- end }}
+{{- end }}
+
 {{- define "quorate.secretName" -}}
 {{ .Values.existingSecret | default (include "quorate.fullname" .) }}
 {{- end }}
@@ -31,10 +49,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{/* The names in the certificate, as a YAML list. The wildcard covers members that come later. */}}
 {{- define "quorate.dnsNames" -}}
 {{- $name := include "quorate.fullname" . -}}
-- {{ $name }}
-- {{ $name }}.{{ .Release.Namespace }}
-- {{ $name }}.{{ .Release.Namespace }}.svc
-- {{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- range list $name (printf "%s-replica" $name) }}
+- {{ . }}
+- {{ . }}.{{ $.Release.Namespace }}
+- {{ . }}.{{ $.Release.Namespace }}.svc
+- {{ . }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
+{{- end }}
 - "*.{{ include "quorate.memberDomain" . }}"
 - localhost
 {{- range .Values.tls.extraNames }}
@@ -65,7 +85,6 @@ priorityClassName: {{ . }}
 {{- define "quorate.container" -}}
 image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
-resources: {{- toYaml .Values.resources | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -27,6 +27,7 @@ spec:
       containers:
         - name: restore
           {{- include "quorate.container" . | nindent 10 }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
           args: [snapshot, restore, {{ .Values.restore.from | quote }}]
           env:
             - name: QUORATE_NAME

@@ -1,14 +1,17 @@
-# One name for clients. It leads to any ready member.
+{{- range $group := include "quorate.groups" . | fromYamlArray }}
+---
+# One name for clients. It leads to any ready member of the group.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "quorate.fullname" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "quorate.labels" . | nindent 4 }}
+  name: {{ $group.name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" $ | nindent 4 }}
 spec:
-  selector: {{- include "quorate.selectorLabels" . | nindent 4 }}
+  selector: {{- toYaml $group.labels | nindent 4 }}
   ports:
     - { name: client, port: 2379, targetPort: client }
+{{- end }}
 ---
 # A DNS name for each member.
 apiVersion: v1

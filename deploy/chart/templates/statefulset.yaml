@@ -1,65 +1,72 @@
 {{- $name := include "quorate.fullname" . }}
+{{- range $group := include "quorate.groups" . | fromYamlArray }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "quorate.labels" . | nindent 4 }}
+  name: {{ $group.name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "quorate.labels" $ | nindent 4 }}
 spec:
   serviceName: {{ $name }}-members
   # During a restore, empty members must not create a cluster of their own.
-  replicas: {{ if .Values.restore.from }}0{{ else }}{{ .Values.voters }}{{ end }}
+  replicas: {{ if $.Values.restore.from }}0{{ else }}{{ $group.count }}{{ end }}
   # The members must start together, because the first one is not ready before the others run.
   podManagementPolicy: Parallel
+  {{- if not $group.votes }}
+  # The cluster soon removes a stopped replica, and then its data are useless.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Delete, whenDeleted: Delete }
+  {{- end }}
   selector:
-    matchLabels: {{- include "quorate.selectorLabels" . | nindent 6 }}
+    matchLabels: {{- toYaml $group.labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "quorate.selectorLabels" . | nindent 8 }}
+      labels: {{- toYaml $group.labels | nindent 8 }}
       annotations:
         # A member reads its issuers only at its start.
-        checksum/issuers: {{ toJson .Values.issuers | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
+        checksum/issuers: {{ toJson $.Values.issuers | sha256sum | quote }}
+        {{- with $.Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      {{- include "quorate.podSpec" . | nindent 6 }}
+      {{- include "quorate.podSpec" $ | nindent 6 }}
       # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
       terminationGracePeriodSeconds: 15
       affinity:
         podAntiAffinity:
-          {{- if eq .Values.scheduling.spreadOverNodes "required" }}
+          {{- if and $group.votes (eq $.Values.scheduling.spreadOverNodes "required") }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{- include "quorate.selectorLabels" . | nindent 18 }}
+                matchLabels: {{- toYaml $group.labels | nindent 18 }}
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "quorate.selectorLabels" . | nindent 20 }}
+                  matchLabels: {{- toYaml $group.labels | nindent 20 }}
           {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: {{ eq .Values.scheduling.spreadOverZones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          whenUnsatisfiable: {{ eq $.Values.scheduling.spreadOverZones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
-            matchLabels: {{- include "quorate.selectorLabels" . | nindent 14 }}
+            matchLabels: {{- toYaml $group.labels | nindent 14 }}
       containers:
         - name: quorate
-          {{- include "quorate.container" . | nindent 10 }}
+          {{- include "quorate.container" $ | nindent 10 }}
+          resources: {{- toYaml $group.resources | nindent 12 }}
           env:
             - name: QUORATE_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
-            {{- include "quorate.memberEnv" . | nindent 12 }}
+            {{- include "quorate.memberEnv" $ | nindent 12 }}
             - name: QUORATE_INITIAL_CLUSTER
               valueFrom:
                 configMapKeyRef: { name: {{ $name }}, key: initial-cluster }
             - name: QUORATE_ADVERTISE_CLIENT_URLS
-              value: https://$(QUORATE_NAME).{{ include "quorate.memberDomain" . }}:2379
+              value: https://$(QUORATE_NAME).{{ include "quorate.memberDomain" $ }}:2379
             - { name: QUORATE_LISTEN_CLIENT_URLS, value: "https://0.0.0.0:2379" }
             - { name: QUORATE_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380" }
             - { name: QUORATE_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381" }
@@ -68,15 +75,16 @@ spec:
             - { name: QUORATE_CLUSTER_SECRET_FILE, value: /etc/quorate/secrets/cluster-secret }
             - { name: QUORATE_CONFIG_SECRET_KEY_FILE, value: /etc/quorate/secrets/config-secret-key }
             - { name: QUORATE_INITIAL_ROOT_PASSWORD_FILE, value: /etc/quorate/secrets/root-password }
+            - { name: QUORATE_VOTE, value: {{ $group.votes | quote }} }
             - { name: QUORATE_LOG_FORMAT, value: json }
-            {{- if .Values.issuers }}
+            {{- if $.Values.issuers }}
             - { name: QUORATE_JWT_ISSUERS, value: /etc/quorate/config/issuers.yaml }
             {{- end }}
-            {{- if .Values.backup.to }}
-            - { name: QUORATE_BACKUP_TO, value: {{ .Values.backup.to | quote }} }
-            - { name: QUORATE_BACKUP_EVERY, value: {{ .Values.backup.every | quote }} }
-            - { name: QUORATE_BACKUP_KEEP, value: {{ .Values.backup.keep | quote }} }
-            - { name: QUORATE_BACKUP_KEEP_DAILY, value: {{ .Values.backup.keepDaily | quote }} }
+            {{- if and $group.votes $.Values.backup.to }}
+            - { name: QUORATE_BACKUP_TO, value: {{ $.Values.backup.to | quote }} }
+            - { name: QUORATE_BACKUP_EVERY, value: {{ $.Values.backup.every | quote }} }
+            - { name: QUORATE_BACKUP_KEEP, value: {{ $.Values.backup.keep | quote }} }
+            - { name: QUORATE_BACKUP_KEEP_DAILY, value: {{ $.Values.backup.keepDaily | quote }} }
             {{- end }}
             # For `kubectl exec`. Whoever may run that can read the mounted secrets anyway.
             - { name: QUORATE, value: $(QUORATE_ADVERTISE_CLIENT_URLS) }
@@ -84,8 +92,8 @@ spec:
             - { name: QUORATE_USER, value: root }
             - name: QUORATE_PASSWORD
               valueFrom:
-                secretKeyRef: { name: {{ include "quorate.secretName" . }}, key: root-password }
-            {{- with .Values.extraEnv }}
+                secretKeyRef: { name: {{ include "quorate.secretName" $ }}, key: root-password }
+            {{- with $.Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
@@ -120,20 +128,21 @@ spec:
             - { name: config, mountPath: /etc/quorate/config, readOnly: true }
             - { name: secrets, mountPath: /etc/quorate/secrets, readOnly: true }
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
-            {{- with .Values.extraVolumeMounts }}
+            {{- with $.Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         - name: config
           configMap: { name: {{ $name }} }
         - name: secrets
-          secret: { secretName: {{ include "quorate.secretName" . }}, defaultMode: 0440 }
+          secret: { secretName: {{ include "quorate.secretName" $ }}, defaultMode: 0440 }
         - name: tls
-          secret: { secretName: {{ include "quorate.tlsSecretName" . }}, defaultMode: 0440 }
-        {{- with .Values.extraVolumes }}
+          secret: { secretName: {{ include "quorate.tlsSecretName" $ }}, defaultMode: 0440 }
+        {{- with $.Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
-      spec: {{- include "quorate.volumeClaimSpec" . | nindent 8 }}
+      spec: {{- include "quorate.volumeClaimSpec" $ | nindent 8 }}
+{{- end }}

@@ -2,8 +2,10 @@
 {{- $name := include "quorate.fullname" . }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
 
-{{- if gt (len $name) 52 }}
-  {{- fail (printf "Kubernetes allows 52 characters for the name %s: choose a shorter release name" $name) }}
+{{- range include "quorate.groups" . | fromYamlArray }}
+  {{- if gt (len .name) 52 }}
+    {{- fail (printf "Kubernetes allows 52 characters for the name %s: choose a shorter release name" .name) }}
+  {{- end }}
 {{- end }}
 {{- if and .Values.tls.existingSecret .Values.tls.certManager.issuerRef }}
   {{- fail "set only one of tls.existingSecret and tls.certManager.issuerRef" }}
@@ -16,7 +18,7 @@
 {{- end }}
 {{- if .Values.restore.from }}
   {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-    {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
+    {{- if regexMatch (printf "^data-%s(-replica)?-[0-9]+$" $name) .metadata.name }}
       {{- fail (printf "restore.from needs a release without volumes, but %s exists: see Restore in docs/kubernetes.md" .metadata.name) }}
     {{- end }}
   {{- end }}

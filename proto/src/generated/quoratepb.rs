@@ -261,7 +261,8 @@ pub struct VoteRequest {
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
     /// The vote of the leader that started this election, if one did. Its followers grant the vote
-    /// even while its lease is valid.
+    /// even while its lease is valid. A candidate also sets it when a majority sees that this leader
+    /// is down. A PreVote with this field asks only whether the member sees that.
     #[prost(message, optional, tag = "4")]
     pub leadership_transfer_from: ::core::option::Option<Vote>,
 }
@@ -1149,10 +1150,12 @@ impl EntryKind {
 pub enum VotingRole {
     /// The member becomes a voter when the cluster then survives more failures.
     Spare = 0,
-    /// The member never becomes a voter.
+    /// The member becomes a voter only when an operator promotes it.
     Learner = 1,
     /// The member becomes a voter as soon as it has caught up with the log.
     Voter = 2,
+    /// A read replica: the member serves all requests, and gets no vote.
+    Replica = 3,
 }
 impl VotingRole {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1164,6 +1167,7 @@ impl VotingRole {
             Self::Spare => "VOTING_ROLE_SPARE",
             Self::Learner => "VOTING_ROLE_LEARNER",
             Self::Voter => "VOTING_ROLE_VOTER",
+            Self::Replica => "VOTING_ROLE_REPLICA",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1172,6 +1176,7 @@ impl VotingRole {
             "VOTING_ROLE_SPARE" => Some(Self::Spare),
             "VOTING_ROLE_LEARNER" => Some(Self::Learner),
             "VOTING_ROLE_VOTER" => Some(Self::Voter),
+            "VOTING_ROLE_REPLICA" => Some(Self::Replica),
             _ => None,
         }
     }
@@ -1305,7 +1310,7 @@ pub mod peer_client {
         }
         /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one
         /// response per request, in the order of the requests. A response that is not `appended` is the
-        /// last one of the stream.
+        /// last one of the stream. Only the first request and those with entries get `appended`.
         pub async fn append(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AppendRequest>,
@@ -1630,7 +1635,7 @@ pub mod peer_server {
             + 'static;
         /// Replicates the leader's log. Any number of requests can be in flight. The receiver sends one
         /// response per request, in the order of the requests. A response that is not `appended` is the
-        /// last one of the stream.
+        /// last one of the stream. Only the first request and those with entries get `appended`.
         async fn append(
             &self,
             request: tonic::Request<tonic::Streaming<super::AppendRequest>>,

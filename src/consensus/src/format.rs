@@ -9,7 +9,7 @@
 //! membership         = configs:list(config) nodes:list(node)
 //! config             = list(member:u64)                 voters; two configs while a change is in its joint phase
 //! node               = member:u64 max_cluster_version:u32 name:text peer_urls:list(text) client_urls:list(text) role:u8
-//! role               = 0 spare | 1 learner | 2 voter
+//! role               = 0 spare | 1 learner | 2 voter | 3 replica
 //! list               = count:u32 items
 //! text               = length:u32 UTF-8                 integers are little-endian
 //! ```
@@ -39,7 +39,7 @@ wire!(MemberInfo {
     client_urls,
     voting_role
 });
-wire! { VotingRole: 0 => Spare, 1 => Learner, 2 => Voter }
+wire! { VotingRole: 0 => Spare, 1 => Learner, 2 => Voter, 3 => Replica }
 
 /// The record of an entry's payload. A command is copied once, next to its tag.
 pub(crate) fn encode_payload(payload: &Payload) -> Bytes {

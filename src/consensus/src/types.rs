@@ -152,6 +152,17 @@ pub enum VotingRole {
     /// A member that gets a vote as soon as it has caught up: an operator has added it as a voter,
     /// or promoted it.
     Voter,
+    /// A read replica: a member that joined with `--vote=false`. Unlike a learner, it serves all
+    /// requests.
+    Replica,
+}
+
+impl VotingRole {
+    /// Whether the leader may give such a member a vote without a promotion by an operator.
+    #[must_use]
+    pub const fn is_eligible(self) -> bool {
+        matches!(self, Self::Spare | Self::Voter)
+    }
 }
 
 /// Phases of a running member.

@@ -34,6 +34,7 @@ mod peer_checks;
 mod permission_watch;
 mod proposer;
 mod range_stream;
+mod replica;
 mod request_size;
 mod slow_requests;
 mod sub_handles;

@@ -184,6 +184,8 @@ pub(crate) enum Role {
     Voter,
     /// Member without a vote that serves requests and replaces a voter that fails.
     Spare,
+    /// Read replica: a member that serves all requests and gets no vote.
+    Replica,
     /// Member that only receives the log.
     Learner,
 }
@@ -288,6 +290,7 @@ pub(crate) async fn show(
                 _ if leader == Some(member.id) => Role::Leader,
                 true => Role::Voter,
                 false if member.is_learner() => Role::Learner,
+                false if member.is_replica() => Role::Replica,
                 false => Role::Spare,
             },
             votes: member.votes,

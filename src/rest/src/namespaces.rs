@@ -250,7 +250,7 @@ pub(crate) async fn show(
 /// Replaces the quotas of a namespace. For administrators.
 ///
 /// `keys`, `bytes` and `sessions` apply to the store, whichever API writes: a write that exceeds
-/// one of them gets `quota-exceeded`. The other quotas apply to this API. Each voting member grants
+/// one of them gets `quota-exceeded`. The other quotas apply to this API. Each member grants
 /// an equal share of them, rounded up. Keepalives, releases and acknowledgements are never refused.
 #[utoipa::path(
     put,

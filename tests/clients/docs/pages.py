@@ -67,6 +67,7 @@ SETTINGS = {
     ("docs/operations/start.md", "Start a cluster with flags"): (f"{ENDPOINTS}; deploy/local/cluster.sh start n2 n3", None),
     ("docs/operations/grow.md", "Add members"): (CLUSTER, MEMBERS),
     ("docs/operations/grow.md", "Add a member by hand"): (CLUSTER, MEMBERS),
+    ("docs/operations/replicas.md", "Add read replicas"): (f"{CLUSTER}; unset ETCDCTL_ENDPOINTS", MEMBERS),
     ("docs/operations/shrink.md", "Remove members"): (CLUSTER, MEMBERS),
     ("docs/operations/replace.md", "Replace a member by hand"): (CLUSTER, MEMBERS),
     ("docs/operations/restart.md", "Restart without downtime"): (CLUSTER, MEMBERS),

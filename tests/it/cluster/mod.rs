@@ -45,6 +45,7 @@ mod peer_tls;
 mod queues;
 mod recovery_slips;
 mod refusals;
+mod replicas;
 mod restarts;
 mod service_tokens;
 mod snapshots;

@@ -130,6 +130,20 @@ impl Cluster {
         self.slots.lock().keys().copied().collect()
     }
 
+    /// Returns the read replicas.
+    pub(crate) fn replicas(&self) -> Vec<NodeIndex> {
+        let slots = self.slots.lock();
+        let replicas = slots.iter().filter(|(_, slot)| slot.setup.is_replica);
+        replicas.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the members that may vote: all but the read replicas.
+    pub(crate) fn eligible(&self) -> Vec<NodeIndex> {
+        let slots = self.slots.lock();
+        let eligible = slots.iter().filter(|(_, slot)| !slot.setup.is_replica);
+        eligible.map(|(node, _)| *node).collect()
+    }
+
     /// Returns the members that run and accept requests.
     pub(crate) fn processes(&self) -> Vec<(NodeIndex, Process)> {
         let slots = self.slots.lock();
@@ -376,6 +390,12 @@ impl Cluster {
         drop(slots);
         trace!(self.trace, "{node} dies: {exit_cause:?}");
         self.network.serve(node, None);
+        // A machine without power closes no connections.
+        if exit_cause == ExitCause::Killed {
+            for other in self.nodes() {
+                self.network.signal_down(other, node);
+            }
+        }
         running.exit_cause.send_replace(true);
         running.incarnation.end();
     }

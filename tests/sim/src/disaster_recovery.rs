@@ -66,6 +66,10 @@ const DISASTERS: &[Disaster] = &[
 pub(crate) async fn check(seed: u64, cluster: &Cluster) {
     let mut rng = Rng::for_part(seed, "disaster");
     cluster.network.forget_observers();
+    // An operator stops the replicas before a recovery.
+    for replica in cluster.replicas() {
+        cluster.retire(replica);
+    }
     if cluster.nodes().len() < 3 || !rng.percent(PERCENT) {
         return;
     }

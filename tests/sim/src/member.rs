@@ -63,6 +63,8 @@ pub(crate) struct MemberSetup {
     pub(crate) has_left: bool,
     /// Whether its next start is the first one with `--force-new-cluster`.
     pub(crate) is_forced: bool,
+    /// Whether it has `--vote=false`.
+    pub(crate) is_replica: bool,
 }
 
 /// Returns the name of a member.
@@ -96,6 +98,7 @@ impl MemberSetup {
             cluster,
             has_left: false,
             is_forced: false,
+            is_replica: false,
         }
     }
 
@@ -143,7 +146,7 @@ impl MemberSetup {
             slow_request_threshold: Duration::MAX,
             strict_reconfig_check: true,
             learners_max: 1,
-            may_vote: true,
+            may_vote: !self.is_replica,
             auto_membership: true,
             disk_stall_timeout: Some(DISK_STALL_TIMEOUT),
             maintenance: node::MaintenanceConfig {

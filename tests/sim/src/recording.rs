@@ -1,7 +1,7 @@
 //! The common records of all clients of a run.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use testkit::checker::history::{History, Hold, LeaseRecord, Record, Revision, WatchRecord};
@@ -12,11 +12,21 @@ pub(crate) struct Recording {
     history: Arc<Mutex<History>>,
     /// The newest revision that a watcher has seen.
     watched: Arc<AtomicI64>,
+    /// Number of linearizable reads in the history that replicas have served.
+    replica_reads: Arc<AtomicUsize>,
 }
 
 impl Recording {
     pub(crate) fn request(&self, record: Record) {
         self.history.lock().records.push(record);
+    }
+
+    pub(crate) fn count_replica_read(&self) {
+        self.replica_reads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn replica_reads(&self) -> usize {
+        self.replica_reads.load(Ordering::Relaxed)
     }
 
     pub(crate) fn lease(&self, record: LeaseRecord) {

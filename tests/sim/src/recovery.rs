@@ -58,10 +58,12 @@ pub(crate) async fn check(
         return;
     }
     invariants::stable_voters::check(cluster).await;
+    invariants::replicas::check(seed, cluster, recording).await;
     if Rng::for_part(seed, "peace").once_in(4) {
         invariants::healthy_majority::check(seed, cluster, recording).await;
     } else {
         invariants::stable_leader::check(seed, cluster, recording).await;
+        invariants::fast_failover::check(seed, cluster, recording).await;
         invariants::closed_port::check(seed, cluster, recording).await;
         invariants::stalled_disks::check(seed, cluster, recording).await;
     }

@@ -16,6 +16,7 @@ use crate::divergence;
 use crate::invariants::Invariants;
 use crate::member::{CLOCKS, MemberSetup};
 use crate::nemesis::Nemesis;
+use crate::network::NodeIndex;
 use crate::panics;
 use crate::recording::Recording;
 use crate::recovery::{self, RECOVERY};
@@ -25,6 +26,9 @@ use crate::watchdog;
 
 /// Virtual time for which the nemesis acts.
 const FAILURES: Duration = Duration::from_secs(15);
+
+/// Index of the first read replica. The members that an operator adds have lower ones.
+const FIRST_REPLICA: NodeIndex = 11;
 
 /// Result of a run.
 #[derive(Debug)]
@@ -39,6 +43,8 @@ pub(crate) struct Report {
     pub(crate) simulated: Duration,
     /// Number of completed requests, and of all.
     pub(crate) completed: (usize, usize),
+    /// Number of checked linearizable reads that replicas have served.
+    pub(crate) replica_reads: usize,
 }
 
 impl Report {
@@ -51,6 +57,7 @@ impl Report {
             tail: Vec::new(),
             simulated: Duration::ZERO,
             completed: (0, 0),
+            replica_reads: 0,
         }
     }
 }
@@ -145,6 +152,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         tail: trace.tail(),
         simulated: began.elapsed(),
         completed: (responded, history.records.len()),
+        replica_reads: recording.replica_reads(),
     }
 }
 
@@ -167,6 +175,18 @@ fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
             )
         });
     }
-    trace!(trace, "seed {seed}: {size} members, {scenario:?}");
+    let replicas = rng.pick(&[0, 0, 1, 2]);
+    for node in FIRST_REPLICA..FIRST_REPLICA + replicas {
+        let listed = initial_members.iter().copied().chain([node]).collect();
+        cluster.add(MemberSetup {
+            clock: rng.pick(&CLOCKS),
+            is_replica: true,
+            ..MemberSetup::new(seed, node, listed, ClusterState::New)
+        });
+    }
+    trace!(
+        trace,
+        "seed {seed}: {size} members, {replicas} replicas, {scenario:?}"
+    );
     (cluster, scenario)
 }

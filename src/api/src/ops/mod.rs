@@ -27,7 +27,8 @@ pub(crate) trait Member: Clone + Send + Sync + 'static {
     /// Whether a leader is known.
     fn has_leader(&self) -> bool;
 
-    /// Whether the member has a vote, or is a spare that the cluster does not need as a voter.
+    /// Whether the member has a vote, is a replica, or is a spare that the cluster does not need as
+    /// a voter.
     fn has_settled_role(&self) -> bool;
 
     /// The reason why the member makes no progress, if it is stalled.
@@ -63,7 +64,9 @@ impl Member for Handle {
             .iter()
             .filter(|member| member.votes)
             .count();
-        self.cluster().has_vote() || !self.cluster().is_learner() && !voters.is_multiple_of(2)
+        self.cluster().has_vote()
+            || self.cluster().is_replica()
+            || !self.cluster().is_learner() && !voters.is_multiple_of(2)
     }
 
     fn stall(&self) -> Option<Stall> {

@@ -24,7 +24,7 @@ enum Check {
     SerializableRead,
     /// The cluster can reach agreement.
     LinearizableRead,
-    /// The member has a vote, or is a spare.
+    /// The member has a vote, or is a spare or a replica.
     NonLearner,
 }
 

@@ -14,7 +14,7 @@ pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// Flags of votes and automatic changes of the membership.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct MembershipFlags {
-    /// Lets this member vote; with =false it follows as a learner, which serves reads
+    /// Lets this member vote; with =false it joins as a read replica, which serves all requests
     #[arg(long, env = "QUORATE_VOTE", default_value_t = true)]
     pub(super) vote: bool,
     /// Adds members, replaces those that have lost their data, and grants votes automatically; with

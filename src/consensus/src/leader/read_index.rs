@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handle::{Handle, ReadWaiter};
-use crate::leader::confirm_leader::{Confirmation, confirmed_by, vote_of};
+use crate::leader::confirm_leader::{Confirmation, confirmed_by};
 use crate::own_task::send_to_shared;
 use crate::propose::batch::drain;
 use crate::types::Vote;
@@ -45,6 +45,10 @@ impl Handle {
     ///
     /// The future can be dropped at any time.
     pub async fn read_index(&self, deadline: Instant) -> Result<(), ReadIndexError> {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("replica that reads without the leader") && self.is_replica() {
+            return Ok(());
+        }
         let index = self.confirmed_index(deadline).await?;
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("read before it is applied") {
@@ -138,7 +142,7 @@ impl ReadIndexTask {
     /// The leader's response; none if the request has to be repeated.
     async fn send_request(&self, leader: MemberId) -> Option<u64> {
         let handle = &self.confirmation.handle;
-        let vote = vote_of(&handle.raft).await?;
+        let vote = handle.log.vote()?;
         match handle
             .peers
             .request_reads(leader.get(), Some(vote), handle.config.response_timeout())

@@ -25,7 +25,7 @@ use crate::membership::probe::{
 };
 use crate::membership::roster::Member;
 use crate::peers::frames;
-use crate::types::{MemberInfo, VotingRole};
+use crate::types::MemberInfo;
 use crate::{Error, Handle, OpenedLog};
 
 /// Backoff between two rounds.
@@ -393,7 +393,7 @@ impl Search<'_> {
                 Some(_) if has_other_token => ", whose --initial-cluster-token is another one",
                 Some(Member { id, info, votes }) if !met.contains(&id) => {
                     met.push(id);
-                    let is_needed = info.voting_role != VotingRole::Learner;
+                    let is_needed = info.voting_role.is_eligible();
                     initial_members.extend(votes.then_some((id, info)));
                     if votes || !is_needed {
                         continue;

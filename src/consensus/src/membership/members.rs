@@ -55,6 +55,18 @@ impl Handle {
         self.applied.roster.is_learner(self.config.member.get())
     }
 
+    /// Whether this member is a read replica: it serves all requests, and has no vote.
+    #[must_use]
+    pub fn is_replica(&self) -> bool {
+        self.applied.roster.is_replica(self.config.member.get())
+    }
+
+    /// Number of members that serve all requests: all but the learners.
+    #[must_use]
+    pub fn serving_count(&self) -> usize {
+        self.applied.roster.serving_count()
+    }
+
     /// The newest membership in this member's log, committed or not.
     pub(crate) fn effective_membership(&self) -> Arc<StoredMembership> {
         Arc::clone(

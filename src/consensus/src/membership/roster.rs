@@ -27,6 +27,12 @@ impl Member {
     pub fn is_learner(&self) -> bool {
         !self.votes && self.info.voting_role == VotingRole::Learner
     }
+
+    /// Whether it is a read replica: it serves all requests, and has no vote.
+    #[must_use]
+    pub fn is_replica(&self) -> bool {
+        !self.votes && self.info.voting_role == VotingRole::Replica
+    }
 }
 
 /// The newest committed membership on this member. Clones are cheap; the apply worker is the only
@@ -102,11 +108,21 @@ impl Roster {
 
     /// Whether `member` is a learner in etcd's sense. Every call of a client checks this.
     pub(crate) fn is_learner(&self, member: u64) -> bool {
+        is_non_voter(&self.newest.borrow(), member, VotingRole::Learner)
+    }
+
+    /// Whether `member` is a read replica.
+    pub(crate) fn is_replica(&self, member: u64) -> bool {
+        is_non_voter(&self.newest.borrow(), member, VotingRole::Replica)
+    }
+
+    /// Number of members that are no learners.
+    pub(crate) fn serving_count(&self) -> usize {
         let newest = self.newest.borrow();
-        let is_meant_to = newest
-            .get_node(&member)
-            .is_some_and(|info| info.voting_role == VotingRole::Learner);
-        is_meant_to && !has_vote(&newest, member)
+        newest
+            .nodes()
+            .filter(|(id, _)| !is_non_voter(&newest, **id, VotingRole::Learner))
+            .count()
     }
 
     /// The other voters, if any one of them makes a quorum with `member`; otherwise none.
@@ -134,12 +150,22 @@ impl Roster {
 /// Whether these are a majority of the voters, and in a joint membership of both halves.
 pub(crate) fn are_quorum(members: &[u64], membership: &Membership) -> bool {
     membership.get_joint_config().iter().all(|voters| {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("read index confirmed by a replica") {
+            return members.len() > voters.len() / 2;
+        }
         let voting = members
             .iter()
             .filter(|member| voters.contains(member))
             .count();
         voting > voters.len() / 2
     })
+}
+
+/// Whether `member` has this role, and no vote.
+fn is_non_voter(membership: &StoredMembership, member: u64, role: VotingRole) -> bool {
+    let info = membership.get_node(&member);
+    info.is_some_and(|info| info.voting_role == role) && !has_vote(membership, member)
 }
 
 fn has_vote(membership: &StoredMembership, member: u64) -> bool {
@@ -191,6 +217,7 @@ mod tests {
             .map(|member| (member.id.get(), member.is_learner()))
             .collect();
         assert_eq!(found, [(2, false), (5, true), (9, false)]);
+        assert_eq!(roster.serving_count(), 2);
         assert!(!roster.is_sole_voter(2));
         assert!(roster.is_learner(5) && !roster.is_learner(2) && !roster.is_learner(7));
         roster.set(membership(8, &[2], &[5]));

@@ -77,6 +77,13 @@ impl Announcement {
             member = format_args!("{:x}", id.get()),
             "this member is announced to the cluster"
         );
+        if self.0.cluster().is_replica() == config.may_vote {
+            tracing::warn!(
+                "--vote={} has no effect, because this member already has another role. To apply \
+                 the flag, start the member on an empty data directory",
+                config.may_vote
+            );
+        }
     }
 
     /// This member as its cluster knows it.

@@ -121,7 +121,7 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         voting_role: if config.may_vote {
             VotingRole::Spare
         } else {
-            VotingRole::Learner
+            VotingRole::Replica
         },
         max_cluster_version: ClusterVersion::NEWEST,
     };

@@ -271,6 +271,12 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
             "Check its time synchronisation",
         ));
     }
+    // No write depends on a replica, so the failure of another member comes first.
+    if member.role == Role::Replica {
+        for finding in &mut findings {
+            finding.critical = false;
+        }
+    }
     findings
 }
 
@@ -420,6 +426,11 @@ mod tests {
         });
         check("n2 is stalled: a sync. Writes succeed, but", |cluster| {
             cluster.members[1].stall = Some("a sync".to_owned())
+        });
+        check("n3 does not respond", |cluster| {
+            cluster.members[1].role = Role::Replica;
+            cluster.members[1].reachable = false;
+            cluster.members[2].reachable = false;
         });
         check("Alarm DIVERGED on n3", |cluster| {
             cluster.alarm = Some(AlarmKind::Diverged)

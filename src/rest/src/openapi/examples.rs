@@ -44,7 +44,7 @@ const TEXTS: [(&str, &str); 15] = [
     ("id", "694d805f7877a227"),
     ("lock", "nightly"),
     ("ns", "payments"),
-    ("reason", "the member is stopping"),
+    ("reason", "the member is stopping or stale"),
     ("resource", "/v1/locks/nightly"),
     ("session", "694d805f7877a227"),
     ("sessions", "694d805f7877a227"),

@@ -34,7 +34,7 @@ pub(crate) enum OperatorTask {
 
 impl OperatorTask {
     pub(super) async fn run(self, mut client: Client, seed: u64) {
-        let initial_members = client.cluster.nodes();
+        let initial_members = client.cluster.eligible();
         let newcomer = initial_members.len() as NodeIndex + 1;
         let all: Vec<NodeIndex> = initial_members.iter().copied().chain([newcomer]).collect();
         let setup = |members| MemberSetup::new(seed, newcomer, members, ClusterState::Existing);

@@ -78,6 +78,13 @@ pub(crate) async fn send_request(
         Err(NoResponse::Unknown(_)) => Outcome::Unknown,
     };
     trace!(cluster.trace, "{node}>{name} {outcome:?}");
+    if matches!(outcome, Outcome::Completed(_))
+        && request.consistency == Consistency::Linearizable
+        && matches!(request.then[..], [Op::Get(_) | Op::List(_)])
+        && cluster.replicas().contains(&node)
+    {
+        recording.count_replica_read();
+    }
     recording.request(Record {
         called,
         returned: cluster.trace.now(),

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::MemberId;
-use node::VotingRole;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
@@ -46,7 +45,7 @@ fn are_at_rest(cluster: &Cluster) -> bool {
     let voters: Vec<_> = members.iter().filter(|member| member.votes).collect();
     let may_vote = members
         .iter()
-        .filter(|member| !member.votes && member.info.voting_role != VotingRole::Learner);
+        .filter(|member| !member.votes && member.info.voting_role.is_eligible());
     let spares = may_vote
         .filter(|member| running.contains(&member.id))
         .count();

@@ -59,7 +59,7 @@ impl Nemesis {
     /// so slowly that the response comes after this loss. By then, the responses of the others are
     /// out of date: they may have a cluster, but these two members do not get their calls.
     pub(super) async fn disturb_initial_members(&mut self) {
-        let mut nodes = self.cluster.nodes();
+        let mut nodes = self.cluster.eligible();
         self.rng.shuffle(&mut nodes);
         let [late, victim, others @ ..] = &nodes[..] else {
             return;

@@ -36,7 +36,7 @@ impl Nemesis {
     /// Kills a member, and deletes or damages its store. It is always the same member, because the
     /// stores of the others must keep what the logs no longer have.
     fn lose_a_store(&mut self) {
-        let [victim, _, ..] = &self.cluster.nodes()[..] else {
+        let [victim, _, ..] = &self.cluster.eligible()[..] else {
             return;
         };
         let exit_cause = self.exit_cause();
