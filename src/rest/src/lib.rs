@@ -103,17 +103,20 @@ pub fn router(
         handle,
         shared: Arc::new(shared),
     };
-    // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
-    // it again on demand.
-    let others = Router::from(site_routes().router)
-        .route(
-            "/v1/kv/",
-            get(kv::show).put(kv_write::put).delete(kv_write::delete),
-        )
-        .nest("/v1", Router::new().fallback(envelope::not_found))
-        // The fallback of a nested router does not cover its root.
-        .route("/v1", any(envelope::not_found))
-        .route("/v1/", any(envelope::not_found));
+    let others = site_routes().with(|router| {
+        router
+            .route(
+                "/v1/kv/",
+                get(kv::show).put(kv_write::put).delete(kv_write::delete),
+            )
+            .nest(
+                "/v1",
+                routes::Router::default().fallback(envelope::not_found),
+            )
+            // The fallback of a nested router does not cover its root.
+            .route("/v1", any(envelope::not_found))
+            .route("/v1/", any(envelope::not_found))
+    });
     stack::router(rest, operations, others)
 }
 

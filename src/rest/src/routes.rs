@@ -66,7 +66,12 @@ pub(crate) struct Rules {
 impl Operations {
     /// Callers of `method` at the route `path`, in the notation of the router.
     pub(crate) fn callers(&self, method: &Method, path: &str) -> Option<Callers> {
-        Some(self.0[self.position(method, path)?].rules.callers)
+        self.rules(method, path).map(|rules| rules.callers)
+    }
+
+    /// Rules of `method` at the route `path`, if that is an operation.
+    pub(crate) fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
+        Some(self.0[self.position(method, path)?].rules)
     }
 
     /// The index of `method` at the route `path`, in the order of declaration.

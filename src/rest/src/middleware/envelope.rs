@@ -11,7 +11,7 @@ use axum::response::Response;
 use model::Revision;
 
 use crate::problem::{self, Kind, Problem};
-use crate::request::reply::short_header;
+use crate::request::header::short_header;
 use crate::request::request_id::RequestId;
 use crate::state::Rest;
 

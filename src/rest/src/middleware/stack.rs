@@ -20,7 +20,7 @@ use crate::events::framing::keep_with_stream;
 use crate::locks::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
 use crate::problem::{Kind, Problem};
-use crate::routes::{HandlerFn, Operation, Operations, Rules};
+use crate::routes::{HandlerFn, Operation, Operations, Routes, Rules};
 use crate::state::Rest;
 
 /// A handler inside the layers.
@@ -39,10 +39,13 @@ struct Route {
 }
 
 /// The router of `operations` and of `others`, whose speed matters less.
-pub(crate) fn router(rest: Rest, operations: Operations, others: Router<Rest>) -> Router {
-    let mut router = others
+pub(crate) fn router(rest: Rest, operations: Operations, others: Routes) -> Router {
+    let state = Arc::new((rest.clone(), others.operations));
+    // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
+    // it again on demand.
+    let mut router = Router::<Rest>::from(others.router)
         .method_not_allowed_fallback(envelope::method_not_allowed)
-        .layer(from_fn_with_state(rest.clone(), serve_other))
+        .layer(from_fn_with_state(state, serve_other))
         .with_state(rest.clone());
     let mut by_path = BTreeMap::<String, Vec<Operation>>::new();
     for operation in operations.0 {
@@ -96,8 +99,15 @@ impl Handler<(), ()> for Layered {
 }
 
 /// Serves a page or an unknown path. The metrics count only requests to `/v1`.
-async fn serve_other(State(rest): State<Rest>, request: Request, next: Next) -> Response {
-    let path = match request.extensions().get::<MatchedPath>() {
+async fn serve_other(
+    State(state): State<Arc<(Rest, Operations)>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let (rest, operations) = &*state;
+    let route = request.extensions().get::<MatchedPath>();
+    let rules = route.and_then(|route| operations.rules(request.method(), route.as_str()));
+    let path = match route {
         Some(route) => Some(route.as_str()).filter(|route| route.starts_with("/v1")),
         None => request
             .uri()
@@ -106,10 +116,10 @@ async fn serve_other(State(rest): State<Rest>, request: Request, next: Next) -> 
             .then_some(api::OTHER_ROUTE),
     };
     let metrics = path.map(|path| metrics_of(&rest.requests, path));
-    through_layers(&rest, metrics.as_ref(), request, |request| {
-        next.run(request)
-    })
-    .await
+    if let Some(rules) = rules {
+        request.extensions_mut().insert(rules);
+    }
+    through_layers(rest, metrics.as_ref(), request, |request| next.run(request)).await
 }
 
 /// The metrics of a route. Its label has no namespace, and parameters in the notation of OpenAPI.

@@ -7,6 +7,7 @@ pub(crate) mod call;
 pub(crate) mod caller;
 pub(crate) mod conditions;
 pub(crate) mod duration;
+pub(crate) mod header;
 pub(crate) mod idempotency;
 pub(crate) mod page;
 pub(crate) mod path;

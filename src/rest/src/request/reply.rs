@@ -1,8 +1,5 @@
 //! Responses with a document and its store revision.
 
-use std::fmt::Display;
-use std::io::Write;
-
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -32,16 +29,6 @@ pub(crate) fn json_response(document: &impl Serialize) -> Response {
     let mut body = Vec::with_capacity(USUAL_DOCUMENT_BYTES);
     serde_json::to_writer(&mut body, document).expect("the keys of all documents are strings");
     with_content(JSON, body)
-}
-
-/// The header value for an id or a tag of at most 32 visible ASCII characters. It takes one
-/// allocation, and `to_string` up to four.
-pub(crate) fn short_header(value: impl Display) -> HeaderValue {
-    let mut buffer = [0; 32];
-    let mut free = &mut buffer[..];
-    write!(free, "{value}").expect("the value is short");
-    let free = free.len();
-    HeaderValue::from_bytes(&buffer[..buffer.len() - free]).expect("the value is visible ASCII")
 }
 
 /// Responds with a document as of `revision`. The values of `headers` are numbers and escaped
