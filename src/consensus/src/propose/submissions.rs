@@ -1,8 +1,8 @@
 //! Submission of proposals to openraft in batches. openraft writes and replicates all queued
 //! proposals together.
 //!
-//! Each batch costs every member a sync and several messages. So proposals gather while the batch
-//! before them is in flight, for at most [`LINGER`]. A proposal to an idle leader does not wait.
+//! Each batch costs every member a sync and several messages. So at a busy leader, proposals gather
+//! while the batch before them is in flight, for at most [`LINGER`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +27,10 @@ const BATCH_MAX: usize = 512;
 /// Maximum time for which a batch delays the next one. Where a commit takes longer, as between
 /// regions, several batches are in flight.
 const LINGER: Duration = Duration::from_millis(2);
+
+/// Size from which a batch delays the next one. With fewer clients little would gather, and the
+/// hand-off of a lock would wait for an unrelated commit.
+const BUSY_BATCH_MIN: usize = 4;
 
 /// A proposal, and the sender for its reply.
 pub(crate) struct Submission {
@@ -54,7 +58,8 @@ impl SubmissionTask {
                 let _ = timeout_at(deadline, self.applied.reached(index)).await;
                 fill(&mut self.inbox, &mut batch, BATCH_MAX);
             }
-            in_flight = Some((self.applied.next(), Instant::now() + LINGER));
+            in_flight = (batch.len() >= BUSY_BATCH_MIN)
+                .then(|| (self.applied.next(), Instant::now() + LINGER));
             let has_stopped = metrics.borrow_watched().running_state.is_err();
             for Submission { payload, reply } in batch.drain(..) {
                 if has_stopped {
