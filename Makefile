@@ -127,9 +127,9 @@ openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
 cluster-version-log: ## Records the log that later releases must replay, until this release is published
 	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test -p rest --test http every_operation_is_for
 
-bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes ARGS
-	$(CARGO) build --profile dist
-	$(CARGO) run --release -p bench -- --quorate "$(TARGET_DIR)/dist/quorate" $(ARGS)
+bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes PROGRAM and ARGS
+	$(if $(PROGRAM),,$(CARGO) build --profile dist)
+	$(CARGO) run --release -p bench -- --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
 
 bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside Curator and redis-py; takes PROGRAM and ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)

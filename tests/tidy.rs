@@ -93,7 +93,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "ctl",
         ],
     ),
-    ("bench", &["proto", "client", "etcd-client", "net"]),
+    ("bench", &["proto", "client", "etcd-client", "net", "tls"]),
     ("testkit", &[]),
     (
         "testkit-member",

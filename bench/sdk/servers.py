@@ -1,15 +1,18 @@
 """The servers under test: one process each, with a sync before each response."""
 
 import json
+import random
 import socket
 import subprocess
 import time
 import urllib.request
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 HERE = Path(__file__).parent
 TIMEOUT = 60
+# Each is used once. The kernel takes higher ones for outgoing connections.
+PORTS = iter(random.sample(range(16_000, 32_000), 1_000))
 
 
 @contextmanager
@@ -28,12 +31,12 @@ def java(*arguments):
     return ["java", quiet, "-cp", classpath, *arguments]
 
 
-def wait_until(condition, what):
+def wait_until(condition, what, interval=0.02):
     deadline = time.monotonic() + TIMEOUT
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {TIMEOUT} s for {what}")
-        time.sleep(0.02)
+        time.sleep(interval)
 
 
 def rest(address, path, body=None):
@@ -48,7 +51,7 @@ def rest(address, path, body=None):
 
 
 def quorate(program, folder):
-    port = _free_port()
+    port = free_port()
     command = [
         program,
         "--data-dir=quorate",
@@ -59,7 +62,7 @@ def quorate(program, folder):
 
 
 def zookeeper(folder):
-    port = _free_port()
+    port = free_port()
     (folder / "zoo.cfg").write_text(
         f"dataDir={folder}\nclientPortAddress=127.0.0.1\nclientPort={port}\n"
         "forceSync=yes\nadmin.enableServer=false\n"
@@ -69,7 +72,7 @@ def zookeeper(folder):
 
 
 def redis(folder):
-    port = _free_port()
+    port = free_port()
     (folder / "redis.conf").write_text(
         f'bind 127.0.0.1\nport {port}\nappendonly yes\nappendfsync always\nsave ""\n'
     )
@@ -95,6 +98,8 @@ def _serve(command, port, folder):
         yield f"127.0.0.1:{port}"
 
 
-def _free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+def free_port():
+    for port in PORTS:
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise RuntimeError("no port is free")

@@ -5,13 +5,15 @@
 //! preallocated file and synced it. Many puts share one sync. In [`Mode::Null`], it responds at
 //! once. It responds to a range with invented keys. It has no other methods.
 
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
+use net::cork::{CORKED_BYTES_MAX, cork};
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
 use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -19,22 +21,21 @@ use proto::etcdserverpb::{
     TxnResponse,
 };
 use proto::mvccpb::KeyValue;
-use rustix::fs::FallocateFlags;
+use tls::Acceptor;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status};
 
-/// Size of a record in bytes: a put of the load, with the overhead of a log.
-const RECORD_BYTES: usize = 320;
-/// Size of each preallocation in bytes.
-const SEGMENT_BYTES: u64 = 64 << 20;
+use crate::certificate::Certificate;
+use crate::keys::VALUE_BYTES;
+use crate::log_file::LogFile;
+
 /// Maximum number of puts in the queue for the disk. Further calls wait until the queue has space.
 const QUEUE_PUTS: usize = 65_536;
 /// Maximum number of puts in one sync.
 const GROUP_PUTS: usize = 4_096;
 /// Maximum number of keys in the response to a range.
 const RANGE_KEYS_MAX: i64 = 1_000;
-/// Size of each value in bytes, as in the load.
-const VALUE_BYTES: usize = 256;
 
 /// Cost of a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -89,9 +90,9 @@ pub(crate) struct Options {
     /// Address to listen on.
     #[arg(long)]
     listen: SocketAddr,
-    /// File that the records are written to.
+    /// Folder for the certificate and the log.
     #[arg(long)]
-    file: PathBuf,
+    folder: PathBuf,
     /// Cost of a put.
     #[arg(long, value_enum)]
     mode: Mode,
@@ -107,7 +108,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let disk = match options.mode {
         Mode::Null => None,
-        Mode::Fsync => Some(start_disk(&options.file)?),
+        Mode::Fsync => Some(start_disk(&options.folder)?),
     };
     let service = KvServer::new(Baseline {
         disk,
@@ -117,29 +118,46 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         .worker_threads(options.workers.count())
         .enable_all()
         .build()?;
-    // This is the default. It is set explicitly because Nagle's algorithm would distort all
-    // figures.
-    let server = tonic::transport::Server::builder()
-        .tcp_nodelay(true)
-        .add_service(service);
-    Ok(runtime.block_on(async move {
-        // The server runs on a worker thread and not on this one, so that one worker means one
-        // thread.
-        tokio::spawn(server.serve(options.listen)).await
-    })??)
+    let tls = Certificate::in_folder(&options.folder)?.acceptor()?;
+    // The server runs on a worker thread and not on this one, so that one worker means one thread.
+    let server = runtime.spawn(listen(options.listen, tls, service));
+    Ok(runtime.block_on(server)??)
+}
+
+async fn listen(address: SocketAddr, tls: Acceptor, service: KvServer<Baseline>) -> io::Result<()> {
+    let listener = TcpListener::bind(address).await?;
+    loop {
+        let (stream, _) = listener.accept().await?;
+        // If a connection fails, its client reports that.
+        tokio::spawn(serve(stream, tls.clone(), service.clone()));
+    }
+}
+
+/// Serves a connection as a member does: responses that are ready together leave in one write.
+async fn serve(
+    stream: TcpStream,
+    tls: Acceptor,
+    service: KvServer<Baseline>,
+) -> anyhow::Result<()> {
+    stream.set_nodelay(true)?;
+    let (stream, cork) = cork(tls.accept(stream).await?, CORKED_BYTES_MAX);
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .max_concurrent_streams(None)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service));
+    Ok(cork.drive(connection).await??)
 }
 
 /// A put that waits for the disk. The response is its revision.
 type Waiting = oneshot::Sender<i64>;
 
 /// Starts the thread that writes the file.
-fn start_disk(path: &Path) -> io::Result<mpsc::Sender<Waiting>> {
-    let file = File::create(path)?;
+fn start_disk(folder: &Path) -> io::Result<mpsc::Sender<Waiting>> {
+    let file = LogFile::create(folder)?;
     let (sender, receiver) = mpsc::channel(QUEUE_PUTS);
     std::thread::Builder::new()
         .name("disk".to_owned())
         .spawn(move || {
-            if let Err(error) = write_groups(&file, receiver) {
+            if let Err(error) = write_groups(file, receiver) {
                 give_up(&error);
             }
         })?;
@@ -154,23 +172,11 @@ fn give_up(error: &io::Error) {
 
 /// Writes and syncs all waiting puts as one group, acknowledges them, and continues with the next
 /// group.
-fn write_groups(file: &File, mut receiver: mpsc::Receiver<Waiting>) -> io::Result<()> {
-    let records = vec![7_u8; RECORD_BYTES * GROUP_PUTS];
+fn write_groups(mut file: LogFile, mut receiver: mpsc::Receiver<Waiting>) -> io::Result<()> {
     let mut group = Vec::with_capacity(GROUP_PUTS);
     let mut revision = 1;
-    let mut offset = 0;
-    let mut allocated = 0;
     while receiver.blocking_recv_many(&mut group, GROUP_PUTS) > 0 {
-        let bytes = RECORD_BYTES * group.len();
-        let end = offset + bytes as u64;
-        if end > allocated {
-            rustix::fs::fallocate(file, FallocateFlags::empty(), allocated, SEGMENT_BYTES)?;
-            allocated += SEGMENT_BYTES;
-            file.sync_all()?;
-        }
-        file.write_all_at(&records[..bytes], offset)?;
-        file.sync_data()?;
-        offset = end;
+        file.append(group.len())?;
         for waiting in group.drain(..) {
             revision += 1;
             // If the caller has closed its connection, the response is dropped.

@@ -1,8 +1,8 @@
 //! Connections to a server: HTTP/2 for the gRPC clients of `proto` (`streams.rs`), HTTP/1.1 and
 //! HTTP/2 for the REST API.
 //!
-//! All servers are measured through the same code, with Nagle's algorithm off. A broken connection
-//! is not opened again.
+//! All servers are measured through the same code, with TLS and with Nagle's algorithm off. A
+//! broken connection is not opened again.
 
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -22,15 +22,87 @@ use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::v3lockpb::lock_client::LockClient;
+use tls::Connector;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
+use crate::certificate::Certificate;
 use crate::sample::Failure;
 use crate::streams::Streams;
 
 /// Receive window of a stream and of a connection. It is so large that flow control never delays a
 /// range of 100 keys, or events for 1,000 watchers.
 const WINDOW_BYTES: u32 = 4 << 20;
+
+/// A TLS connection to a member.
+pub(crate) type Stream = tls::ClientStream<TcpStream>;
+
+/// The protocol above TLS.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Protocol {
+    /// HTTP/1.1.
+    Http1,
+    /// HTTP/2.
+    Http2,
+}
+
+/// The address of a member, with the TLS settings and the token of a client.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    /// The address for clients.
+    pub(crate) address: SocketAddr,
+    http1: Connector,
+    http2: Connector,
+    token: Option<HeaderValue>,
+}
+
+impl Endpoint {
+    /// Makes an endpoint without a token.
+    ///
+    /// # Errors
+    /// The certificate cannot be read.
+    pub(crate) fn new(address: SocketAddr, certificate: &Certificate) -> Result<Self, Failure> {
+        Ok(Self {
+            address,
+            http1: certificate.connector(&["http/1.1"])?,
+            http2: certificate.connector(&["h2"])?,
+            token: None,
+        })
+    }
+
+    /// Returns the same endpoint with this token.
+    pub(crate) fn with_token(&self, token: Option<HeaderValue>) -> Self {
+        Self {
+            token,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the value for the header `Authorization`.
+    pub(crate) fn token(&self) -> Option<&str> {
+        self.token.as_ref()?.to_str().ok()
+    }
+
+    /// Returns the URL, without a path.
+    pub(crate) fn url(&self) -> String {
+        format!("https://{}", self.address)
+    }
+
+    /// Opens a connection.
+    ///
+    /// # Errors
+    /// Nothing listens there, or the handshake fails.
+    pub(crate) async fn connect(&self, protocol: Protocol) -> std::io::Result<Stream> {
+        let stream = TcpStream::connect(self.address).await?;
+        stream.set_nodelay(true)?;
+        let connector = match protocol {
+            Protocol::Http1 => &self.http1,
+            Protocol::Http2 => &self.http2,
+        };
+        // The state of a handshake is large, and would be part of every caller's future.
+        Box::pin(connector.connect(self.address.ip().into(), stream)).await
+    }
+}
 
 /// An HTTP/2 connection for gRPC. Clones share it.
 #[derive(Clone)]
@@ -41,22 +113,17 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to `address`. The connection closes when the last clone is dropped.
+    /// Connects to `endpoint`. The connection closes when the last clone is dropped.
     ///
     /// # Errors
     /// Nothing listens there, or it does not speak HTTP/2.
-    pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
+    pub(crate) async fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+        let stream = endpoint.connect(Protocol::Http2).await?;
         Ok(Self {
-            streams: Streams::open(connect(address).await?, WINDOW_BYTES).await?,
-            token: None,
+            streams: Box::pin(Streams::open(stream, WINDOW_BYTES)).await?,
+            token: endpoint.token.clone(),
         })
     }
-}
-
-async fn connect(address: SocketAddr) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 impl Service<Request<tonic::body::Body>> for Connection {
@@ -83,24 +150,24 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Opens `count` connections, at least one for each of `addresses`, round-robin.
+    /// Opens `count` connections, at least one for each of `endpoints`, round-robin.
     ///
     /// # Errors
     /// An address has no listener, or does not speak HTTP/2. The caller fails the trial.
-    pub(crate) async fn open(addresses: &[SocketAddr], count: usize) -> Result<Self, Failure> {
-        let first = addresses
+    pub(crate) async fn open(endpoints: &[Endpoint], count: usize) -> Result<Self, Failure> {
+        let first = endpoints
             .first()
-            .ok_or_else(|| Failure::broken("no address"))?;
+            .ok_or_else(|| Failure::broken("no endpoint"))?;
         // Servers only use the path.
         let origin = Uri::builder()
-            .scheme("http")
-            .authority(first.to_string())
+            .scheme("https")
+            .authority(first.address.to_string())
             .path_and_query("/")
             .build()
             .map_err(|error| Failure::broken(error.to_string()))?;
         let mut all = Vec::new();
-        for address in addresses.iter().cycle().take(count.max(addresses.len())) {
-            all.push(Connection::open(*address).await?);
+        for endpoint in endpoints.iter().cycle().take(count.max(endpoints.len())) {
+            all.push(Connection::open(endpoint).await?);
         }
         Ok(Self { all, origin })
     }
@@ -136,20 +203,15 @@ impl Connections {
     }
 
     /// Returns the same connections with the token of a user.
-    ///
-    /// # Errors
-    /// `token` has characters that a header cannot contain.
-    pub(crate) fn with_token(&self, token: &str) -> Result<Self, Failure> {
-        let token =
-            HeaderValue::from_str(token).map_err(|error| Failure::broken(error.to_string()))?;
+    pub(crate) fn with_token(&self, token: &HeaderValue) -> Self {
         let all = self.all.iter().map(|connection| Connection {
             token: Some(token.clone()),
             ..connection.clone()
         });
-        Ok(Self {
+        Self {
             all: all.collect(),
             origin: self.origin.clone(),
-        })
+        }
     }
 
     /// A maintenance client for the client with this number.
@@ -170,18 +232,23 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    /// Connects to `address`.
+    /// Connects to `endpoint`.
     ///
     /// # Errors
     /// Nothing listens there.
-    pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
-        let (sender, connection) = http1::handshake(TokioIo::new(connect(address).await?)).await?;
+    pub(crate) async fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+        let stream = Box::new(endpoint.connect(Protocol::Http1).await?);
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(async move { connection.await.unwrap_or(()) });
-        Ok(Self {
+        let mut rest = Self {
             sender,
-            host: address.to_string(),
+            host: endpoint.address.to_string(),
             headers: HeaderMap::new(),
-        })
+        };
+        if let Some(token) = endpoint.token() {
+            rest.set_header(header::AUTHORIZATION, token)?;
+        }
+        Ok(rest)
     }
 
     /// Sets a header of all later requests.
@@ -234,23 +301,26 @@ impl Rest {
 pub(crate) struct RestStreams {
     sender: http2::SendRequest<Full<Bytes>>,
     origin: String,
+    token: Option<HeaderValue>,
 }
 
 impl RestStreams {
-    /// Connects to `address`.
+    /// Connects to `endpoint`.
     ///
     /// # Errors
     /// Nothing listens there, or it does not speak HTTP/2.
-    pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
+    pub(crate) async fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+        let stream = Box::new(endpoint.connect(Protocol::Http2).await?);
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
-            .handshake(TokioIo::new(connect(address).await?))
+            .handshake(TokioIo::new(stream))
             .await?;
         tokio::spawn(async move { connection.await.unwrap_or(()) });
         Ok(Self {
             sender,
-            origin: format!("http://{address}"),
+            origin: endpoint.url(),
+            token: endpoint.token.clone(),
         })
     }
 
@@ -267,6 +337,9 @@ impl RestStreams {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.origin));
+        if let Some(token) = &self.token {
+            request = request.header(header::AUTHORIZATION, token);
+        }
         if !body.is_empty() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }

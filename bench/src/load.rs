@@ -1,18 +1,22 @@
-//! Load generator with a closed loop: each client sends its next operation when the last one is
-//! completed.
+//! Load generator. In a closed loop, each client sends its next operation when the last one is
+//! completed. In an open loop, operations are due at a fixed rate, whatever the server does.
 //!
-//! Only operations that are completed inside the measured window count, and CPU time is that of the
-//! same window. The warm-up does not count. After a failed operation, a client backs off and
-//! continues. Errors are counted, and a run fails only if no operation succeeds.
+//! The warm-up does not count, and CPU time is that of the measured window. After a failed
+//! operation, a client backs off and continues. Errors are counted, and a run fails only if no
+//! operation succeeds.
+
+mod schedule;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use self::schedule::Schedule;
 use crate::process::Usage;
 use crate::sample::{Failure, Metric, Sample};
 
@@ -83,7 +87,8 @@ fn nanos(duration: Duration) -> u64 {
 /// Results of a load.
 pub(crate) struct Load {
     latencies: Latencies,
-    errors: u64,
+    completed: u64,
+    errors: Errors,
     duration: Duration,
     server_cpu_per_s: f64,
     client_cpu_per_s: f64,
@@ -99,7 +104,7 @@ impl Load {
     /// Makes the figures of a scenario that counts each operation as `weight` units, and measures
     /// its own `latencies`.
     pub(crate) fn sample(&self, weight: f64, latencies: &Latencies) -> Sample {
-        let throughput = self.latencies.count() as f64 / self.duration.as_secs_f64() * weight;
+        let throughput = self.completed as f64 / self.duration.as_secs_f64() * weight;
         let mut sample = Sample::default();
         sample.set(Metric::Throughput, throughput);
         sample.set(Metric::P50, latencies.micros_at(0.5));
@@ -108,7 +113,8 @@ impl Load {
         sample.set(Metric::ClientBusy, self.client_cpu_per_s * 100.0);
         sample.set(Metric::Rss, self.usage.rss_kib as f64);
         sample.set(Metric::PeakRss, self.usage.peak_rss_kib as f64);
-        sample.set(Metric::Errors, self.errors as f64);
+        sample.set(Metric::Errors, self.errors.count as f64);
+        sample.first_error.clone_from(&self.errors.first);
         sample
     }
 
@@ -118,7 +124,8 @@ impl Load {
     }
 }
 
-/// Runs `clients` for one window. `usage` reads the CPU time and the memory of the server.
+/// Runs `clients` in a closed loop. The operations that end inside the window count. `usage` reads
+/// the CPU time and the memory of the server.
 ///
 /// # Errors
 /// The server does not offer the operation, no operation succeeded, or the process ended.
@@ -127,11 +134,37 @@ pub(crate) async fn drive<O: Operation>(
     usage: impl Fn() -> Result<Usage, Failure>,
     window: Window,
 ) -> Result<Load, Failure> {
-    let begin = Instant::now() + window.warm_up;
+    measure(clients, usage, window, None).await
+}
+
+/// Runs an open loop with `rate` operations a second. The operations that are due inside the window
+/// count. A latency begins at the due time, so it includes any wait for a free client.
+///
+/// # Errors
+/// Those of [`drive`].
+pub(crate) async fn drive_at_rate<O: Operation>(
+    clients: Vec<O>,
+    usage: impl Fn() -> Result<Usage, Failure>,
+    window: Window,
+    rate: u32,
+) -> Result<Load, Failure> {
+    measure(clients, usage, window, Some(rate)).await
+}
+
+async fn measure<O: Operation>(
+    clients: Vec<O>,
+    usage: impl Fn() -> Result<Usage, Failure>,
+    window: Window,
+    rate: Option<u32>,
+) -> Result<Load, Failure> {
+    let now = Instant::now();
+    let begin = now + window.warm_up;
     let tally = Arc::new(Tally {
+        schedule: rate.map(|rate| Schedule::start(now, rate)),
         begin,
         end: begin + window.duration,
         latencies: Latencies::new(),
+        completed: AtomicU64::new(0),
         errors: Mutex::new(Errors::default()),
     });
     let mut running = JoinSet::new();
@@ -146,14 +179,15 @@ pub(crate) async fn drive<O: Operation>(
     drain(&mut running, &tally).await;
 
     let errors = tally.errors.lock().clone();
-    match errors.first {
+    match &errors.first {
         Some(first) if tally.latencies.count() == 0 => Err(Failure::broken(first)),
         None if tally.latencies.count() == 0 => {
             Err(Failure::broken("no operation ended inside the window"))
         }
         _ => Ok(Load {
             latencies: tally.latencies.clone(),
-            errors: errors.count,
+            completed: tally.completed.load(Ordering::Relaxed),
+            errors,
             duration: window.duration,
             server_cpu_per_s: cpu.server,
             client_cpu_per_s: cpu.client,
@@ -164,9 +198,13 @@ pub(crate) async fn drive<O: Operation>(
 
 /// Counters that all clients of a load share.
 struct Tally {
+    /// None in a closed loop.
+    schedule: Option<Arc<Schedule>>,
     begin: Instant,
     end: Instant,
     latencies: Latencies,
+    /// Operations that ended inside the window. In an open loop, more may have been due.
+    completed: AtomicU64,
     errors: Mutex<Errors>,
 }
 
@@ -187,14 +225,25 @@ impl Tally {
 /// Runs one client until the window ends. Returns an error only if the whole load must end.
 async fn run_client<O: Operation>(mut client: O, tally: Arc<Tally>) -> Result<(), Failure> {
     loop {
-        let started = Instant::now();
+        let started = match &tally.schedule {
+            Some(schedule) => schedule.next().await,
+            None => Instant::now(),
+        };
         if started >= tally.end {
             return Ok(());
         }
         match client.call().await {
             Ok(()) => {
                 let ended = Instant::now();
-                if (tally.begin..tally.end).contains(&ended) {
+                let window = tally.begin..tally.end;
+                if window.contains(&ended) {
+                    tally.completed.fetch_add(1, Ordering::Relaxed);
+                }
+                let counts_at = match tally.schedule {
+                    Some(_) => started,
+                    None => ended,
+                };
+                if window.contains(&counts_at) {
                     tally.latencies.record(ended - started);
                 }
             }

@@ -1,23 +1,21 @@
 //! Metadata about the machine of a run. Figures of different machines cannot be compared.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Instant;
 
 use serde::Serialize;
 
 use crate::load::Latencies;
+use crate::log_file::LogFile;
 use crate::sample::Failure;
 
 /// Number of syncs for the measurement of the disk's latency.
 const SYNCS: u64 = 500;
-/// Bytes written before each sync: one put with the overhead of a log.
-const RECORD_BYTES: usize = 320;
 
 /// Metadata about the machine.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Machine {
     /// Number of processor cores that this process may use.
     pub(crate) cores: usize,
@@ -64,16 +62,14 @@ impl Machine {
     }
 }
 
-/// Measures appends to a file without preallocation. Each append is synced.
+/// Measures the write and the sync of one record.
 fn time_syncs(data_root: &Path) -> io::Result<Latencies> {
     fs::create_dir_all(data_root)?;
-    let directory = tempfile::tempdir_in(data_root)?;
-    let file = File::create(directory.path().join("sync"))?;
+    let mut log = LogFile::create(data_root)?;
     let latencies = Latencies::new();
-    for number in 0..SYNCS {
+    for _ in 0..SYNCS {
         let begun = Instant::now();
-        file.write_all_at(&[7; RECORD_BYTES], number * RECORD_BYTES as u64)?;
-        file.sync_data()?;
+        log.append(1)?;
         latencies.record(begun.elapsed());
     }
     Ok(latencies)

@@ -5,9 +5,11 @@
 //! machine with the measured server. `README.md` explains the scenarios and the figures.
 
 mod baseline_server;
+mod certificate;
 mod connection;
 mod keys;
 mod load;
+mod log_file;
 mod machine;
 mod process;
 mod progress;
@@ -17,12 +19,13 @@ mod results;
 mod runner;
 mod sample;
 mod scenarios;
+mod scripts;
 mod servers;
 mod streams;
 mod targets;
+mod users;
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -35,6 +38,7 @@ use crate::load::Window;
 use crate::results::Settings;
 use crate::runner::Run;
 use crate::scenarios::{Plan, Scenario};
+use crate::scripts::{in_workspace, newest_etcd};
 use crate::servers::{Programs, ServerKind};
 
 #[global_allocator]
@@ -42,10 +46,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Minimum number of members of a cluster that tolerates the loss of one.
 const CLUSTER_MEMBERS: u16 = 3;
-/// Number of outages in a trial.
-const OUTAGES: usize = 20;
-/// The same in a quick run.
-const QUICK_OUTAGES: usize = 3;
 /// Number of clients that follow a configuration.
 const FOLLOWERS: usize = 10_000;
 /// The same in a quick run.
@@ -76,7 +76,7 @@ enum Task {
 #[derive(Debug, clap::Args)]
 struct RunArguments {
     /// Regular expression for the whole name of a scenario, such as `put-.*|cas`; may be given
-    /// several times
+    /// several times [default: the whole report, with Curator and charts]
     #[arg(long = "scenario", value_name = "REGEX")]
     scenarios: Vec<String>,
     /// Servers, in turn: etcd, quorate, redis, baseline, baseline-2w, baseline-null,
@@ -91,8 +91,14 @@ struct RunArguments {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// Seconds of load that count, in each trial
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=120))]
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=120))]
     duration: u16,
+    /// Operations a second in the open loops
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate: u32,
+    /// Failures of the leader or of a lock's holder, in each trial
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    outages: u16,
     /// One round, one second, fewer keys: shows that everything works, not how fast
     #[arg(long)]
     quick: bool,
@@ -100,8 +106,11 @@ struct RunArguments {
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     connections: u16,
     /// Members of etcd and of Quorate; clients are spread over all, and processor time is the sum
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=7))]
+    #[arg(long, default_value_t = CLUSTER_MEMBERS, value_parser = clap::value_parser!(u16).range(1..=7))]
     members: u16,
+    /// Keys of puts and gets [default: 50,000; with --quick 10,000]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(200..))]
+    keys: Option<u32>,
     /// Keys of the scenarios with many keys [default: 1,000,000; with --quick 100,000]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     bulk_keys: Option<u32>,
@@ -118,7 +127,8 @@ struct RunArguments {
     /// [default: target/bench of this workspace]
     #[arg(long)]
     data_root: Option<PathBuf>,
-    /// Directory for results.json and REPORT.md [default: bench/ of this workspace]
+    /// Directory for results.json and REPORT.md [default: bench/ of this workspace; with --scenario
+    /// or --quick, target/bench]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -141,8 +151,16 @@ fn main() -> anyhow::Result<()> {
 fn run(arguments: &RunArguments) -> anyhow::Result<()> {
     process::allow_open_files();
     let run = arguments.to_run()?;
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let out = arguments.out.clone().unwrap_or_else(|| own.to_owned());
+    // Only a whole run replaces the recorded report.
+    let folder = if run.is_whole_report && !arguments.quick {
+        "bench"
+    } else {
+        "target/bench"
+    };
+    let out = arguments
+        .out
+        .clone()
+        .unwrap_or_else(|| in_workspace(folder));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -161,7 +179,6 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
 
 impl RunArguments {
     fn to_run(&self) -> anyhow::Result<Run> {
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let settings = self.settings();
         let plan = Plan {
             window: Window {
@@ -172,10 +189,16 @@ impl RunArguments {
             keys: KeySpace::new(settings.keys, settings.seed),
             bulk_keys: settings.bulk_keys,
             followers: settings.followers,
-            outages: if self.quick { QUICK_OUTAGES } else { OUTAGES },
+            outages: self.outages.into(),
+            rate: settings.rate,
             seed: settings.seed,
         };
-        let mut scenarios = chosen_scenarios(&self.scenarios)?;
+        let is_whole_report = self.scenarios.is_empty();
+        let mut scenarios = if is_whole_report {
+            chosen_scenarios(report::SCENARIOS)?
+        } else {
+            chosen_scenarios(&self.scenarios)?
+        };
         let servers = chosen_servers(&self.servers)?;
         if self.members < CLUSTER_MEMBERS {
             scenarios.retain(|scenario| !scenario.needs_cluster());
@@ -185,7 +208,7 @@ impl RunArguments {
             );
         }
         let etcd = match self.etcd.clone() {
-            None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd(&workspace)?),
+            None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd()?),
             named => named,
         };
         let programs = Programs {
@@ -193,11 +216,11 @@ impl RunArguments {
             quorate: self
                 .quorate
                 .clone()
-                .unwrap_or_else(|| workspace.join("target/release/quorate")),
+                .unwrap_or_else(|| in_workspace("target/release/quorate")),
             data_root: self
                 .data_root
                 .clone()
-                .unwrap_or_else(|| workspace.join("target/bench")),
+                .unwrap_or_else(|| in_workspace("target/bench")),
             members: self.members.into(),
         };
         Ok(Run {
@@ -206,6 +229,7 @@ impl RunArguments {
             plan,
             settings,
             programs,
+            is_whole_report,
         })
     }
 
@@ -216,11 +240,12 @@ impl RunArguments {
             (
                 self.rounds.into(),
                 f64::from(self.duration),
-                1.0,
-                100_000,
+                0.5,
+                50_000,
                 1_000_000,
             )
         };
+        let keys = self.keys.map_or(keys, |keys| keys as usize);
         let bulk_keys = self.bulk_keys.map_or(bulk_keys, |keys| keys as usize);
         let connections = self.connections.into();
         let seed = self.seed;
@@ -239,29 +264,14 @@ impl RunArguments {
             keys,
             bulk_keys,
             followers,
+            rate: self.rate,
             seed,
         }
     }
 }
 
-/// Returns the path of the newest release of etcd. Builds it if it is missing.
-fn newest_etcd(workspace: &Path) -> anyhow::Result<PathBuf> {
-    let script = workspace.join("tests/clients/etcd.sh");
-    let output = Command::new(&script)
-        .arg("newest")
-        .stderr(Stdio::inherit())
-        .output();
-    let output = output.with_context(|| script.display().to_string())?;
-    anyhow::ensure!(
-        output.status.success(),
-        "there is no etcd to compare with: name one with --etcd"
-    );
-    Ok(String::from_utf8(output.stdout)?.trim_end().into())
-}
-
-/// Returns the scenarios whose whole name matches a pattern. Without patterns, returns all
-/// scenarios.
-fn chosen_scenarios(patterns: &[String]) -> anyhow::Result<Vec<Scenario>> {
+/// Returns the scenarios whose whole name matches a pattern.
+fn chosen_scenarios(patterns: &[impl std::fmt::Display]) -> anyhow::Result<Vec<Scenario>> {
     let mut chosen = Vec::new();
     for pattern in patterns {
         let regex = Regex::new(&format!("^(?:{pattern})$"))
@@ -269,7 +279,8 @@ fn chosen_scenarios(patterns: &[String]) -> anyhow::Result<Vec<Scenario>> {
         let before = chosen.len();
         chosen.extend(
             Scenario::ALL
-                .into_iter()
+                .iter()
+                .copied()
                 .filter(|scenario| regex.is_match(&scenario.to_string())),
         );
         anyhow::ensure!(
@@ -277,11 +288,7 @@ fn chosen_scenarios(patterns: &[String]) -> anyhow::Result<Vec<Scenario>> {
             "no scenario is called {pattern}; `bench list` lists them"
         );
     }
-    Ok(if patterns.is_empty() {
-        Scenario::ALL.to_vec()
-    } else {
-        chosen
-    })
+    Ok(chosen)
 }
 
 fn chosen_servers(names: &[String]) -> anyhow::Result<Vec<ServerKind>> {
@@ -298,8 +305,7 @@ mod tests {
     use super::*;
 
     fn names(patterns: &[&str]) -> Vec<String> {
-        let patterns: Vec<String> = patterns.iter().map(|&pattern| pattern.to_owned()).collect();
-        chosen_scenarios(&patterns)
+        chosen_scenarios(patterns)
             .unwrap()
             .iter()
             .map(Scenario::to_string)
@@ -313,9 +319,9 @@ mod tests {
 
     #[test]
     fn patterns_match_whole_names() {
-        assert_eq!(names(&["put-.*"]), ["put-1", "put-64", "put-256"]);
+        assert_eq!(names(&["put-[0-9]+"]), ["put-64", "put-256"]);
         assert_eq!(names(&["hot-lock", "cas"]), ["hot-lock", "cas"]);
-        assert_eq!(names(&[]).len(), Scenario::ALL.len());
+        assert_eq!(names(report::SCENARIOS), report::SCENARIOS);
         assert!(chosen_scenarios(&["put".to_owned()]).is_err());
         assert!(chosen_scenarios(&["(".to_owned()]).is_err());
     }

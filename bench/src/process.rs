@@ -1,7 +1,4 @@
-//! CPU time and memory of a process, from `/proc`, and the limit of open files.
-//!
-//! The kernel counts CPU time in ticks of 10 ms, so the figures are useful for seconds, but not for
-//! single operations.
+//! CPU time and memory of a process, and the limit of open files.
 
 use std::fs;
 use std::time::Duration;
@@ -27,16 +24,11 @@ impl Usage {
     /// # Errors
     /// The process is gone, or `/proc` is not there.
     pub(crate) fn of(pid: u32) -> Result<Self, Failure> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let ticks = cpu_ticks(&stat).ok_or_else(|| unreadable(pid, "stat"))?;
-        let tick =
-            Duration::from_secs(1).as_nanos() / u128::from(rustix::param::clock_ticks_per_second());
-        let nanos = u128::from(ticks) * tick;
         Ok(Self {
-            cpu: Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)),
-            rss_kib: status_kib(&status, "VmRSS:").ok_or_else(|| unreadable(pid, "status"))?,
-            peak_rss_kib: status_kib(&status, "VmHWM:").ok_or_else(|| unreadable(pid, "status"))?,
+            cpu: cpu_time(pid)?,
+            rss_kib: status_kib(&status, "VmRSS:").ok_or_else(|| unreadable(pid))?,
+            peak_rss_kib: status_kib(&status, "VmHWM:").ok_or_else(|| unreadable(pid))?,
         })
     }
 }
@@ -67,20 +59,22 @@ pub(crate) fn open_files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-fn unreadable(pid: u32, file: &str) -> Failure {
+fn unreadable(pid: u32) -> Failure {
     Failure::broken(format!(
-        "/proc/{pid}/{file} has no figures: the process has probably ended"
+        "/proc/{pid}/status has no figures: the process has probably ended"
     ))
 }
 
-/// Sums the fields 14 and 15, utime and stime. Counts them from the end of the command name,
-/// because the name can contain spaces and parentheses.
-fn cpu_ticks(stat: &str) -> Option<u64> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
+/// Reads the CPU clock of a process. `/proc` would round its time to 10 ms.
+#[cfg(target_os = "linux")]
+fn cpu_time(pid: u32) -> std::io::Result<Duration> {
+    let pid = nix::unistd::Pid::from_raw(pid.cast_signed());
+    Ok(nix::time::clock_getcpuclockid(pid)?.now()?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn cpu_time(_pid: u32) -> std::io::Result<Duration> {
+    Err(std::io::ErrorKind::Unsupported.into())
 }
 
 fn status_kib(status: &str, name: &str) -> Option<u64> {
@@ -91,13 +85,6 @@ fn status_kib(status: &str, name: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ticks_are_found_behind_any_command_name() {
-        let stat = "42 (a (b) c) S 1 42 42 0 -1 4194560 100 0 0 0 17 25 0 0 20 0 8 0 1000 0 0";
-        assert_eq!(cpu_ticks(stat), Some(42));
-        assert_eq!(cpu_ticks("42 (short) S 1"), None);
-    }
 
     #[test]
     fn memory_lines_are_found_by_name() {
@@ -111,6 +98,7 @@ mod tests {
     fn our_own_usage_can_be_read_and_a_missing_process_is_an_error() {
         let usage = Usage::of(std::process::id()).unwrap();
         assert!(usage.rss_kib > 0 && usage.peak_rss_kib >= usage.rss_kib);
+        assert!(usage.cpu > Duration::ZERO);
         assert!(Usage::of(u32::MAX).is_err());
     }
 }

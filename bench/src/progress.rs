@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::sample::{Metric, Outcome};
+use crate::sample::Outcome;
 
 /// Progress output for a known number of steps.
 pub(crate) struct Progress {
@@ -65,10 +65,10 @@ impl Progress {
 fn summary(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Measured(sample) => {
-            let figures = Metric::ALL.iter().filter_map(|metric| {
-                let value = sample.figures.get(metric)?;
-                Some(format!("{} {}", metric.show(*value), metric.heading()))
-            });
+            let figures = sample
+                .figures
+                .iter()
+                .map(|(metric, value)| format!("{} {}", metric.show(*value), metric.heading()));
             figures.collect::<Vec<_>>().join("; ")
         }
         Outcome::NotOffered(reason) => format!("not offered: {reason}"),

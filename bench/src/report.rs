@@ -1,22 +1,50 @@
-//! Writes `REPORT.md`: the ratios, the targets, and the figures behind them.
+//! The text of `REPORT.md`: the targets, the ratios, and the figures behind them.
 //!
 //! All figures are medians over the rounds. Scenarios that a server does not offer, or that failed,
 //! are listed with the reason.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 
-use crate::results::{Results, ScenarioResults};
+use crate::log_file::RECORD_BYTES;
+use crate::results::Results;
 use crate::sample::{Metric, Outcome};
-use crate::servers::ServerKind;
-use crate::targets::{self, Verdict};
+use crate::targets;
+
+/// The scenarios of the recorded report, which run by default.
+pub(crate) const SCENARIOS: &[&str] = &[
+    "put-1-leader",
+    "put-1-follower",
+    "put-64",
+    "put-rate",
+    "get-64",
+    "get-1-leader",
+    "get-1-follower",
+    "get-grpc-64",
+    "get-rest-64",
+    "own-lock",
+    "hot-lock-new-lease",
+    "leader-killed",
+    "leader-frozen",
+    "flag-10",
+    "flag-2000",
+    "config-fan-out",
+    "config-fleet",
+];
+
+/// The files that `bench/charts/draw.py` writes.
+const CHARTS: &str = "\
+![Throughput, latency and failover beside etcd](charts/summary.svg)
+
+![Latency beside etcd](charts/latency.svg)
+
+![The Java SDK beside Curator](charts/curator.svg)
+";
 
 /// Text for a figure that was not measured.
 const ABSENT: &str = "–";
 /// Columns of the table with the figures of all scenarios.
-const COMMON: [Metric; 8] = [
+const COMMON: [Metric; 7] = [
     Metric::Throughput,
     Metric::P50,
     Metric::P99,
@@ -24,28 +52,25 @@ const COMMON: [Metric; 8] = [
     Metric::ClientBusy,
     Metric::Rss,
     Metric::PeakRss,
-    Metric::Errors,
 ];
 
-/// Writes the report.
-///
-/// # Errors
-/// The file cannot be written.
-pub(crate) fn write(results: &Results, path: &Path) -> anyhow::Result<()> {
-    Ok(fs::write(path, render(results))?)
-}
-
 /// Formats the report.
-pub(crate) fn render(results: &Results) -> String {
-    let mut text = String::from(
-        "# Quorate beside etcd\n\nWritten by `bench`; what the figures mean is in README.md.\n",
+pub(crate) fn render(results: &Results, has_charts: bool) -> String {
+    let mut text = format!(
+        "# Quorate beside etcd\n\nClusters of {}, with TLS for clients, mTLS for peers, and a user \
+         who is not root. All members and the load generator share {} cores and one disk.\n\
+         `make bench` writes this file, and [README.md](README.md) has the method.\n",
+        results.settings.members, results.machine.cores,
     );
+    if has_charts {
+        text = text + "\n" + CHARTS;
+    }
     let sections = [
-        ("Ratios: Quorate ÷ etcd", ratios(results)),
         ("Targets", targets(results)),
+        ("Failures", gaps(results)),
+        ("Ratios: Quorate ÷ etcd", ratios(results)),
         ("Figures", figures(results)),
-        ("Figures of single scenarios", special_figures(results)),
-        ("Not offered, or failed", gaps(results)),
+        ("Scenarios", scenarios(results)),
         ("Machine and settings", machine(results)),
     ];
     for (heading, body) in sections.iter().filter(|(_, body)| !body.is_empty()) {
@@ -74,95 +99,82 @@ fn ratios(results: &Results) -> String {
     ]);
     table += &rule(7);
     for scenario in &results.scenarios {
-        let mut cells = vec![scenario.name.clone()];
-        for metric in columns {
-            cells.push(times(scenario.ratio(
-                ServerKind::Quorate,
-                ServerKind::Etcd,
-                metric,
-            )));
+        let name = &scenario.name;
+        let ratios = columns.map(|metric| results.ratio(name, "etcd", metric));
+        if ratios.iter().all(Option::is_none) {
+            continue;
         }
-        cells.push(times(scenario.ratio(
-            ServerKind::Quorate,
-            ServerKind::BASELINE,
-            Metric::Throughput,
-        )));
+        let mut cells = vec![name.clone()];
+        cells.extend(ratios.map(times));
+        cells.push(times(results.ratio(name, "baseline", Metric::Throughput)));
         table += &row(&cells);
     }
     table
 }
 
 fn targets(results: &Results) -> String {
-    let mut table = row(&["scenario", "figure", "target", "measured", ""]) + &rule(5);
-    for target in targets::of(results.settings.members) {
-        let measured = target
-            .measured(results)
-            .map_or_else(|| ABSENT.to_owned(), |value| target.show(value));
-        let verdict = match target.verdict(results) {
-            Verdict::Reached => "reached",
-            Verdict::Missed => "**missed**",
-            Verdict::NotMeasured => "not measured",
-        };
-        table += &row(&[
-            target.scenario,
-            target.metric.heading(),
-            &target.show_bound(),
-            &measured,
-            verdict,
-        ]);
+    if results.settings.members != targets::MEMBERS {
+        return String::new();
     }
-    table
+    let mut table = row(&["figure", "target", "measured", "verdict", "scenario"]) + &rule(5);
+    for target in targets::ALL {
+        let bound = target.bound.to_string();
+        let Some((value, scenario)) = target.measured(results) else {
+            table += &row(&[target.name, &bound, ABSENT, "not measured", ABSENT]);
+            continue;
+        };
+        let verdict = if target.bound.admits(value) {
+            "reached"
+        } else {
+            "**missed**"
+        };
+        table += &row(&[target.name, &bound, &target.show(value), verdict, scenario]);
+    }
+    table + "\nA target for several scenarios shows the worst one.\n"
 }
 
 fn figures(results: &Results) -> String {
     let mut heading = vec!["scenario", "server"];
     heading.extend(COMMON.map(Metric::heading));
-    heading.push("");
     let mut table = row(&heading) + &rule(heading.len());
     for scenario in &results.scenarios {
         for server in &scenario.servers {
             let Some(sample) = server.median() else {
                 continue;
             };
-            let mut cells = vec![scenario.name.clone(), server.server.to_string()];
+            let mut cells = vec![scenario.name.clone(), server.server.clone()];
             cells.extend(COMMON.map(|metric| shown(metric, sample.figures.get(&metric).copied())));
-            cells.push(sample.note.unwrap_or_default());
             table += &row(&cells);
         }
     }
-    table
+    format!(
+        "One write of {RECORD_BYTES} B with its sync takes {} ms (p99: {} ms). No put can be \
+         faster. The baseline is one process that stores nothing.\n\n{table}",
+        Metric::P50.show(results.machine.fsync_p50_us),
+        Metric::P99.show(results.machine.fsync_p99_us),
+    )
 }
 
-fn special_figures(results: &Results) -> String {
-    let mut rows = String::new();
+/// Lists each scenario with its own figures and its notes.
+fn scenarios(results: &Results) -> String {
+    let mut list = String::new();
     for scenario in &results.scenarios {
-        for metric in Metric::ALL
-            .into_iter()
-            .filter(|metric| !COMMON.contains(metric))
-        {
-            rows += &special_row(scenario, metric);
+        let _ = writeln!(list, "- `{}`: {}", scenario.name, scenario.about);
+        for server in &scenario.servers {
+            let sample = server.median().unwrap_or_default();
+            let details: Vec<String> = sample
+                .figures
+                .into_iter()
+                .filter(|(metric, _)| !COMMON.contains(metric) && *metric != Metric::Errors)
+                .map(|(metric, value)| format!("{} = {}", metric.heading(), metric.show(value)))
+                .chain(sample.note)
+                .collect();
+            if !details.is_empty() {
+                let _ = writeln!(list, "  - {}: {}", server.server, details.join("; "));
+            }
         }
     }
-    if rows.is_empty() {
-        return rows;
-    }
-    row(&["scenario", "figure", "etcd", "Quorate", "Quorate ÷ etcd"]) + &rule(5) + &rows
-}
-
-fn special_row(scenario: &ScenarioResults, metric: Metric) -> String {
-    let etcd = scenario.figure(ServerKind::Etcd, metric);
-    let quorate = scenario.figure(ServerKind::Quorate, metric);
-    if etcd.is_none() && quorate.is_none() {
-        return String::new();
-    }
-    let ratio = times(scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, metric));
-    row(&[
-        scenario.name.clone(),
-        metric.heading().to_owned(),
-        shown(metric, etcd),
-        shown(metric, quorate),
-        ratio,
-    ])
+    list
 }
 
 fn gaps(results: &Results) -> String {
@@ -179,10 +191,14 @@ fn gaps(results: &Results) -> String {
     list
 }
 
-/// Retrials the reason why a trial has no figures. None if it has figures.
+/// Returns what went wrong in a trial. A median would hide the errors of one round.
 fn reason(outcome: &Outcome) -> Option<String> {
     match outcome {
-        Outcome::Measured(_) => None,
+        Outcome::Measured(sample) => {
+            let errors = *sample.figures.get(&Metric::Errors)?;
+            let first = sample.first_error.as_deref().unwrap_or("no response");
+            (errors > 0.0).then(|| format!("{errors} operations of a round failed: {first}"))
+        }
         Outcome::NotOffered(reason) => Some(format!("not offered: {reason}")),
         Outcome::Failed(reason) => Some(format!("failed: {reason}")),
     }
@@ -192,17 +208,14 @@ fn machine(results: &Results) -> String {
     let machine = &results.machine;
     let settings = &results.settings;
     let mut list = format!(
-        "- {} cores, {}, {} MiB of memory, Linux {}\n- write of 320 B and fdatasync: p50 {:.0} µs, \
-         p99 {:.0} µs\n- load average before the run: {:.2}\n- {} member(s) each; {} rounds of {} \
-         s after {} s of warm-up; {} keys; at most {} HTTP/2 connections; seed {}\n",
+        "- {} cores, {}, {} MiB of memory, Linux {}\n\
+         - load average before the run: {:.2}\n\
+         - {} rounds of {} s after {} s of warm-up; {} keys; {} shared connections; seed {}\n",
         machine.cores,
         machine.processor,
         machine.memory_mib,
         machine.kernel,
-        machine.fsync_p50_us,
-        machine.fsync_p99_us,
         machine.load_average,
-        settings.members,
         settings.rounds,
         settings.duration_s,
         settings.warm_up_s,
@@ -238,104 +251,73 @@ fn shown(metric: Metric, value: Option<f64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use crate::machine::Machine;
-    use crate::results::{ServerResults, Settings};
     use crate::sample::Sample;
 
-    fn measured(throughput: f64, cpu: f64) -> Outcome {
-        let mut sample = Sample::default();
-        sample.set(Metric::Throughput, throughput);
-        sample.set(Metric::ServerCpu, cpu);
-        Outcome::Measured(sample)
+    /// Renders trials with one figure each: scenario, server and value.
+    fn report(metric: Metric, trials: &[(&str, &str, f64)]) -> String {
+        let mut results = Results::default();
+        results.settings.members = targets::MEMBERS;
+        for (scenario, server, value) in trials {
+            let mut sample = Sample::default();
+            sample.set(metric, *value);
+            results.add(scenario, "", server, Outcome::Measured(sample));
+        }
+        render(&results, false)
     }
 
-    fn results(quorate: Vec<Outcome>) -> Results {
-        let etcd = vec![
-            measured(10_000.0, 60.0),
-            measured(12_000.0, 50.0),
-            measured(2_000.0, 90.0),
-        ];
-        let servers = vec![
-            ServerResults {
-                server: ServerKind::Etcd,
-                rounds: etcd,
-            },
-            ServerResults {
-                server: ServerKind::Quorate,
-                rounds: quorate,
-            },
-        ];
-        Results {
-            machine: Machine {
-                cores: 2,
-                processor: "some".to_owned(),
-                kernel: "6".to_owned(),
-                memory_mib: 1,
-                load_average: 0.0,
-                fsync_p50_us: 1.0,
-                fsync_p99_us: 2.0,
-            },
-            settings: Settings {
-                members: 1,
-                rounds: 3,
-                duration_s: 1.0,
-                warm_up_s: 0.0,
-                connections: 8,
-                keys: 10,
-                bulk_keys: 10,
-                followers: 10,
-                seed: 1,
-            },
-            versions: BTreeMap::new(),
-            scenarios: vec![ScenarioResults {
-                name: "put-64".to_owned(),
-                about: "puts",
-                servers,
-            }],
-        }
+    #[track_caller]
+    fn assert_has(text: &str, part: &str) {
+        assert_eq!(text.matches(part).count(), 1, "{text}");
     }
 
     #[test]
     fn ratios_are_ratios_of_medians_and_targets_are_judged_by_them() {
-        let text = render(&results(vec![measured(20_000.0, 45.0)]));
-        assert!(
-            text.contains("| put-64 | 2.00 | – | – | 0.75 | – | – |"),
-            "{text}"
+        let trials = [
+            ("put-64", "etcd", 10.0),
+            ("put-64", "etcd", 12.0),
+            ("put-64", "etcd", 2.0),
+            ("put-64", "quorate", 29.0),
+        ];
+        let text = report(Metric::Throughput, &trials);
+        assert_has(&text, "| put-64 | 2.90 | – |");
+        assert_has(&text, "| ≥ 3 | 2.90 | **missed** |");
+        assert_has(&text, "| ≥ 4.5 | – | not measured |");
+    }
+
+    #[test]
+    fn a_target_can_compare_two_scenarios() {
+        let trials = [
+            ("leader-killed", "quorate", 50.0),
+            ("leader-frozen", "quorate", 500.0),
+        ];
+        assert_has(&report(Metric::P50, &trials), "| ≤ 0.2 | 0.10 | reached |");
+    }
+
+    #[test]
+    fn a_target_needs_all_its_scenarios_and_shows_the_worst() {
+        let trials = [
+            ("get-1-leader", "etcd", 10.0),
+            ("get-1-leader", "quorate", 4.0),
+            ("get-1-follower", "etcd", 10.0),
+            ("get-1-follower", "quorate", 6.0),
+        ];
+        assert_has(
+            &report(Metric::P50, &trials),
+            "| ≤ 0.5 | 0.60 | **missed** | get-1-follower |",
         );
-        assert!(
-            text.contains("| put-64 | ops/s | ≥ 1.50 × etcd | 2.00 × etcd | reached |"),
-            "{text}"
-        );
-        assert!(
-            text.contains(
-                "| put-64 | server CPU, µs/op | ≤ 0.70 × etcd | 0.75 × etcd | **missed** |"
-            ),
-            "{text}"
-        );
-        assert!(
-            text.contains("| put-256 | ops/s | ≥ 1.50 × etcd | – | not measured |"),
-            "{text}"
+        assert_has(
+            &report(Metric::P50, &trials[..3]),
+            "| ≤ 0.5 | – | not measured |",
         );
     }
 
     #[test]
-    fn a_server_that_does_not_respond_is_listed() {
-        let text = render(&results(vec![
-            Outcome::NotOffered("later".to_owned()),
-            Outcome::NotOffered("later".to_owned()),
-        ]));
-        assert_eq!(
-            text.matches("- put-64, quorate: not offered: later")
-                .count(),
-            1,
-            "{text}"
-        );
-        assert!(
-            text.contains("| put-64 | – | – | – | – | – | – |"),
-            "{text}"
+    fn errors_in_a_minority_of_rounds_are_listed_once() {
+        let trials = [0.0, 7.0, 0.0, 7.0, 0.0].map(|errors| ("cas", "quorate", errors));
+        assert_has(
+            &report(Metric::Errors, &trials),
+            "- cas, quorate: 7 operations of a round failed",
         );
     }
 }

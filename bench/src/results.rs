@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use crate::machine::Machine;
 use crate::sample::{Metric, Outcome, Sample};
-use crate::servers::ServerKind;
 
 /// Results of a run.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Results {
     /// The machine of the run.
     pub(crate) machine: Machine,
@@ -25,7 +24,7 @@ pub(crate) struct Results {
 }
 
 /// Settings of a run, as numbers.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Settings {
     /// Members of etcd and of Quorate.
     pub(crate) members: usize,
@@ -43,6 +42,8 @@ pub(crate) struct Settings {
     pub(crate) bulk_keys: usize,
     /// Number of clients that follow a configuration.
     pub(crate) followers: usize,
+    /// Operations a second in an open loop.
+    pub(crate) rate: u32,
     /// Seed of all random data.
     pub(crate) seed: u64,
 }
@@ -61,15 +62,10 @@ pub(crate) struct ScenarioResults {
 /// Results of one server in one scenario.
 #[derive(Debug, Serialize)]
 pub(crate) struct ServerResults {
-    /// The server.
-    #[serde(serialize_with = "as_name")]
-    pub(crate) server: ServerKind,
+    /// Name of the server.
+    pub(crate) server: String,
     /// Outcome of each trial.
     pub(crate) rounds: Vec<Outcome>,
-}
-
-fn as_name<S: Serializer>(kind: &ServerKind, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(kind)
 }
 
 impl ServerResults {
@@ -91,29 +87,46 @@ impl ServerResults {
     }
 }
 
-impl ScenarioResults {
-    /// Returns the median of one figure of one server.
-    pub(crate) fn figure(&self, server: ServerKind, metric: Metric) -> Option<f64> {
-        let results = self
-            .servers
-            .iter()
-            .find(|results| results.server == server)?;
-        results.median()?.figures.get(&metric).copied()
-    }
-
-    /// Divides a figure of one server by the same figure of another server.
-    pub(crate) fn ratio(&self, server: ServerKind, to: ServerKind, metric: Metric) -> Option<f64> {
-        let reference = self
-            .figure(to, metric)
-            .filter(|reference| *reference > 0.0)?;
-        Some(self.figure(server, metric)? / reference)
-    }
-}
-
 impl Results {
-    /// Returns the results of the scenario `name`.
-    pub(crate) fn scenario(&self, name: &str) -> Option<&ScenarioResults> {
-        self.scenarios.iter().find(|scenario| scenario.name == name)
+    /// Adds the outcome of a trial.
+    pub(crate) fn add(
+        &mut self,
+        scenario: &str,
+        about: &'static str,
+        server: &str,
+        outcome: Outcome,
+    ) {
+        let known = self.scenarios.iter().position(|own| own.name == scenario);
+        let index = known.unwrap_or_else(|| {
+            self.scenarios.push(ScenarioResults {
+                name: scenario.to_owned(),
+                about,
+                servers: Vec::new(),
+            });
+            self.scenarios.len() - 1
+        });
+        let servers = &mut self.scenarios[index].servers;
+        match servers.iter_mut().find(|own| own.server == server) {
+            Some(known) => known.rounds.push(outcome),
+            None => servers.push(ServerResults {
+                server: server.to_owned(),
+                rounds: vec![outcome],
+            }),
+        }
+    }
+
+    /// Returns the median of one figure of one server.
+    pub(crate) fn figure(&self, scenario: &str, server: &str, metric: Metric) -> Option<f64> {
+        let scenario = self.scenarios.iter().find(|own| own.name == scenario)?;
+        let server = scenario.servers.iter().find(|own| own.server == server)?;
+        server.median()?.figures.get(&metric).copied()
+    }
+
+    /// Divides a figure of Quorate by the same figure of another server.
+    pub(crate) fn ratio(&self, scenario: &str, other: &str, metric: Metric) -> Option<f64> {
+        let ratio =
+            self.figure(scenario, "quorate", metric)? / self.figure(scenario, other, metric)?;
+        ratio.is_finite().then_some(ratio)
     }
 
     /// Writes the results as JSON.

@@ -3,7 +3,7 @@
 //!
 //! The servers alternate within a scenario, so that changes on the machine during a run affect all
 //! of them. Each round begins with another server. Each trial has a new process with an empty data
-//! directory.
+//! directory. Only neighbouring scenarios that write nothing share one.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,9 +14,10 @@ use anyhow::Context as _;
 use crate::machine::Machine;
 use crate::progress::Progress;
 use crate::report;
-use crate::results::{Results, ScenarioResults, ServerResults, Settings};
+use crate::results::{Results, Settings};
 use crate::sample::{Failure, Outcome, Sample};
 use crate::scenarios::{Plan, Scenario};
+use crate::scripts;
 use crate::servers::{Programs, Server, ServerKind};
 
 /// Maximum duration of a trial. A slow server needs most of it to load a million keys.
@@ -34,6 +35,8 @@ pub(crate) struct Run {
     pub(crate) settings: Settings,
     /// Paths of the servers' programs.
     pub(crate) programs: Programs,
+    /// Whether the run also compares with Curator, and draws the charts.
+    pub(crate) is_whole_report: bool,
 }
 
 impl Run {
@@ -57,15 +60,33 @@ impl Run {
             scenarios: vec![],
         };
         let progress = Progress::new(self.iterations());
-        for scenario in &self.scenarios {
-            results
-                .scenarios
-                .push(self.scenario(*scenario, &progress).await);
-            results.write(&out.join("results.json"))?;
-            report::write(&results, &out.join("REPORT.md"))?;
+        let groups = self
+            .scenarios
+            .chunk_by(|one, next| one.only_reads() && next.only_reads());
+        for group in groups {
+            let mut servers = self.servers.clone();
+            servers.retain(|server| group.iter().any(|scenario| scenario.suits(*server)));
+            for round in 0..self.settings.rounds {
+                for kind in servers.iter().cycle().skip(round).take(servers.len()) {
+                    self.run_group(group, *kind, round, &mut results, &progress)
+                        .await;
+                }
+            }
+            self.write(&results, out)?;
         }
         progress.finish();
+        if self.is_whole_report {
+            scripts::compare_with_curator(&self.programs, &mut results);
+            self.write(&results, out)?;
+            scripts::draw_charts(out)?;
+        }
         Ok(())
+    }
+
+    fn write(&self, results: &Results, out: &Path) -> anyhow::Result<()> {
+        results.write(&out.join("results.json"))?;
+        let report = report::render(results, self.is_whole_report);
+        Ok(std::fs::write(out.join("REPORT.md"), report)?)
     }
 
     fn iterations(&self) -> usize {
@@ -83,45 +104,58 @@ impl Run {
             .collect()
     }
 
-    async fn scenario(&self, scenario: Scenario, progress: &Progress) -> ScenarioResults {
-        let mut servers: Vec<ServerResults> = self
-            .servers_of(scenario)
-            .into_iter()
-            .map(|server| ServerResults {
-                server,
-                rounds: vec![],
-            })
-            .collect();
-        for round in 0..self.settings.rounds {
-            for iteration in 0..servers.len() {
-                let index = (round + iteration) % servers.len();
-                let results = &mut servers[index];
-                let step = format!("{scenario}, {}, round {}", results.server, round + 1);
-                progress.begin(&step);
-                let outcome = Outcome::from(self.iteration(scenario, results.server).await);
-                progress.end(&step, &outcome);
-                results.rounds.push(outcome);
+    /// Runs one trial of each scenario of a group, on one server.
+    async fn run_group(
+        &self,
+        group: &[Scenario],
+        kind: ServerKind,
+        round: usize,
+        results: &mut Results,
+        progress: &Progress,
+    ) {
+        let mut shared = None;
+        for scenario in group.iter().filter(|scenario| scenario.suits(kind)) {
+            let step = format!("{scenario}, {kind}, round {}", round + 1);
+            progress.begin(&step);
+            let trial = Box::pin(self.trial(*scenario, kind, &mut shared));
+            let outcome = match tokio::time::timeout(ITERATION_TIMEOUT, trial).await {
+                Ok(sample) => Outcome::from(sample),
+                Err(_) => Outcome::Failed(format!("not done after {ITERATION_TIMEOUT:?}")),
+            };
+            progress.end(&step, &outcome);
+            if matches!(outcome, Outcome::Failed(_)) {
+                // The server may be broken, so the next scenario starts another one.
+                discard(shared.take()).await;
             }
+            results.add(
+                &scenario.to_string(),
+                scenario.about(),
+                &kind.to_string(),
+                outcome,
+            );
         }
-        ScenarioResults {
-            name: scenario.to_string(),
-            about: scenario.about(),
-            servers,
-        }
+        discard(shared).await;
     }
 
-    async fn iteration(&self, scenario: Scenario, kind: ServerKind) -> Result<Sample, Failure> {
-        let mut server = Server::start(kind, &self.programs).await?;
-        let sample =
-            match tokio::time::timeout(ITERATION_TIMEOUT, scenario.run(&mut server, &self.plan))
-                .await
-            {
-                Ok(sample) => sample,
-                Err(_) => Err(Failure::broken(format!(
-                    "not done after {ITERATION_TIMEOUT:?}"
-                ))),
-            };
-        server.stop().await?;
-        sample
+    async fn trial(
+        &self,
+        scenario: Scenario,
+        kind: ServerKind,
+        shared: &mut Option<Server>,
+    ) -> Result<Sample, Failure> {
+        if let Some(server) = shared {
+            return scenario.run(server, &self.plan).await;
+        }
+        let server = shared.insert(Server::start(kind, &self.programs).await?);
+        scenario.prepare(server, &self.plan).await?;
+        scenario.run(server, &self.plan).await
+    }
+}
+
+/// Waits for the end of a server's processes, so that they do not disturb the next trial.
+async fn discard(server: Option<Server>) {
+    if let Some(mut server) = server {
+        // After an error, the drop kills the other processes.
+        let _ = server.kill().await;
     }
 }

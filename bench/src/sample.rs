@@ -4,7 +4,7 @@
 //! medians over rounds. If a server does not offer a scenario, that is a normal outcome: the report
 //! shows it, and the run continues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -65,38 +65,13 @@ pub(crate) enum Metric {
     ThroughputOfRoot,
     /// CPU time for an operation of a user, divided by that without authentication.
     CpuOfNoAuth,
+    /// Number of followers of a configuration that received every release.
+    Followers,
+    /// CPU time of the leader for a release, divided by that without followers.
+    LeaderCpuOfNoFollowers,
 }
 
 impl Metric {
-    /// All figures, in the order of the report.
-    pub(crate) const ALL: [Self; 25] = [
-        Self::Throughput,
-        Self::P50,
-        Self::P99,
-        Self::ServerCpu,
-        Self::ClientBusy,
-        Self::Rss,
-        Self::PeakRss,
-        Self::Errors,
-        Self::CycleP50,
-        Self::BytesEach,
-        Self::LoadTime,
-        Self::RestartAfterKill,
-        Self::RestartAfterStop,
-        Self::StopTime,
-        Self::RestartedRss,
-        Self::WriteGap,
-        Self::JoinTime,
-        Self::Kept,
-        Self::P99OfUsual,
-        Self::BackupMemory,
-        Self::ExportMemory,
-        Self::ImportMemory,
-        Self::MigrationPause,
-        Self::ThroughputOfRoot,
-        Self::CpuOfNoAuth,
-    ];
-
     /// Returns the heading of the figure in a table, with the unit that [`Metric::show`] uses.
     pub(crate) fn heading(self) -> &'static str {
         match self {
@@ -125,13 +100,19 @@ impl Metric {
             Self::MigrationPause => "pause, s",
             Self::ThroughputOfRoot => "throughput ÷ root",
             Self::CpuOfNoAuth => "CPU ÷ no authentication",
+            Self::Followers => "followers",
+            Self::LeaderCpuOfNoFollowers => "leader CPU ÷ no followers",
         }
     }
 
     /// Formats `value` in the unit of the heading.
     pub(crate) fn show(self, value: f64) -> String {
         match self {
-            Self::Throughput | Self::ClientBusy | Self::Errors | Self::BytesEach => {
+            Self::Throughput
+            | Self::ClientBusy
+            | Self::Errors
+            | Self::BytesEach
+            | Self::Followers => {
                 format!("{value:.0}")
             }
             Self::ServerCpu | Self::Kept => format!("{value:.1}"),
@@ -152,7 +133,8 @@ impl Metric {
             | Self::P99OfUsual
             | Self::MigrationPause
             | Self::ThroughputOfRoot
-            | Self::CpuOfNoAuth => {
+            | Self::CpuOfNoAuth
+            | Self::LeaderCpuOfNoFollowers => {
                 format!("{value:.2}")
             }
         }
@@ -167,6 +149,9 @@ pub(crate) struct Sample {
     /// Information for comparing the figures, such as the API that was used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<String>,
+    /// The reason for the first failed operation. A median has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_error: Option<String>,
 }
 
 impl Sample {
@@ -179,7 +164,11 @@ impl Sample {
     /// first sample.
     pub(crate) fn median_of(samples: &[&Self]) -> Self {
         let mut figures = BTreeMap::new();
-        for metric in Metric::ALL {
+        let metrics: BTreeSet<_> = samples
+            .iter()
+            .flat_map(|sample| sample.figures.keys().copied())
+            .collect();
+        for metric in metrics {
             let values = samples
                 .iter()
                 .filter_map(|sample| sample.figures.get(&metric).copied())
@@ -191,6 +180,7 @@ impl Sample {
         Self {
             figures,
             note: samples.first().and_then(|sample| sample.note.clone()),
+            first_error: None,
         }
     }
 }
@@ -266,6 +256,12 @@ impl From<client::Error> for Failure {
     }
 }
 
+impl From<tls::TlsError> for Failure {
+    fn from(error: tls::TlsError) -> Self {
+        Self::Broken(error.to_string())
+    }
+}
+
 impl From<hyper::Error> for Failure {
     fn from(error: hyper::Error) -> Self {
         Self::Broken(format!("connection: {error}"))
@@ -306,11 +302,6 @@ mod tests {
         assert_eq!(median.figures[&Metric::Throughput], 20.0);
         assert_eq!(median.figures[&Metric::P99], 7.0);
         assert_eq!(median.figures.len(), 2);
-    }
-
-    #[test]
-    fn every_metric_is_listed_once_and_in_order() {
-        assert!(Metric::ALL.windows(2).all(|pair| pair[0] < pair[1]));
     }
 
     #[test]

@@ -3,25 +3,32 @@
 //! Each process listens on free loopback ports, and has a separate data directory. It is ended by
 //! its process id. When a run ends or is cancelled, its processes and their data are removed.
 
+mod command;
 mod members;
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use proto::etcdserverpb::RangeRequest;
+use http::HeaderValue;
+use proto::etcdserverpb::{AuthEnableRequest, RangeRequest};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::baseline_server;
-use crate::connection::Connections;
+use crate::certificate::Certificate;
+use crate::connection::{Connections, Endpoint};
 use crate::process::Usage;
 use crate::redis::Redis;
 use crate::sample::Failure;
+use crate::users;
 
 /// Maximum time until a server serves its first read. It is long enough for a restart with a
 /// million keys.
@@ -32,6 +39,9 @@ const PROBE_LIMIT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum duration of a stop. After it, the server is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// Ports of the servers. The kernel uses higher ones for outgoing connections, so a port stays free
+/// while its member restarts.
+const PORTS: Range<u16> = 16_000..32_000;
 /// Program of Redis. It must be on the `PATH`.
 const REDIS: &str = "redis-server";
 /// Number of lines of a server's output in an error.
@@ -83,8 +93,8 @@ impl ServerKind {
             .map(|(_, kind)| *kind)
     }
 
-    /// Whether the server can run as a cluster.
-    fn has_members(self) -> bool {
+    /// Whether the server can run as a cluster. Such a server also has users.
+    pub(crate) fn has_members(self) -> bool {
         matches!(self, Self::Etcd | Self::Quorate)
     }
 }
@@ -142,8 +152,12 @@ impl Programs {
 /// are killed and their data removed.
 pub(crate) struct Server {
     kind: ServerKind,
-    addresses: Vec<Addresses>,
+    members: Vec<Member>,
     programs: Programs,
+    certificate: Certificate,
+    /// The tokens are none while authentication is off.
+    user_token: Option<HeaderValue>,
+    root_token: Option<HeaderValue>,
     /// Additional flags of each process.
     flags: Vec<String>,
     // This field stands before `directory`, because fields are dropped in order: the processes must
@@ -152,11 +166,30 @@ pub(crate) struct Server {
     directory: TempDir,
 }
 
-/// Addresses on which a member listens.
-#[derive(Clone, Copy, Debug)]
-struct Addresses {
-    client: SocketAddr,
-    peer: SocketAddr,
+/// The addresses and the role of a member.
+struct Member {
+    client: Endpoint,
+    peer_url: String,
+    role: Role,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Voter,
+    /// Added by `member add`.
+    Learner,
+    /// Joins by itself, with `--vote=false`.
+    Replica,
+}
+
+impl Member {
+    fn new(role: Role, certificate: &Certificate) -> Result<Self, Failure> {
+        Ok(Self {
+            client: Endpoint::new(free_address()?, certificate)?,
+            peer_url: format!("https://{}", free_address()?),
+            role,
+        })
+    }
 }
 
 impl Server {
@@ -171,18 +204,22 @@ impl Server {
         let directory = tempfile::Builder::new()
             .prefix(&format!("{kind}-"))
             .tempdir_in(&programs.data_root)?;
+        let certificate = Certificate::in_folder(directory.path())?;
         let count = if kind.has_members() {
             programs.members
         } else {
             1
         };
-        let addresses = (0..count)
-            .map(|_| free_addresses())
-            .collect::<Result<Vec<_>, _>>()?;
+        let members = (0..count)
+            .map(|_| Member::new(Role::Voter, &certificate))
+            .collect::<Result<_, _>>()?;
         let mut server = Self {
             kind,
-            addresses,
+            members,
             programs: programs.clone(),
+            certificate,
+            user_token: None,
+            root_token: None,
             flags: Vec::new(),
             children: Vec::new(),
             directory,
@@ -192,22 +229,63 @@ impl Server {
         Ok(server)
     }
 
+    /// Adds the users, and turns authentication on. Later endpoints have a token.
+    ///
+    /// # Errors
+    /// The server refuses it.
+    pub(crate) async fn enable_auth(&mut self) -> Result<(), Failure> {
+        let connections = Connections::open(&[self.endpoint()], 1).await?;
+        users::add(&connections).await?;
+        connections
+            .auth(0)
+            .auth_enable(AuthEnableRequest {})
+            .await?;
+        self.log_in(0).await?;
+        self.wait_until_ready().await
+    }
+
     /// Returns the kind of the server.
     pub(crate) fn kind(&self) -> ServerKind {
         self.kind
     }
 
-    /// Returns the address for clients. For a cluster, that of the first member.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.addresses[0].client
+    /// Returns the user's endpoint at the first member.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        self.endpoint_of(0)
     }
 
-    /// Returns the addresses for clients of all members.
-    pub(crate) fn all_addresses(&self) -> Vec<SocketAddr> {
-        self.addresses
-            .iter()
-            .map(|addresses| addresses.client)
+    /// Returns the user's endpoint at a member. Its token may end when a member restarts.
+    pub(crate) fn endpoint_of(&self, member: usize) -> Endpoint {
+        self.members[member]
+            .client
+            .with_token(self.user_token.clone())
+    }
+
+    /// Returns the user's endpoints at all voters.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        (0..self.voters())
+            .map(|member| self.endpoint_of(member))
             .collect()
+    }
+
+    /// Returns root's endpoint at a member.
+    pub(crate) fn root_endpoint_of(&self, member: usize) -> Endpoint {
+        self.members[member]
+            .client
+            .with_token(self.root_token.clone())
+    }
+
+    /// Returns the number of voters. They are the first members.
+    pub(crate) fn voters(&self) -> usize {
+        self.members
+            .iter()
+            .filter(|member| member.role == Role::Voter)
+            .count()
+    }
+
+    /// Returns the file that clients must trust.
+    pub(crate) fn ca_file(&self) -> &Path {
+        self.certificate.path()
     }
 
     /// Returns the CPU time and the memory of all processes together.
@@ -216,10 +294,19 @@ impl Server {
     /// A process has ended.
     pub(crate) fn usage(&self) -> Result<Usage, Failure> {
         let mut sum = Usage::default();
-        for child in &self.children {
-            sum += Usage::of(child.id().ok_or_else(|| self.failed("has ended"))?)?;
+        for member in 0..self.children.len() {
+            sum += self.usage_of(member)?;
         }
         Ok(sum)
+    }
+
+    /// Returns the CPU time and the memory of a member.
+    ///
+    /// # Errors
+    /// Its process has ended.
+    pub(crate) fn usage_of(&self, member: usize) -> Result<Usage, Failure> {
+        let pid = self.children[member].id();
+        Usage::of(pid.ok_or_else(|| self.failed("has ended"))?)
     }
 
     /// Kills the processes, as a crash would.
@@ -279,40 +366,20 @@ impl Server {
 
     fn spawn_all(&mut self) -> Result<(), Failure> {
         self.children.clear();
-        for member in 0..self.addresses.len() {
-            let child = self.spawn(member, "new")?;
+        for member in 0..self.members.len() {
+            let child = self.spawn(member)?;
             self.children.push(child);
         }
         Ok(())
-    }
-
-    /// Starts the process of a member. `state` is the value of `--initial-cluster-state`.
-    fn spawn(&self, member: usize, state: &str) -> Result<Child, Failure> {
-        let directory = self.directory.path().join(name(member));
-        fs::create_dir_all(&directory)?;
-        spawn(
-            self.kind,
-            &self.programs,
-            &directory,
-            &self.addresses,
-            member,
-            state,
-            &self.flags,
-        )
     }
 
     /// Waits until each member serves a linearizable read. The response that the server does not
     /// offer reads is enough.
     async fn wait_until_ready(&mut self) -> Result<(), Failure> {
         let begun = Instant::now();
-        for member in 0..self.addresses.len() {
+        for member in 0..self.members.len() {
             loop {
-                match tokio::time::timeout(
-                    PROBE_LIMIT,
-                    probe(self.kind, self.addresses[member].client),
-                )
-                .await
-                {
+                match tokio::time::timeout(PROBE_LIMIT, self.probe(member)).await {
                     Ok(Ok(()) | Err(Failure::NotOffered(_))) => break,
                     Ok(Err(Failure::Broken(_))) | Err(_) => {}
                 }
@@ -320,7 +387,7 @@ impl Server {
                     return Err(self.failed(&format!("ended with {status}")));
                 }
                 if begun.elapsed() > START_LIMIT {
-                    return Err(self.failed("does not answer"));
+                    return Err(self.failed("does not respond"));
                 }
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }
@@ -328,11 +395,43 @@ impl Server {
         Ok(())
     }
 
+    async fn probe(&mut self, member: usize) -> Result<(), Failure> {
+        let endpoint = self.endpoint_of(member);
+        if self.kind == ServerKind::Redis {
+            let mut redis = Redis::connect(endpoint.address).await?;
+            return redis.command(&["PING"]).await.map(drop);
+        }
+        let request = RangeRequest {
+            key: "bench/probe".into(),
+            ..RangeRequest::default()
+        };
+        let mut kv = Connections::open(&[endpoint], 1).await?.kv(0);
+        let Err(status) = kv.range(request).await else {
+            return Ok(());
+        };
+        // A member of etcd forgets its tokens when it restarts.
+        if status.code() == tonic::Code::Unauthenticated {
+            self.log_in(member).await?;
+        }
+        Err(status.into())
+    }
+
+    async fn log_in(&mut self, member: usize) -> Result<(), Failure> {
+        let anonymous = std::slice::from_ref(&self.members[member].client);
+        let connections = Connections::open(anonymous, 1).await?;
+        self.root_token = Some(users::log_in(&connections, users::ROOT).await?);
+        self.user_token = Some(users::log_in(&connections, users::USER).await?);
+        Ok(())
+    }
+
+    fn log_path(&self, member: usize) -> PathBuf {
+        self.folder().join(name(member)).with_extension("log")
+    }
+
     fn failed(&self, what: &str) -> Failure {
         let mut tail = String::new();
-        for member in 0..self.addresses.len() {
-            let path = log_path(&self.directory.path().join(name(member)));
-            let log = fs::read_to_string(path).unwrap_or_default();
+        for member in 0..self.members.len() {
+            let log = fs::read_to_string(self.log_path(member)).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             tail += &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join(" | ");
         }
@@ -342,16 +441,7 @@ impl Server {
 
 /// Sends SIGTERM to a process, and kills it if it takes too long to stop.
 async fn terminate(child: &mut Child) -> Result<(), Failure> {
-    let pid = child
-        .id()
-        .and_then(|pid| i32::try_from(pid).ok())
-        .and_then(Pid::from_raw);
-    let Some(pid) = pid else { return Ok(()) };
-    // The process may have just ended by itself. Then the wait returns at once.
-    rustix::process::kill_process(pid, Signal::TERM).or_else(|error| match error {
-        rustix::io::Errno::SRCH => Ok(()),
-        other => Err(std::io::Error::from(other)),
-    })?;
+    signal(child, Signal::TERM)?;
     match tokio::time::timeout(STOP_LIMIT, child.wait()).await {
         Ok(status) => drop(status?),
         Err(_) => child.kill().await?,
@@ -359,145 +449,29 @@ async fn terminate(child: &mut Child) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Sends a signal to a process, unless it has ended.
+fn signal(child: &Child, signal: Signal) -> std::io::Result<()> {
+    match child.id().and_then(|pid| Pid::from_raw(pid.cast_signed())) {
+        Some(pid) => Ok(rustix::process::kill_process(pid, signal)?),
+        None => Ok(()),
+    }
+}
+
 /// Returns the name of a member, which is also the name of its directory.
 fn name(member: usize) -> String {
     format!("m{}", member + 1)
 }
 
-async fn probe(kind: ServerKind, address: SocketAddr) -> Result<(), Failure> {
-    if kind == ServerKind::Redis {
-        return Redis::connect(address)
-            .await?
-            .command(&["PING"])
-            .await
-            .map(drop);
+/// Finds a free loopback address. If another process takes it before the server does, the start
+/// fails with that reason.
+fn free_address() -> Result<SocketAddr, Failure> {
+    // A counter, so that two members never get the same port.
+    static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| AtomicU16::new(rand::random()));
+    for _ in PORTS {
+        let port = PORTS.start + NEXT.fetch_add(1, Ordering::Relaxed) % (PORTS.end - PORTS.start);
+        if let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+            return Ok(listener.local_addr()?);
+        }
     }
-    let request = RangeRequest {
-        key: "bench/probe".into(),
-        ..RangeRequest::default()
-    };
-    Connections::open(&[address], 1)
-        .await?
-        .kv(0)
-        .range(request)
-        .await?;
-    Ok(())
-}
-
-fn log_path(directory: &Path) -> PathBuf {
-    directory.join("server.log")
-}
-
-fn spawn(
-    kind: ServerKind,
-    programs: &Programs,
-    directory: &Path,
-    addresses: &[Addresses],
-    member: usize,
-    state: &str,
-    flags: &[String],
-) -> Result<Child, Failure> {
-    let own = addresses[member];
-    let mut command = match kind {
-        ServerKind::Etcd => {
-            let mut command = member_command(&programs.etcd, directory, addresses, member, state);
-            command.args(["--log-level", "error"]);
-            command
-        }
-        ServerKind::Quorate => {
-            member_command(&programs.quorate, directory, addresses, member, state)
-        }
-        ServerKind::Redis => {
-            let mut command = Command::new(REDIS);
-            command.args([
-                "--bind",
-                "127.0.0.1",
-                "--port",
-                &own.client.port().to_string(),
-            ]);
-            // Writes are as durable as on the other servers: each is synced before its response.
-            command
-                .args(["--appendonly", "yes", "--appendfsync", "always", "--dir"])
-                .arg(directory);
-            command
-        }
-        ServerKind::Baseline(mode, workers) => {
-            let mut command = Command::new(std::env::current_exe()?);
-            let file = directory.join("baseline.wal");
-            command
-                .arg("baseline")
-                .args(["--listen", &own.client.to_string()])
-                .arg("--file")
-                .arg(file);
-            command.args(["--mode", mode.name(), "--workers", workers.name()]);
-            command
-        }
-    };
-    // The log is appended to, so that the output from before a restart stays.
-    let log = File::options()
-        .create(true)
-        .append(true)
-        .open(log_path(directory))?;
-    command
-        .args(flags)
-        .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .kill_on_drop(true);
-    command
-        .spawn()
-        .map_err(|error| Failure::broken(format!("{kind} cannot be run: {error}")))
-}
-
-/// Makes the command of a member, with flags that etcd and Quorate have in common.
-fn member_command(
-    program: &Path,
-    directory: &Path,
-    addresses: &[Addresses],
-    member: usize,
-    state: &str,
-) -> Command {
-    let own = addresses[member];
-    let client_url = format!("http://{}", own.client);
-    let peer_url = format!("http://{}", own.peer);
-    let cluster: Vec<String> = addresses
-        .iter()
-        .enumerate()
-        .map(|(member, addresses)| format!("{}=http://{}", name(member), addresses.peer))
-        .collect();
-    let mut command = Command::new(program);
-    command
-        .args(["--name", &name(member)])
-        .arg("--data-dir")
-        .arg(directory.join("data"));
-    command.args([
-        "--listen-client-urls",
-        &client_url,
-        "--advertise-client-urls",
-        &client_url,
-    ]);
-    command.args([
-        "--listen-peer-urls",
-        &peer_url,
-        "--initial-advertise-peer-urls",
-        &peer_url,
-    ]);
-    command.args([
-        "--initial-cluster",
-        &cluster.join(","),
-        "--initial-cluster-state",
-        state,
-    ]);
-    command
-}
-
-/// Finds two free loopback addresses. If another process takes one before the server does, the
-/// start fails with that reason.
-fn free_addresses() -> Result<Addresses, Failure> {
-    let client = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let peer = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    Ok(Addresses {
-        client: client.local_addr()?,
-        peer: peer.local_addr()?,
-    })
+    Err(Failure::broken("no port is free"))
 }

@@ -26,7 +26,10 @@ impl Streams {
     ///
     /// # Errors
     /// The stream broke.
-    pub(crate) async fn open(stream: TcpStream, window_bytes: u32) -> Result<Self, h2::Error> {
+    pub(crate) async fn open(
+        stream: tls::ClientStream<TcpStream>,
+        window_bytes: u32,
+    ) -> Result<Self, h2::Error> {
         let (stream, cork) = cork(stream, CORKED_BYTES_MAX);
         let mut builder = Builder::new();
         builder

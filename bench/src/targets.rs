@@ -1,190 +1,229 @@
 //! Targets for Quorate's figures, and the check whether a run has reached them.
 
+use std::fmt;
+
 use crate::results::Results;
 use crate::sample::Metric;
-use crate::servers::ServerKind;
+
+/// Number of members for which the targets are set.
+pub(crate) const MEMBERS: usize = 3;
+
+const ETCD: Reference = Reference::Server("etcd");
+
+/// All targets.
+pub(crate) const ALL: &[Target] = &[
+    Target {
+        name: "p50 of a put, one client at the leader ÷ etcd",
+        scenarios: &["put-1-leader"],
+        metric: Metric::P50,
+        against: ETCD,
+        bound: Bound::AtMost(0.6),
+    },
+    Target {
+        name: "p50 of a put, one client at a follower ÷ etcd",
+        scenarios: &["put-1-follower"],
+        metric: Metric::P50,
+        against: ETCD,
+        bound: Bound::AtMost(0.6),
+    },
+    Target {
+        name: "p50 of a linearizable get, one client ÷ etcd",
+        scenarios: &["get-1-leader", "get-1-follower"],
+        metric: Metric::P50,
+        against: ETCD,
+        bound: Bound::AtMost(0.5),
+    },
+    Target {
+        name: "puts a second, 64 clients ÷ etcd",
+        scenarios: &["put-64"],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(3.0),
+    },
+    Target {
+        name: "linearizable gets a second, 64 clients ÷ etcd",
+        scenarios: &["get-64"],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(4.5),
+    },
+    Target {
+        name: "own locks a second, 64 clients ÷ etcd",
+        scenarios: &["own-lock"],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(3.5),
+    },
+    Target {
+        name: "cycles of one lock, 16 clients, a new lease for each ÷ etcd",
+        scenarios: &["hot-lock-new-lease"],
+        metric: Metric::Throughput,
+        against: ETCD,
+        bound: Bound::AtLeast(5.0),
+    },
+    Target {
+        name: "server CPU for a put, 64 clients ÷ etcd",
+        scenarios: &["put-64"],
+        metric: Metric::ServerCpu,
+        against: ETCD,
+        bound: Bound::AtMost(0.28),
+    },
+    Target {
+        name: "RSS under these loads ÷ etcd",
+        scenarios: &[
+            "put-1-leader",
+            "put-1-follower",
+            "get-1-leader",
+            "get-1-follower",
+            "put-64",
+            "get-64",
+            "own-lock",
+            "hot-lock-new-lease",
+        ],
+        metric: Metric::Rss,
+        against: ETCD,
+        bound: Bound::AtMost(1.25),
+    },
+    Target {
+        name: "time until the next write, `kill -9` ÷ SIGSTOP of the leader",
+        scenarios: &["leader-killed"],
+        metric: Metric::P50,
+        against: Reference::Scenario("leader-frozen"),
+        bound: Bound::AtMost(0.2),
+    },
+    Target {
+        name: "CPU for a flag, among 2,000 items ÷ among 10",
+        scenarios: &["flag-2000"],
+        metric: Metric::ServerCpu,
+        against: Reference::Scenario("flag-10"),
+        bound: Bound::AtMost(1.2),
+    },
+    Target {
+        name: "CPU for a get, REST ÷ gRPC, a connection per client",
+        scenarios: &["get-rest-64"],
+        metric: Metric::ServerCpu,
+        against: Reference::Scenario("get-grpc-64"),
+        bound: Bound::AtMost(1.2),
+    },
+    Target {
+        name: "bytes for a follower of a configuration, on its own connection",
+        scenarios: &["config-fan-out"],
+        metric: Metric::BytesEach,
+        against: Reference::Itself,
+        bound: Bound::AtMost(20_000.0),
+    },
+    Target {
+        name: "followers that get each release, at two replicas",
+        scenarios: &["config-fleet"],
+        metric: Metric::Followers,
+        against: Reference::Itself,
+        bound: Bound::AtLeast(100_000.0),
+    },
+    Target {
+        name: "the leader's CPU for a release, with those followers ÷ with none",
+        scenarios: &["config-fleet"],
+        metric: Metric::LeaderCpuOfNoFollowers,
+        against: Reference::Itself,
+        bound: Bound::AtMost(2.0),
+    },
+    Target {
+        name: "lock cycles of one thread, Java SDK ÷ Curator",
+        scenarios: &["java-lock-1"],
+        metric: Metric::Throughput,
+        against: Reference::Server("zookeeper"),
+        bound: Bound::Above(1.0),
+    },
+    Target {
+        name: "lock cycles of 16 threads, Java SDK ÷ Curator",
+        scenarios: &["java-lock-16"],
+        metric: Metric::Throughput,
+        against: Reference::Server("zookeeper"),
+        bound: Bound::Above(1.0),
+    },
+];
 
 /// Target for one figure of Quorate.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct Target {
-    /// Name of the scenario.
-    pub(crate) scenario: &'static str,
-    /// The figure.
-    pub(crate) metric: Metric,
-    /// The reference.
-    pub(crate) against: Reference,
+    /// Its text in the report.
+    pub(crate) name: &'static str,
+    /// The target must hold in each of these scenarios.
+    scenarios: &'static [&'static str],
+    metric: Metric,
+    against: Reference,
     /// The bound for the figure, or for its ratio to the reference.
     pub(crate) bound: Bound,
 }
 
-/// Reference for a figure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reference {
-    /// The same figure of etcd, in the same run.
-    Etcd,
-    /// The same figure of the baseline (group fsync, one worker), in the same run.
-    Baseline,
+/// The divisor of a figure. It is from the same run.
+enum Reference {
+    /// The same figure of another server.
+    Server(&'static str),
+    /// The same figure of Quorate in another scenario.
+    Scenario(&'static str),
     /// None: the bound applies to the figure itself.
     Itself,
 }
 
-/// Bound of a figure or a ratio. The bound itself is allowed.
-#[derive(Clone, Copy, Debug)]
+/// Bound of a figure or a ratio.
+#[derive(Clone, Copy)]
 pub(crate) enum Bound {
     /// Minimum.
     AtLeast(f64),
+    /// Minimum, without the value itself.
+    Above(f64),
     /// Maximum.
     AtMost(f64),
 }
 
-/// Result for a target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// The target was reached.
-    Reached,
-    /// The target was missed.
-    Missed,
-    /// A figure is missing.
-    NotMeasured,
-}
+impl Target {
+    /// Returns the worst value, with its scenario. None if a figure is missing.
+    pub(crate) fn measured(&self, results: &Results) -> Option<(f64, &'static str)> {
+        let mut values = Vec::new();
+        for scenario in self.scenarios {
+            values.push((self.value_in(scenario, results)?, *scenario));
+        }
+        values.sort_by(|one, other| one.0.total_cmp(&other.0));
+        match self.bound {
+            Bound::AtLeast(_) | Bound::Above(_) => values.first().copied(),
+            Bound::AtMost(_) => values.last().copied(),
+        }
+    }
 
-const fn target(
-    scenario: &'static str,
-    metric: Metric,
-    against: Reference,
-    bound: Bound,
-) -> Target {
-    Target {
-        scenario,
-        metric,
-        against,
-        bound,
+    /// Formats a measured value.
+    pub(crate) fn show(&self, value: f64) -> String {
+        match self.against {
+            Reference::Server(_) | Reference::Scenario(_) => format!("{value:.2}"),
+            Reference::Itself => self.metric.show(value),
+        }
+    }
+
+    fn value_in(&self, scenario: &str, results: &Results) -> Option<f64> {
+        let own = |scenario: &str| results.figure(scenario, "quorate", self.metric);
+        match self.against {
+            Reference::Server(other) => results.ratio(scenario, other, self.metric),
+            Reference::Scenario(other) => Some(own(scenario)? / own(other)?),
+            Reference::Itself => own(scenario),
+        }
     }
 }
 
-/// Returns the targets for a run with this number of members.
-pub(crate) fn of(members: usize) -> &'static [Target] {
-    if members == 1 { &ALONE } else { &CLUSTER }
-}
-
-/// Targets of a cluster, compared to an etcd cluster of the same size.
-const CLUSTER: [Target; 13] = {
-    use Bound::{AtLeast, AtMost};
-    use Metric::{Errors, P50, P99, Rss, ServerCpu, Throughput, WriteGap};
-    use Reference::{Etcd, Itself};
-    [
-        target("put-64", Rss, Etcd, AtMost(1.0)),
-        target("put-256", Rss, Etcd, AtMost(1.0)),
-        target("get-64", Rss, Etcd, AtMost(1.0)),
-        target("get-256", Rss, Etcd, AtMost(1.0)),
-        target("put-256", Throughput, Etcd, AtLeast(2.0)),
-        target("put-256", ServerCpu, Etcd, AtMost(0.5)),
-        target("get-64", Throughput, Etcd, AtLeast(4.0)),
-        target("leader-killed", P50, Itself, AtMost(600_000.0)),
-        target("leader-killed", P99, Itself, AtMost(1_000_000.0)),
-        target("leader-killed-lock", P99, Itself, AtMost(1_500_000.0)),
-        target("leader-stopped", P99, Itself, AtMost(150_000.0)),
-        target("leader-stopped", Errors, Itself, AtMost(0.0)),
-        target("member-joins", WriteGap, Itself, AtMost(100_000.0)),
-    ]
-};
-
-/// Targets of a single member.
-const ALONE: [Target; 39] = {
-    use Bound::{AtLeast, AtMost};
-    use Metric::{
-        BytesEach, CpuOfNoAuth, Kept, P50, P99, RestartAfterKill, RestartAfterStop, Rss, ServerCpu,
-        Throughput, ThroughputOfRoot,
-    };
-    use Reference::{Baseline, Etcd, Itself};
-    [
-        target("idle", Rss, Itself, AtMost(40.0 * 1_024.0)),
-        target("put-64", Rss, Etcd, AtMost(1.0)),
-        target("put-256", Rss, Etcd, AtMost(1.0)),
-        target("get-64", Rss, Etcd, AtMost(1.0)),
-        target("get-256", Rss, Etcd, AtMost(1.0)),
-        target("put-64", Throughput, Etcd, AtLeast(1.5)),
-        target("put-256", Throughput, Etcd, AtLeast(1.5)),
-        target("put-64", ServerCpu, Etcd, AtMost(0.7)),
-        target("put-256", ServerCpu, Etcd, AtMost(0.7)),
-        target("put-64", Throughput, Baseline, AtLeast(0.75)),
-        target("put-256", Throughput, Baseline, AtLeast(0.75)),
-        target("get-64", Throughput, Etcd, AtLeast(4.0)),
-        target("get-64", ServerCpu, Etcd, AtMost(0.25)),
-        target("get-serializable-64", Throughput, Etcd, AtLeast(4.0)),
-        target("get-serializable-64", ServerCpu, Etcd, AtMost(0.25)),
-        target("range-100", Throughput, Etcd, AtLeast(3.0)),
-        target("hot-lock", Throughput, Etcd, AtLeast(10.0)),
-        target("hot-lock", P50, Itself, AtMost(3_000.0)),
-        target("watch-fan-out", Throughput, Etcd, AtLeast(2.0)),
-        target("watchers-10k", BytesEach, Itself, AtMost(1_536.0)),
-        target("auth", Kept, Itself, AtLeast(95.0)),
-        target("backup-1m", Metric::P99OfUsual, Itself, AtMost(2.0)),
-        target("backup-1m", Metric::BackupMemory, Itself, AtMost(250_000.0)),
-        target("backup-1m", Metric::ExportMemory, Itself, AtMost(250_000.0)),
-        target("backup-1m", Metric::ImportMemory, Itself, AtMost(250_000.0)),
-        target("user-ignore-value", ThroughputOfRoot, Itself, AtLeast(0.8)),
-        target("user-deletes", ThroughputOfRoot, Itself, AtLeast(0.8)),
-        target("user-post", ThroughputOfRoot, Itself, AtLeast(0.8)),
-        target("user-get", CpuOfNoAuth, Itself, AtMost(1.25)),
-        target("user-watch", CpuOfNoAuth, Itself, AtMost(1.25)),
-        target("user-lock-get", CpuOfNoAuth, Itself, AtMost(1.25)),
-        target("overload", Kept, Itself, AtLeast(80.0)),
-        target("waiters-100k", BytesEach, Itself, AtMost(2_048.0)),
-        target("sessions-50k", BytesEach, Itself, AtMost(10_240.0)),
-        target("config-fan-out", P99, Itself, AtMost(500_000.0)),
-        target("keys-1m", Rss, Etcd, AtMost(0.25)),
-        target("keys-1m", RestartAfterKill, Itself, AtMost(1.0)),
-        target("keys-1m", RestartAfterStop, Itself, AtMost(1.0)),
-        target("holder-killed", P50, Itself, AtMost(20_000.0)),
-    ]
-};
-
 impl Bound {
-    fn admits(self, value: f64) -> bool {
+    /// Whether `value` reaches the target.
+    pub(crate) fn admits(self, value: f64) -> bool {
         match self {
             Self::AtLeast(bound) => value >= bound,
+            Self::Above(bound) => value > bound,
             Self::AtMost(bound) => value <= bound,
         }
     }
 }
 
-impl Target {
-    /// Returns the measured ratio or figure. None if it was not measured.
-    pub(crate) fn measured(&self, results: &Results) -> Option<f64> {
-        let scenario = results.scenario(self.scenario)?;
-        match self.against {
-            Reference::Etcd => scenario.ratio(ServerKind::Quorate, ServerKind::Etcd, self.metric),
-            Reference::Baseline => {
-                scenario.ratio(ServerKind::Quorate, ServerKind::BASELINE, self.metric)
-            }
-            Reference::Itself => scenario.figure(ServerKind::Quorate, self.metric),
-        }
-    }
-
-    /// Compares the measured value to the bound.
-    pub(crate) fn verdict(&self, results: &Results) -> Verdict {
-        match self.measured(results) {
-            None => Verdict::NotMeasured,
-            Some(value) if self.bound.admits(value) => Verdict::Reached,
-            Some(_) => Verdict::Missed,
-        }
-    }
-
-    /// Formats `value` in the unit of this target.
-    pub(crate) fn show(&self, value: f64) -> String {
-        match self.against {
-            Reference::Etcd => format!("{value:.2} × etcd"),
-            Reference::Baseline => format!("{value:.2} × baseline"),
-            Reference::Itself => self.metric.show(value),
-        }
-    }
-
-    /// Formats the bound.
-    pub(crate) fn show_bound(&self) -> String {
-        match self.bound {
-            Bound::AtLeast(bound) => format!("≥ {}", self.show(bound)),
-            Bound::AtMost(bound) => format!("≤ {}", self.show(bound)),
+impl fmt::Display for Bound {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AtLeast(bound) => write!(formatter, "≥ {bound}"),
+            Self::Above(bound) => write!(formatter, "> {bound}"),
+            Self::AtMost(bound) => write!(formatter, "≤ {bound}"),
         }
     }
 }
@@ -192,24 +231,27 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenarios::Scenario;
+    use crate::report::SCENARIOS;
 
     #[test]
-    fn every_target_names_a_scenario() {
-        for target in ALONE.iter().chain(&CLUSTER) {
-            assert!(
-                Scenario::ALL
-                    .iter()
-                    .any(|scenario| scenario.to_string() == target.scenario),
-                "{} is no scenario",
-                target.scenario
-            );
+    fn the_default_run_has_the_scenarios_of_every_target() {
+        for target in ALL {
+            match target.against {
+                // A script runs these.
+                Reference::Server("zookeeper") => continue,
+                Reference::Scenario(other) => assert!(SCENARIOS.contains(&other), "{other}"),
+                Reference::Server(_) | Reference::Itself => {}
+            }
+            for scenario in target.scenarios {
+                assert!(SCENARIOS.contains(scenario), "{scenario}");
+            }
         }
     }
 
     #[test]
-    fn a_bound_admits_itself() {
+    fn only_an_inclusive_bound_admits_itself() {
         assert!(Bound::AtLeast(1.5).admits(1.5) && !Bound::AtLeast(1.5).admits(1.4));
         assert!(Bound::AtMost(0.7).admits(0.7) && !Bound::AtMost(0.7).admits(0.8));
+        assert!(Bound::Above(1.0).admits(1.1) && !Bound::Above(1.0).admits(1.0));
     }
 }

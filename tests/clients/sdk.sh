@@ -18,7 +18,7 @@ drivers=("${languages[@]}" python-threads)
 
 case $1 in
 all)
-    ruff format --check --no-cache sdk/tests bench/sdk
+    ruff format --check --no-cache sdk/tests bench
     (cd sdk/tests && ruff check --no-cache)
     sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
     ;;

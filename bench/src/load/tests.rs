@@ -40,6 +40,7 @@ async fn errors_are_counted_beside_successes() {
         .await
         .unwrap();
     assert!(load.plain_sample().figures[&Metric::Errors] > 0.0);
+    assert_eq!(load.plain_sample().first_error.as_deref(), Some("no"));
 }
 
 #[tokio::test]
@@ -65,6 +66,29 @@ async fn what_is_not_offered_ends_the_run_at_once() {
         .unwrap();
     assert!(matches!(failure, Failure::NotOffered(_)));
     assert!(begun.elapsed() < long.duration);
+}
+
+/// Operation whose first call takes this time. The others take none.
+struct StallsOnce(Option<Duration>);
+
+impl Operation for StallsOnce {
+    async fn call(&mut self) -> Result<(), Failure> {
+        if let Some(stall) = self.0.take() {
+            tokio::time::sleep(stall).await;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn in_an_open_loop_a_stall_delays_every_operation_that_was_due() {
+    let client = StallsOnce(Some(WINDOW.warm_up + WINDOW.duration));
+    let load = drive_at_rate(vec![client], own_usage, WINDOW, 1_000)
+        .await
+        .unwrap();
+    assert_eq!(load.latencies().count(), 200);
+    assert!(load.latencies().micros_at(0.5) >= 100_000.0);
+    assert_eq!(load.plain_sample().figures[&Metric::Throughput], 0.0);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::keys::KeySpace;
 use crate::process::Usage;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
+use crate::users::{PASSWORD, ROOT};
 
 /// Concurrent clients.
 const CLIENTS: usize = 64;
@@ -23,8 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Measures the memory of a backup, an export and an import, and puts during backups.
 pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
-    let members = server.all_addresses().len() as f64;
-    let idle_kib = server.usage()?.rss_kib as f64 / members;
+    let idle_kib = server.usage_of(0)?.rss_kib as f64;
     preload::load(server, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
     let folder = server.folder().join("backups");
     std::fs::create_dir(&folder)?;
@@ -37,7 +37,11 @@ pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Fail
         sleep(POLL_INTERVAL).await;
     }
     let backup_time = begun.elapsed();
-    let backup_kib = server.usage()?.peak_rss_kib as f64 / members;
+    // Only one member makes the backup.
+    let mut backup_kib = 0.0_f64;
+    for member in 0..server.voters() {
+        backup_kib = backup_kib.max(server.usage_of(member)?.peak_rss_kib as f64);
+    }
     let export = command(server, &["export", "etcd-snapshot", "backups", "etcd.db"]).await?;
     let import = command(server, &["import", "etcd-snapshot", "etcd.db"]).await?;
 
@@ -66,8 +70,11 @@ pub(super) async fn run(server: &mut Server, plan: &Plan) -> Result<Sample, Fail
 /// Measures the dry run of a migration, which does all the work of the pause.
 pub(super) async fn migrate(etcd: &Server, plan: &Plan) -> Result<Sample, Failure> {
     preload::load(etcd, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
-    let endpoint = etcd.address().to_string();
-    let migration = command(etcd, &["migrate", "from-etcd", &endpoint, "--dry-run"]).await?;
+    let endpoint = etcd.endpoint().url();
+    let ca = format!("--cacert={}", etcd.ca_file().display());
+    let user = format!("--user={ROOT}:{PASSWORD}");
+    let arguments = ["migrate", "from-etcd", &endpoint, &ca, &user, "--dry-run"];
+    let migration = command(etcd, &arguments).await?;
     let mut sample = Sample::default();
     sample.set(Metric::MigrationPause, migration.time.as_secs_f64());
     sample.set(Metric::ImportMemory, migration.peak_kib);

@@ -1,215 +1,164 @@
-//! Configuration: the time from a release until all clients that follow the configuration have
-//! received it.
+//! Configuration: the cost of followers, and the time until a release has reached them.
 //!
-//! A client here is only a connection that reads server-sent events. The load generator shares the
-//! machine with the server, and thousands of complete HTTP clients would slow the server down.
+//! Each release waits until all followers have the previous one. If a follower misses a release,
+//! the trial fails. Memory and CPU time are those of the members that serve the followers.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+mod follower;
+mod publisher;
 
-use bytes::{Buf, BytesMut};
-use http::{Method, StatusCode};
-use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use std::time::Duration;
+
+use follower::Route;
+use publisher::Publisher;
+use tokio::time::{Instant, sleep_until};
 
 use super::plan::Plan;
-use crate::connection::Rest;
-use crate::load::{Latencies, Operation, drive};
-use crate::process;
-use crate::sample::{Failure, Sample};
+use crate::connection::RestStreams;
+use crate::process::{self, Usage};
+use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
 
-/// Path for new releases.
-const RELEASES: &str = "/v1/configs/bench/prod/releases";
-/// Request of a client. If the response is not a stream, the connection ends.
-const FOLLOW: &[u8] =
-    b"GET /v1/configs/bench/prod/events HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n";
-/// Maximum number of clients that connect at the same time.
-const BEGINNING: usize = 64;
-/// Timeout for the connections of all clients.
-const BEGIN_LIMIT: Duration = Duration::from_secs(120);
-/// Timeout for the delivery of a release to all clients.
-const DELIVERY_LIMIT: Duration = Duration::from_secs(30);
-/// Number of open files besides the connections of the clients.
+/// Number of open files besides the connections of the followers.
 const OTHER_FILES: usize = 100;
-/// Size of a client's read buffer in bytes. The event of a release with one item needs half of it.
-const READ_BYTES: usize = 1024;
+/// Minimum number of measured releases.
+const RELEASES_MIN: u32 = 5;
+/// Size of the fleet, as a multiple of the followers with their own connection.
+const FLEET_FACTOR: usize = 10;
+/// Number of read replicas that serve the fleet.
+const REPLICAS: usize = 2;
+/// Number of the fleet's followers on one HTTP/2 connection.
+const FOLLOWERS_PER_CONNECTION: usize = 100;
+/// The fleet is one user at one address, which gets 3/32 of this limit for its streams. The default
+/// depends on the machine.
+const CLIENT_MEMORY: &str = "--max-client-memory=16GiB";
 
-/// Publishes releases. Each one waits until all clients have received the previous one.
+/// A series of releases.
+struct Releases {
+    count: u32,
+    duration: Duration,
+}
+
+/// Followers at one member, each on its own HTTP/1.1 connection.
 pub(super) async fn fan_out(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
-    if server.kind() != ServerKind::Quorate {
-        return Err(Failure::NotOffered("there is no configuration".to_owned()));
+    check(server, plan.followers)?;
+    let endpoint = server.endpoint_of(0);
+    let mut publisher = Publisher::open(&endpoint).await?;
+    let empty = server.usage_of(0)?;
+    let routes = vec![Route::Own(endpoint); plan.followers];
+    publisher.add_followers(routes).await?;
+    let (mut sample, _) = measure(&mut publisher, plan, empty, || server.usage_of(0)).await?;
+    sample.note = Some("an HTTP/1.1 connection for each follower".to_owned());
+    Ok(sample)
+}
+
+/// Followers at read replicas, over HTTP/2. Also measures what they cost the leader.
+pub(super) async fn fleet(server: &mut Server, plan: &Plan) -> Result<Sample, Failure> {
+    let connections = (plan.followers * FLEET_FACTOR).div_ceil(FOLLOWERS_PER_CONNECTION);
+    check(server, connections)?;
+    server.restart_with(&[CLIENT_MEMORY]).await?;
+    let mut replicas = Vec::new();
+    for _ in 0..REPLICAS {
+        replicas.push(server.add_replica().await?);
     }
-    let needed = plan.followers + OTHER_FILES;
-    let possible = process::open_files_max();
-    if possible < needed as u64 {
-        let reason = format!(
-            "{} clients need {needed} open files, and {possible} are allowed: ulimit -n {needed}",
-            plan.followers
-        );
-        return Err(Failure::broken(reason));
+    let leader = server.leader().await?;
+    let mut publisher = Publisher::open(&server.endpoint_of(leader)).await?;
+    let usage = || total_usage(server, &replicas);
+    let empty = usage()?;
+    let mut routes = Vec::new();
+    for replica in replicas.iter().cycle().take(connections) {
+        let connection = RestStreams::open(&server.endpoint_of(*replica)).await?;
+        routes.extend(vec![Route::Shared(connection); FOLLOWERS_PER_CONNECTION]);
     }
-    let deliveries = Deliveries {
-        released: Arc::new(Mutex::new(Instant::now())),
-        latencies: Latencies::new(),
-        received: Arc::new(Semaphore::new(0)),
-    };
-    let mut publisher = Publisher {
-        rest: Rest::open(server.address()).await?,
-        releases: 0,
-        followers: 0,
-        deliveries,
-    };
-    // The configuration exists only after its first release.
-    publisher.call().await?;
-    publisher.followers = u32::try_from(plan.followers).unwrap_or(u32::MAX);
-    let latencies = publisher.deliveries.latencies.clone();
-    let _followers = publisher.gather(server.address()).await?;
-    let load = drive(vec![publisher], || server.usage(), plan.window).await?;
-    let mut sample = load.sample(plan.followers as f64, &latencies);
+    publisher.add_followers(routes).await?;
+
+    let before = server.usage_of(leader)?.cpu;
+    let (mut sample, releases) = measure(&mut publisher, plan, empty, usage).await?;
+    let with_followers = server.usage_of(leader)?.cpu.saturating_sub(before);
+
+    publisher.end_followers().await;
+    let before = server.usage_of(leader)?.cpu;
+    repeat(&mut publisher, &releases).await?;
+    let without_followers = server.usage_of(leader)?.cpu.saturating_sub(before);
+    if server.leader().await? != leader {
+        return Err(Failure::broken("the leader has changed"));
+    }
+
+    sample.set(
+        Metric::LeaderCpuOfNoFollowers,
+        with_followers.div_duration_f64(without_followers),
+    );
     sample.note = Some(format!(
-        "{} clients, an HTTP/1.1 connection each",
-        plan.followers
+        "{REPLICAS} replicas, {connections} HTTP/2 connections; the leader's CPU for a release, \
+         with heartbeats: {:.1?}, and {:.1?} without followers",
+        with_followers / releases.count,
+        without_followers / releases.count,
     ));
     Ok(sample)
 }
 
-/// Counts and times deliveries. All clients share it.
-#[derive(Clone)]
-struct Deliveries {
-    /// Time at which the last release was requested.
-    released: Arc<Mutex<Instant>>,
-    latencies: Latencies,
-    /// Has a permit for each connected client, and for each delivery of a release. Closed when a
-    /// stream ends.
-    received: Arc<Semaphore>,
-}
-
-/// The client that publishes releases.
-struct Publisher {
-    rest: Rest,
-    releases: u64,
-    followers: u32,
-    deliveries: Deliveries,
-}
-
-impl Publisher {
-    /// Starts all clients. They end when the returned value is dropped.
-    async fn gather(&self, address: SocketAddr) -> Result<JoinSet<Failure>, Failure> {
-        let mut followers = JoinSet::new();
-        let gate = Arc::new(Semaphore::new(BEGINNING));
-        for _ in 0..self.followers {
-            followers.spawn(follow(address, Arc::clone(&gate), self.deliveries.clone()));
-        }
-        tokio::select! {
-            begun = self.all_have_received(BEGIN_LIMIT) => begun?,
-            Some(ended) = followers.join_next() => {
-                return Err(ended.unwrap_or_else(|error| Failure::broken(error.to_string())));
-            }
-        }
-        Ok(followers)
+/// Checks that the server has configurations, and that this process can open the connections.
+fn check(server: &Server, connections: usize) -> Result<(), Failure> {
+    if server.kind() != ServerKind::Quorate {
+        return Err(Failure::NotOffered("there is no configuration".to_owned()));
     }
-
-    async fn all_have_received(&self, limit: Duration) -> Result<(), Failure> {
-        match timeout(limit, self.deliveries.received.acquire_many(self.followers)).await {
-            Ok(Ok(permits)) => {
-                permits.forget();
-                Ok(())
-            }
-            Ok(Err(_)) => Err(Failure::broken("a stream of events ended")),
-            Err(_) => {
-                let missing =
-                    self.followers as usize - self.deliveries.received.available_permits();
-                Err(Failure::broken(format!(
-                    "{missing} clients have received nothing for {limit:?}"
-                )))
-            }
-        }
+    let needed = connections + OTHER_FILES;
+    let possible = process::open_files_max();
+    if possible < needed as u64 {
+        return Err(Failure::broken(format!(
+            "the followers need {needed} open files, and {possible} are allowed: ulimit -n {needed}"
+        )));
     }
+    Ok(())
 }
 
-impl Operation for Publisher {
-    async fn call(&mut self) -> Result<(), Failure> {
-        self.releases += 1;
-        let release = format!(r#"{{"changes":{{"number":{}}}}}"#, self.releases);
-        *self.deliveries.released.lock() = Instant::now();
-        let (status, body) = self
-            .rest
-            .call(Method::POST, RELEASES, None, release.into())
-            .await?;
-        if status != StatusCode::CREATED {
-            return Err(Failure::broken(format!(
-                "POST {RELEASES}: {status}: {}",
-                String::from_utf8_lossy(&body)
-            )));
-        }
-        self.all_have_received(DELIVERY_LIMIT).await
+/// Publishes releases for one window. `empty` is the `usage` before the followers connected.
+async fn measure(
+    publisher: &mut Publisher,
+    plan: &Plan,
+    empty: Usage,
+    usage: impl Fn() -> Result<Usage, Failure>,
+) -> Result<(Sample, Releases), Failure> {
+    let before = usage()?;
+    let begun = Instant::now();
+    let mut count = 0;
+    while count < RELEASES_MIN || begun.elapsed() < plan.window.duration {
+        publisher.publish().await?;
+        count += 1;
     }
+    let duration = begun.elapsed();
+    let after = usage()?;
+
+    let latencies = publisher.latencies();
+    let deliveries = latencies.count() as f64;
+    let followers = deliveries / f64::from(count);
+    let cpu = after.cpu.saturating_sub(before.cpu);
+    let growth_kib = after.rss_kib.saturating_sub(empty.rss_kib);
+    let mut sample = Sample::default();
+    sample.set(Metric::Followers, followers);
+    sample.set(Metric::Throughput, deliveries / duration.as_secs_f64());
+    sample.set(Metric::P50, latencies.micros_at(0.5));
+    sample.set(Metric::P99, latencies.micros_at(0.99));
+    sample.set(Metric::ServerCpu, cpu.as_secs_f64() * 1e6 / deliveries);
+    sample.set(Metric::Rss, after.rss_kib as f64);
+    sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
+    sample.set(Metric::BytesEach, growth_kib as f64 * 1_024.0 / followers);
+    Ok((sample, Releases { count, duration }))
 }
 
-/// Runs a client until its stream ends. Returns the reason.
-async fn follow(address: SocketAddr, gate: Arc<Semaphore>, deliveries: Deliveries) -> Failure {
-    let Err(ended) = listen(address, &gate, &deliveries).await;
-    deliveries.received.close();
-    ended
-}
-
-async fn listen(
-    address: SocketAddr,
-    gate: &Semaphore,
-    deliveries: &Deliveries,
-) -> Result<std::convert::Infallible, Failure> {
-    let permit = gate.acquire().await;
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(FOLLOW).await?;
-    let mut events = Events {
-        stream,
-        unread: BytesMut::new(),
-    };
-    events.until("event: snapshot\n").await?;
-    drop(permit);
-    deliveries.received.add_permits(1);
-    loop {
-        events.until("event: release\n").await?;
-        deliveries
-            .latencies
-            .record(deliveries.released.lock().elapsed());
-        deliveries.received.add_permits(1);
+/// Publishes as many releases in the same time. So the leader also sends as many heartbeats.
+async fn repeat(publisher: &mut Publisher, releases: &Releases) -> Result<(), Failure> {
+    let begun = Instant::now();
+    for number in 1..=releases.count {
+        publisher.publish().await?;
+        sleep_until(begun + releases.duration * number / releases.count).await;
     }
+    Ok(())
 }
 
-/// Reader of a stream of events. It finds only their names, and skips their data and the framing of
-/// HTTP.
-struct Events {
-    stream: TcpStream,
-    unread: BytesMut,
-}
-
-impl Events {
-    /// Reads until an event with this line is complete.
-    async fn until(&mut self, line: &str) -> Result<(), Failure> {
-        loop {
-            while let Some(end) = find(&self.unread, b"\n\n") {
-                let is_it = find(&self.unread[..end], line.as_bytes()).is_some();
-                self.unread.advance(end + 2);
-                if is_it {
-                    return Ok(());
-                }
-            }
-            self.unread.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.unread).await? == 0 {
-                let last = String::from_utf8_lossy(&self.unread).into_owned();
-                return Err(Failure::broken(format!("a stream of events ended: {last}")));
-            }
-        }
+fn total_usage(server: &Server, members: &[usize]) -> Result<Usage, Failure> {
+    let mut total = Usage::default();
+    for member in members {
+        total += server.usage_of(*member)?;
     }
-}
-
-fn find(bytes: &[u8], what: &[u8]) -> Option<usize> {
-    bytes.windows(what.len()).position(|window| window == what)
+    Ok(total)
 }

@@ -4,14 +4,13 @@
 //! the whole window.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 
 use proto::etcdserverpb::HashKvRequest;
 use tokio::task::JoinSet;
 
 use super::plan::Plan;
 use super::{kv, preload};
-use crate::connection::Connections;
+use crate::connection::{Connections, Endpoint};
 use crate::keys::KeySpace;
 use crate::sample::{Failure, Sample};
 use crate::servers::Server;
@@ -22,10 +21,8 @@ const CLIENTS: usize = 64;
 /// Loads the keys, and measures puts during the hashes.
 pub(super) async fn run(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     preload::load(server, plan, &KeySpace::new(plan.bulk_keys, plan.seed)).await?;
-    let mut hashes: JoinSet<_> = server
-        .all_addresses()
-        .into_iter()
-        .map(keep_hashing)
+    let mut hashes: JoinSet<_> = (0..server.voters())
+        .map(|member| keep_hashing(server.root_endpoint_of(member)))
         .collect();
     let mut sample = kv::put(server, plan, CLIENTS).await?;
     if let Some(ended) = hashes.try_join_next() {
@@ -35,7 +32,7 @@ pub(super) async fn run(server: &Server, plan: &Plan) -> Result<Sample, Failure>
     Ok(sample)
 }
 
-async fn keep_hashing(member: SocketAddr) -> Result<Infallible, Failure> {
+async fn keep_hashing(member: Endpoint) -> Result<Infallible, Failure> {
     let mut maintenance = Connections::open(&[member], 1).await?.maintenance(0);
     loop {
         maintenance.hash_kv(HashKvRequest::default()).await?;

@@ -1,12 +1,15 @@
 //! Puts, gets, ranges, and a mix of puts and gets.
 
+use bytes::Bytes;
+use http::{Method, StatusCode};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
+use super::lock::unexpected;
 use super::plan::Plan;
 use super::preload;
-use crate::connection::{Connection, Connections};
+use crate::connection::{Connection, Connections, Rest};
 use crate::keys::{KeySpace, Picker};
-use crate::load::{Operation, drive};
+use crate::load::{Operation, drive, drive_at_rate};
 use crate::sample::{Failure, Sample};
 use crate::servers::Server;
 
@@ -19,9 +22,20 @@ pub(crate) enum Consistency {
     Serializable,
 }
 
+/// The member to which a single client connects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum At {
+    /// The leader.
+    Leader,
+    /// A follower.
+    Follower,
+}
+
 type Kv = proto::etcdserverpb::kv_client::KvClient<Connection>;
 
-/// Number of clients in the range scenario and in the mixed scenario.
+/// Maximum number of open requests at a fixed rate.
+const OPEN_LOOP_CLIENTS: usize = 256;
+/// Number of clients, unless the caller chooses it.
 const CLIENTS: usize = 64;
 /// Number of keys in a range.
 const RANGE_KEYS: usize = 100;
@@ -33,20 +47,58 @@ pub(super) async fn put(server: &Server, plan: &Plan, clients: usize) -> Result<
     run(server, plan, clients, Shape::Put).await
 }
 
-/// Measures single gets of random existing keys.
-pub(super) async fn get(
+/// Measures one client at the leader, or at a follower.
+pub(super) async fn one_client(
     server: &Server,
     plan: &Plan,
-    clients: usize,
-    consistency: Consistency,
+    shape: Shape,
+    at: At,
 ) -> Result<Sample, Failure> {
-    preload::load(server, plan, &plan.keys).await?;
-    run(server, plan, clients, Shape::Get(consistency)).await
+    let leader = server.leader().await?;
+    let member = match at {
+        At::Leader => leader,
+        At::Follower => (leader + 1) % server.voters(),
+    };
+    let connections = Connections::open(&[server.endpoint_of(member)], 1).await?;
+    let sample = run_over(&connections, server, plan, 1, shape).await?;
+    if server.leader().await? != leader {
+        return Err(Failure::broken("the leader changed"));
+    }
+    Ok(sample)
+}
+
+/// Measures the latency at the fixed rate of the plan.
+pub(super) async fn at_rate(server: &Server, plan: &Plan, shape: Shape) -> Result<Sample, Failure> {
+    let connections = plan.connect(server, OPEN_LOOP_CLIENTS).await?;
+    let clients = (0..OPEN_LOOP_CLIENTS)
+        .map(|client| Client::new(&connections, &plan.keys, client, shape))
+        .collect();
+    let load = drive_at_rate(clients, || server.usage(), plan.window, plan.rate).await?;
+    Ok(load.plain_sample())
+}
+
+/// Measures gets with a connection for each client, as clients of HTTP/1.1 have it.
+pub(super) async fn get_unshared(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    let connections = Connections::open(&server.endpoints(), CLIENTS).await?;
+    run_over(&connections, server, plan, CLIENTS, Shape::GET).await
+}
+
+/// Measures gets over REST.
+pub(super) async fn get_over_rest(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    let mut clients = Vec::new();
+    for client in 0..CLIENTS {
+        clients.push(RestClient {
+            rest: Rest::open(&server.endpoint_of(client % server.voters())).await?,
+            keys: plan.keys.clone(),
+            picker: plan.keys.picker(client),
+        });
+    }
+    let load = drive(clients, || server.usage(), plan.window).await?;
+    Ok(load.plain_sample())
 }
 
 /// Measures ranges of 100 neighbouring keys.
 pub(super) async fn range(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
-    preload::load(server, plan, &plan.keys).await?;
     run(server, plan, CLIENTS, Shape::Range).await
 }
 
@@ -56,7 +108,8 @@ pub(super) async fn mixed(server: &Server, plan: &Plan) -> Result<Sample, Failur
     run(server, plan, CLIENTS, Shape::Mixed).await
 }
 
-async fn run(
+/// Runs the load over new connections to all members.
+pub(super) async fn run(
     server: &Server,
     plan: &Plan,
     clients: usize,
@@ -100,6 +153,11 @@ pub(super) enum Shape {
     Range,
     /// Four gets to each put.
     Mixed,
+}
+
+impl Shape {
+    /// A linearizable get.
+    pub(super) const GET: Self = Self::Get(Consistency::Linearizable);
 }
 
 struct Client {
@@ -180,5 +238,27 @@ impl Operation for Client {
             Shape::Mixed if self.picker.chance(MIXED_PUT_PERCENT) => self.put().await,
             Shape::Mixed => self.get(Consistency::Linearizable).await,
         }
+    }
+}
+
+struct RestClient {
+    rest: Rest,
+    keys: KeySpace,
+    picker: Picker,
+}
+
+impl Operation for RestClient {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let number = self.picker.number();
+        let key = self.keys.key(number);
+        let path = format!("/v1/kv/{}", String::from_utf8_lossy(&key));
+        let response = self
+            .rest
+            .call(Method::GET, &path, None, Bytes::new())
+            .await?;
+        if response != (StatusCode::OK, self.keys.value(number)) {
+            return Err(unexpected("GET of a key", &response));
+        }
+        Ok(())
     }
 }

@@ -10,14 +10,15 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
+use proto::etcdserverpb::LeaseRevokeRequest;
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use serde::Deserialize;
 
+use super::lease;
 use super::plan::Plan;
-use super::{LockApi, lease};
 use crate::connection::{Connection, Connections, Rest};
-use crate::load::{Latencies, Operation, drive};
+use crate::load::{Latencies, Load, Operation, drive};
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
 
@@ -32,6 +33,15 @@ const SESSION: &str = r#"{"ttl":"300s"}"#;
 /// Body of a claim. The server responds at the latest after `wait`, and keeps the position in the
 /// queue until the next request.
 const CLAIM: &str = r#"{"wait":"30s","keep_position":true}"#;
+
+/// API for locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LockApi {
+    /// The fastest one of the server: REST for Quorate, and the lock service (gRPC) for etcd.
+    Native,
+    /// The lock service (gRPC).
+    Grpc,
+}
 
 /// Measures lock and unlock without contention.
 pub(super) async fn own(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
@@ -63,10 +73,7 @@ impl Operation for Owner {
 pub(super) async fn hot(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
     let connections = plan.connect(server, CONTENDERS).await?;
     let api = Api::of(api, server);
-    let hand_off = HandOff {
-        state: Arc::new(Mutex::new(State::Free)),
-        latencies: Latencies::new(),
-    };
+    let hand_off = HandOff::new();
     let mut contenders = Vec::new();
     for client in 0..CONTENDERS {
         let lock = LockHandle::open(api, server, &connections, client, "hot").await?;
@@ -76,10 +83,20 @@ pub(super) async fn hot(server: &Server, plan: &Plan, api: LockApi) -> Result<Sa
         });
     }
     let load = drive(contenders, || server.usage(), plan.window).await?;
-    let mut sample = load.sample(1.0, &hand_off.latencies);
-    sample.set(Metric::CycleP50, load.latencies().micros_at(0.5));
-    sample.note = Some(api.note());
-    Ok(sample)
+    Ok(hand_off.sample(&load, api))
+}
+
+/// As [`hot`] over gRPC, but each cycle grants a lease and revokes it, as a short job does.
+pub(super) async fn hot_with_new_leases(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
+    let connections = Arc::new(plan.connect(server, CONTENDERS).await?);
+    let hand_off = HandOff::new();
+    let jobs = (0..CONTENDERS).map(|client| Job {
+        connections: Arc::clone(&connections),
+        client,
+        hand_off: hand_off.clone(),
+    });
+    let load = drive(jobs.collect(), || server.usage(), plan.window).await?;
+    Ok(hand_off.sample(&load, Api::Grpc))
 }
 
 /// State of the contended lock. All contenders share it, since they are in one process.
@@ -96,6 +113,20 @@ enum State {
 }
 
 impl HandOff {
+    fn new() -> Self {
+        Self {
+            state: Arc::new(Mutex::new(State::Free)),
+            latencies: Latencies::new(),
+        }
+    }
+
+    fn sample(&self, load: &Load, api: Api) -> Sample {
+        let mut sample = load.sample(1.0, &self.latencies);
+        sample.set(Metric::CycleP50, load.latencies().micros_at(0.5));
+        sample.note = Some(api.note());
+        sample
+    }
+
     fn acquired(&self) -> Result<(), Failure> {
         match std::mem::replace(&mut *self.state.lock(), State::Held) {
             State::Free => Ok(()),
@@ -124,6 +155,35 @@ impl Operation for Contender {
         self.hand_off.releasing();
         self.lock.release(held).await?;
         alone
+    }
+}
+
+/// A contender with a new lease for each cycle.
+struct Job {
+    connections: Arc<Connections>,
+    client: usize,
+    hand_off: HandOff,
+}
+
+impl Operation for Job {
+    async fn call(&mut self) -> Result<(), Failure> {
+        let lease = lease::grant_one(&self.connections, self.client, lease::TTL_S).await?;
+        let mut contender = Contender {
+            lock: LockHandle::Grpc {
+                client: self.connections.lock(self.client),
+                request: LockRequest {
+                    name: "hot".into(),
+                    lease,
+                },
+            },
+            hand_off: self.hand_off.clone(),
+        };
+        let cycle = contender.call().await;
+        self.connections
+            .lease(self.client)
+            .lease_revoke(LeaseRevokeRequest { id: lease })
+            .await?;
+        cycle
     }
 }
 
@@ -199,7 +259,10 @@ impl LockHandle {
                     request,
                 })
             }
-            Api::Rest => Self::open_rest(Rest::open(server.address()).await?, name).await,
+            Api::Rest => {
+                let endpoint = server.endpoint_of(client % server.voters());
+                Self::open_rest(Rest::open(&endpoint).await?, name).await
+            }
         }
     }
 
@@ -289,7 +352,7 @@ impl LockHandle {
 pub(super) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| {
         Failure::broken(format!(
-            "unexpected answer ({error}): {}",
+            "unexpected response ({error}): {}",
             String::from_utf8_lossy(body)
         ))
     })

@@ -6,11 +6,12 @@
 //! system closes its connections. The TTL of the lock is the same on all servers.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use client::{Builder, Held, Quorate};
-use etcd_client::{Client, Config, Session};
+use etcd_client::{Client, Config, Credentials, Session, Tls};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
@@ -20,6 +21,7 @@ use crate::load::Latencies;
 use crate::redis::Redis;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
+use crate::users::{PASSWORD, USER};
 
 /// TTL of the lock.
 const TTL: Duration = Duration::from_secs(10);
@@ -35,6 +37,8 @@ pub(crate) struct HolderArguments {
     server: String,
     /// Where clients connect
     address: SocketAddr,
+    /// The certificate to trust
+    ca_file: PathBuf,
 }
 
 /// Takes the lock, prints `held`, and holds the lock until the process is killed.
@@ -48,7 +52,7 @@ pub(crate) fn run(arguments: &HolderArguments) -> anyhow::Result<()> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let mut held = Lock::take(kind, arguments.address).await?;
+        let mut held = Lock::take(kind, arguments.address, arguments.ca_file.clone()).await?;
         println!("held");
         Err(held.keep().await.into())
     })
@@ -57,11 +61,11 @@ pub(crate) fn run(arguments: &HolderArguments) -> anyhow::Result<()> {
 /// Kills holders one after the other, and measures each time until the next client holds the lock.
 pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let kind = server.kind();
-    let address = server.address();
+    let address = server.endpoint().address;
     let times = Latencies::new();
     for _ in 0..plan.outages {
-        let mut holder = start_holder(kind, address).await?;
-        let next = tokio::spawn(Lock::take(kind, address));
+        let mut holder = start_holder(kind, address, server.ca_file()).await?;
+        let next = tokio::spawn(Lock::take(kind, address, server.ca_file().to_owned()));
         sleep(REST).await;
         let killed = Instant::now();
         holder.start_kill()?;
@@ -84,10 +88,15 @@ pub(super) async fn killed(server: &Server, plan: &Plan) -> Result<Sample, Failu
 }
 
 /// Starts a process that takes the lock, and waits until it holds the lock.
-async fn start_holder(kind: ServerKind, address: SocketAddr) -> Result<Child, Failure> {
+async fn start_holder(
+    kind: ServerKind,
+    address: SocketAddr,
+    ca_file: &Path,
+) -> Result<Child, Failure> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["hold", &kind.to_string(), &address.to_string()]);
     let mut child = command
+        .arg(ca_file)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
@@ -112,11 +121,18 @@ enum Lock {
 
 impl Lock {
     /// Waits for the lock.
-    async fn take(kind: ServerKind, address: SocketAddr) -> Result<Self, Failure> {
+    async fn take(
+        kind: ServerKind,
+        address: SocketAddr,
+        ca_file: PathBuf,
+    ) -> Result<Self, Failure> {
+        let url = format!("https://{address}");
         match kind {
             ServerKind::Quorate => {
                 let client = Builder::default()
-                    .endpoints([address.to_string()])
+                    .endpoints([url])
+                    .ca_file(ca_file)
+                    .user(USER, PASSWORD)
                     .ttl(TTL)
                     .disconnect_grace(Duration::ZERO)
                     .build()?;
@@ -124,7 +140,17 @@ impl Lock {
                 Ok(Self::Quorate(client, held))
             }
             ServerKind::Etcd => {
-                let client = Client::new(Config::at([address.to_string()]))?;
+                let client = Client::new(Config {
+                    user: Some(Credentials {
+                        name: USER.to_owned(),
+                        password: PASSWORD.to_owned(),
+                    }),
+                    tls: Some(Tls {
+                        trusted_ca: Some(ca_file),
+                        ..Tls::default()
+                    }),
+                    ..Config::at([url])
+                })?;
                 let session = Session::new(&client, TTL.as_secs().cast_signed()).await?;
                 let claim = session.claim(NAME.as_bytes(), "").await?;
                 claim.wait().await?;

@@ -151,7 +151,7 @@ async fn open(server: &Server, connections: usize) -> Result<Vec<RestStreams>, F
     }
     let mut all = Vec::new();
     for _ in 0..connections {
-        all.push(RestStreams::open(server.address()).await?);
+        all.push(RestStreams::open(&server.endpoint()).await?);
     }
     Ok(all)
 }

@@ -4,6 +4,7 @@ mod auth;
 mod backup;
 mod bulk;
 mod config;
+mod flag;
 mod hash;
 mod idle;
 mod kv;
@@ -21,7 +22,8 @@ mod watch;
 
 use std::fmt;
 
-pub(crate) use kv::Consistency;
+use kv::{At, Consistency, Shape};
+use lock::LockApi;
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
 pub(crate) use plan::Plan;
@@ -29,15 +31,6 @@ use users::UserLoad;
 
 use crate::sample::{Failure, Sample};
 use crate::servers::{Server, ServerKind};
-
-/// API for locks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LockApi {
-    /// The fastest one of the server: REST for Quorate, and the lock service (gRPC) for etcd.
-    Native,
-    /// The lock service (gRPC).
-    Grpc,
-}
 
 /// A scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +49,18 @@ pub(crate) enum Scenario {
         /// Guarantee of each get.
         consistency: Consistency,
     },
+    /// Puts of one client.
+    PutAt(At),
+    /// Linearizable gets of one client.
+    GetAt(At),
+    /// Puts in an open loop.
+    PutAtRate,
+    /// Linearizable gets in an open loop.
+    GetAtRate,
+    /// Gets over gRPC, with a connection for each client.
+    GetOverGrpc,
+    /// The same over REST.
+    GetOverRest,
     /// Ranges of 100 keys.
     Range,
     /// Four gets to each put.
@@ -70,6 +75,8 @@ pub(crate) enum Scenario {
     OwnLock(LockApi),
     /// One lock with many contenders.
     HotLock(LockApi),
+    /// The same with a new lease for each cycle.
+    HotLockNewLease,
     /// Many watchers of one key.
     WatchFanOut,
     /// Many watchers with a separate key each.
@@ -86,6 +93,13 @@ pub(crate) enum Scenario {
     Sessions,
     /// Many clients that follow a configuration.
     ConfigFanOut,
+    /// Ten times as many, at read replicas.
+    ConfigFleet,
+    /// Evaluations of a feature flag.
+    Flag {
+        /// Items of the configuration.
+        items: usize,
+    },
     /// Many keys: load time, memory and restart.
     Bulk,
     /// Puts during a hash of many keys.
@@ -104,15 +118,15 @@ pub(crate) enum Scenario {
 
 impl Scenario {
     /// All scenarios, in the order in which they run.
-    pub(crate) const ALL: [Self; 40] = [
+    pub(crate) const ALL: &[Self] = &[
         Self::Idle,
-        Self::Put { clients: 1 },
+        Self::PutAt(At::Leader),
+        Self::PutAt(At::Follower),
         Self::Put { clients: 64 },
         Self::Put { clients: 256 },
-        Self::Get {
-            clients: 1,
-            consistency: Consistency::Linearizable,
-        },
+        Self::PutAtRate,
+        Self::GetAt(At::Leader),
+        Self::GetAt(At::Follower),
         Self::Get {
             clients: 64,
             consistency: Consistency::Linearizable,
@@ -125,6 +139,9 @@ impl Scenario {
             clients: 64,
             consistency: Consistency::Serializable,
         },
+        Self::GetAtRate,
+        Self::GetOverGrpc,
+        Self::GetOverRest,
         Self::Range,
         Self::Mixed,
         Self::CompareAndSet,
@@ -134,6 +151,7 @@ impl Scenario {
         Self::OwnLock(LockApi::Grpc),
         Self::HotLock(LockApi::Native),
         Self::HotLock(LockApi::Grpc),
+        Self::HotLockNewLease,
         Self::WatchFanOut,
         Self::WatcherMemory,
         Self::Auth,
@@ -146,7 +164,10 @@ impl Scenario {
         Self::Overload,
         Self::Waiters,
         Self::Sessions,
+        Self::Flag { items: 10 },
+        Self::Flag { items: 2_000 },
         Self::ConfigFanOut,
+        Self::ConfigFleet,
         Self::Bulk,
         Self::PutDuringHash,
         Self::Backup,
@@ -154,6 +175,7 @@ impl Scenario {
         Self::HolderKilled,
         Self::LeaderEnds(Outage::Killed, RequestKind::Put),
         Self::LeaderEnds(Outage::Killed, RequestKind::Lock),
+        Self::LeaderEnds(Outage::Frozen, RequestKind::Put),
         Self::LeaderEnds(Outage::Stopped, RequestKind::Put),
         Self::LeaderEnds(Outage::Stopped, RequestKind::Lock),
         Self::MemberJoins,
@@ -172,6 +194,12 @@ impl Scenario {
                 consistency: Consistency::Serializable,
                 ..
             } => "serializable gets of random keys",
+            Self::PutAt(_) => "puts of one client at one member",
+            Self::GetAt(_) => "linearizable gets of one client at one member",
+            Self::PutAtRate => "puts at a fixed rate (open loop)",
+            Self::GetAtRate => "linearizable gets at a fixed rate (open loop)",
+            Self::GetOverGrpc => "linearizable gets over gRPC, a connection per client",
+            Self::GetOverRest => "linearizable gets over REST, an HTTP/1.1 connection per client",
             Self::Range => "linearizable ranges of 100 keys, 64 clients",
             Self::Mixed => "80 % linearizable gets, 20 % puts, 64 clients",
             Self::CompareAndSet => "compare mod_revision and put, a key per client, 64 clients",
@@ -188,6 +216,7 @@ impl Scenario {
                 "one lock, 16 contenders; etcd over v3lock, Quorate over REST"
             }
             Self::HotLock(LockApi::Grpc) => "one lock, 16 contenders, over the v3lock RPC",
+            Self::HotLockNewLease => "one lock, 16 contenders: grant a lease, lock, unlock, revoke",
             Self::WatchFanOut => "1,000 watchers of one key",
             Self::WatcherMemory => "10,000 watchers of a key each",
             Self::Auth => {
@@ -199,12 +228,14 @@ impl Scenario {
                 "puts of 2,560 clients against those of 256, while leases are kept alive"
             }
             Self::Waiters => {
-                "100,000 sessions in the line of one lock: memory, and what a hand-off takes"
+                "100,000 sessions in the queue of one lock: memory, and what a hand-off takes"
             }
             Self::Sessions => {
                 "50,000 sessions on streams: memory, and that their keepalives keep them"
             }
             Self::ConfigFanOut => "10,000 clients follow a configuration over server-sent events",
+            Self::ConfigFleet => "100,000 clients follow a configuration at two read replicas",
+            Self::Flag { .. } => "evaluations of one flag among this number of items, 16 clients",
             Self::Bulk => "many keys of 256 B: load, memory, restart",
             Self::PutDuringHash => "puts of 64 clients while all members hash many keys",
             Self::Backup => "puts during backups of many keys; memory of backup, export and import",
@@ -213,19 +244,20 @@ impl Scenario {
                 "kill -9 of a process that holds a lock until the next client holds it"
             }
             Self::LeaderEnds(Outage::Killed, RequestKind::Put) => {
-                "kill -9 of the leader until the next put is answered"
+                "kill -9 of the leader until the next write"
             }
             Self::LeaderEnds(Outage::Killed, RequestKind::Lock) => {
                 "kill -9 of the leader until the next lock is granted"
             }
+            Self::LeaderEnds(Outage::Frozen, _) => "SIGSTOP of the leader until the next write",
             Self::LeaderEnds(Outage::Stopped, RequestKind::Put) => {
-                "SIGTERM of the leader: the longest time without an answered put"
+                "SIGTERM of the leader: the longest time without a write"
             }
             Self::LeaderEnds(Outage::Stopped, RequestKind::Lock) => {
                 "SIGTERM of the leader: the longest time without a granted lock"
             }
             Self::MemberJoins => {
-                "a member joins a cluster with many keys: the longest time without an answered put"
+                "a member joins a cluster with many keys: the longest time without a write"
             }
         }
     }
@@ -235,21 +267,72 @@ impl Scenario {
     pub(crate) fn suits(self, server: ServerKind) -> bool {
         match server {
             ServerKind::Quorate => self != Self::Migration,
-            ServerKind::Etcd => !matches!(self, Self::User(_) | Self::Backup),
+            ServerKind::Etcd => !matches!(
+                self,
+                Self::User(_)
+                    | Self::Backup
+                    | Self::GetOverGrpc
+                    | Self::GetOverRest
+                    | Self::Flag { .. }
+                    | Self::ConfigFanOut
+                    | Self::ConfigFleet
+            ),
             ServerKind::Redis => self == Self::HolderKilled,
             ServerKind::Baseline(..) => matches!(
                 self,
-                Self::Put { .. } | Self::Get { .. } | Self::Range | Self::Mixed
+                Self::PutAt(At::Leader)
+                    | Self::Put { .. }
+                    | Self::Get { .. }
+                    | Self::Range
+                    | Self::Mixed
             ),
         }
     }
 
     /// Whether the scenario needs a cluster that tolerates the loss of a member.
     pub(crate) fn needs_cluster(self) -> bool {
-        matches!(self, Self::LeaderEnds(..) | Self::MemberJoins)
+        matches!(
+            self,
+            Self::PutAt(At::Follower)
+                | Self::GetAt(At::Follower)
+                | Self::LeaderEnds(..)
+                | Self::MemberJoins
+        )
     }
 
-    /// Runs the scenario once. The server has just started with an empty data directory.
+    /// Whether the scenario only reads the keys of the plan. Such scenarios can share a server.
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(
+            self,
+            Self::GetAt(_)
+                | Self::Get { .. }
+                | Self::GetAtRate
+                | Self::GetOverGrpc
+                | Self::GetOverRest
+                | Self::Range
+        )
+    }
+
+    /// Prepares a server that has just started: turns authentication on, and loads the keys to
+    /// read.
+    ///
+    /// # Errors
+    /// The server fails.
+    pub(crate) async fn prepare(self, server: &mut Server, plan: &Plan) -> Result<(), Failure> {
+        if !server.kind().has_members() {
+            return Ok(());
+        }
+        // The first two turn it on and off themselves. A new member of etcd knows no older token.
+        if !matches!(self, Self::Auth | Self::User(_) | Self::MemberJoins) {
+            server.enable_auth().await?;
+        }
+        if self.only_reads() {
+            preload::load(server, plan, &plan.keys).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the scenario once, on a prepared server.
     ///
     /// # Errors
     /// The server does not offer what is needed, or fails.
@@ -260,7 +343,13 @@ impl Scenario {
             Self::Get {
                 clients,
                 consistency,
-            } => kv::get(server, plan, clients, consistency).await,
+            } => kv::run(server, plan, clients, Shape::Get(consistency)).await,
+            Self::PutAt(at) => kv::one_client(server, plan, Shape::Put, at).await,
+            Self::GetAt(at) => kv::one_client(server, plan, Shape::GET, at).await,
+            Self::PutAtRate => kv::at_rate(server, plan, Shape::Put).await,
+            Self::GetAtRate => kv::at_rate(server, plan, Shape::GET).await,
+            Self::GetOverGrpc => kv::get_unshared(server, plan).await,
+            Self::GetOverRest => kv::get_over_rest(server, plan).await,
             Self::Range => kv::range(server, plan).await,
             Self::Mixed => kv::mixed(server, plan).await,
             Self::CompareAndSet => txn::compare_and_set(server, plan).await,
@@ -268,6 +357,7 @@ impl Scenario {
             Self::LeaseKeepAlive => lease::keep_alive(server, plan).await,
             Self::OwnLock(api) => lock::own(server, plan, api).await,
             Self::HotLock(api) => lock::hot(server, plan, api).await,
+            Self::HotLockNewLease => lock::hot_with_new_leases(server, plan).await,
             Self::WatchFanOut => watch::fan_out(server, plan).await,
             Self::WatcherMemory => watch::memory(server, plan).await,
             Self::Auth => auth::cost(server, plan).await,
@@ -276,6 +366,8 @@ impl Scenario {
             Self::Waiters => many_sessions::waiters(server, plan).await,
             Self::Sessions => many_sessions::sessions(server, plan).await,
             Self::ConfigFanOut => config::fan_out(server, plan).await,
+            Self::ConfigFleet => config::fleet(server, plan).await,
+            Self::Flag { items } => flag::run(server, plan, items).await,
             Self::Bulk => bulk::run(server, plan).await,
             Self::PutDuringHash => hash::run(server, plan).await,
             Self::Backup => backup::run(server, plan).await,
@@ -302,6 +394,14 @@ impl fmt::Display for Scenario {
             } => {
                 write!(formatter, "get-serializable-{clients}")
             }
+            Self::PutAt(At::Leader) => formatter.write_str("put-1-leader"),
+            Self::PutAt(At::Follower) => formatter.write_str("put-1-follower"),
+            Self::GetAt(At::Leader) => formatter.write_str("get-1-leader"),
+            Self::GetAt(At::Follower) => formatter.write_str("get-1-follower"),
+            Self::PutAtRate => formatter.write_str("put-rate"),
+            Self::GetAtRate => formatter.write_str("get-rate"),
+            Self::GetOverGrpc => formatter.write_str("get-grpc-64"),
+            Self::GetOverRest => formatter.write_str("get-rest-64"),
             Self::Range => formatter.write_str("range-100"),
             Self::Mixed => formatter.write_str("mixed"),
             Self::CompareAndSet => formatter.write_str("cas"),
@@ -311,6 +411,7 @@ impl fmt::Display for Scenario {
             Self::OwnLock(LockApi::Grpc) => formatter.write_str("own-lock-v3lock"),
             Self::HotLock(LockApi::Native) => formatter.write_str("hot-lock"),
             Self::HotLock(LockApi::Grpc) => formatter.write_str("hot-lock-v3lock"),
+            Self::HotLockNewLease => formatter.write_str("hot-lock-new-lease"),
             Self::WatchFanOut => formatter.write_str("watch-fan-out"),
             Self::WatcherMemory => formatter.write_str("watchers-10k"),
             Self::Auth => formatter.write_str("auth"),
@@ -319,26 +420,24 @@ impl fmt::Display for Scenario {
             Self::Waiters => formatter.write_str("waiters-100k"),
             Self::Sessions => formatter.write_str("sessions-50k"),
             Self::ConfigFanOut => formatter.write_str("config-fan-out"),
+            Self::ConfigFleet => formatter.write_str("config-fleet"),
+            Self::Flag { items } => write!(formatter, "flag-{items}"),
             Self::Bulk => formatter.write_str("keys-1m"),
             Self::PutDuringHash => formatter.write_str("hash-1m"),
             Self::Backup => formatter.write_str("backup-1m"),
             Self::Migration => formatter.write_str("migrate-1m"),
             Self::HolderKilled => formatter.write_str("holder-killed"),
             Self::LeaderEnds(outage, kind) => {
-                let ended = if *outage == Outage::Killed {
-                    "killed"
-                } else {
-                    "stopped"
+                let outage = match outage {
+                    Outage::Killed => "killed",
+                    Outage::Frozen => "frozen",
+                    Outage::Stopped => "stopped",
                 };
-                write!(
-                    formatter,
-                    "leader-{ended}{}",
-                    if *kind == RequestKind::Lock {
-                        "-lock"
-                    } else {
-                        ""
-                    }
-                )
+                let suffix = match kind {
+                    RequestKind::Put => "",
+                    RequestKind::Lock => "-lock",
+                };
+                write!(formatter, "leader-{outage}{suffix}")
             }
             Self::MemberJoins => formatter.write_str("member-joins"),
         }

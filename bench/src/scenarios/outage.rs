@@ -4,7 +4,6 @@
 //! repeats a request at the next member until one responds. So the scenario measures the cluster,
 //! and not a client that waits for the wrong member.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -29,7 +28,10 @@ const CLIENTS: usize = 16;
 /// Pause of a client between two requests.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(3);
 /// Timeout of an attempt. After it, the client tries the next member.
-const TIMEOUT: Duration = Duration::from_millis(150);
+const TIMEOUT: Duration = Duration::from_millis(60);
+/// Each further client has a timeout that is longer by this. Otherwise all would retry together,
+/// and each gap would be a multiple of the timeout.
+const TIMEOUT_STEP: Duration = Duration::from_millis(10);
 /// Maximum time for all attempts of a request. After it, the request counts as failed.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// Pause between two outages, in which the cluster recovers.
@@ -41,11 +43,13 @@ const BEFORE_JOINING: Duration = Duration::from_secs(15);
 /// Number of keys that the clients write.
 const KEYS: usize = 1_000;
 
-/// End of the leader's process.
+/// What happens to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outage {
     /// kill -9.
     Killed,
+    /// SIGSTOP.
+    Frozen,
     /// SIGTERM.
     Stopped,
 }
@@ -65,15 +69,21 @@ pub(super) async fn leader(
     plan: &Plan,
     (outage, kind): (Outage, RequestKind),
 ) -> Result<Sample, Failure> {
-    let clients = Clients::start(server, plan, kind).await?;
     let gaps = Latencies::new();
-    sleep(REST).await;
+    let mut errors = 0;
     for _ in 0..plan.outages {
+        // A restarted member needs new connections, and for etcd a new token.
+        let clients = Clients::start(server, plan, kind).await?;
+        sleep(REST).await;
         let leader = server.leader().await?;
         let begun = Instant::now();
         let gap = match outage {
             Outage::Killed => {
                 server.kill_member(leader).await?;
+                clients.next_completion(begun).await?.duration_since(begun)
+            }
+            Outage::Frozen => {
+                server.freeze_member(leader)?;
                 clients.next_completion(begun).await?.duration_since(begun)
             }
             Outage::Stopped => {
@@ -83,10 +93,14 @@ pub(super) async fn leader(
             }
         };
         gaps.record(gap);
-        server.restart_member(leader).await?;
-        sleep(REST).await;
+        errors += clients.finish().await;
+        match outage {
+            Outage::Frozen => server.thaw_member(leader).await?,
+            Outage::Killed | Outage::Stopped => server.restart_member(leader).await?,
+        }
     }
-    let mut sample = clients.finish().await;
+    let mut sample = Sample::default();
+    sample.set(Metric::Errors, errors as f64);
     sample.set(Metric::P50, gaps.micros_at(0.5));
     sample.set(Metric::P99, gaps.micros_at(0.99));
     sample.note = Some(format!(
@@ -111,7 +125,8 @@ pub(super) async fn join(server: &mut Server, plan: &Plan) -> Result<Sample, Fai
     server.join_member().await?;
     let joined = begun.elapsed();
     let (gap, at) = clients.longest_gap(begun);
-    let mut sample = clients.finish().await;
+    let mut sample = Sample::default();
+    sample.set(Metric::Errors, clients.finish().await as f64);
     let usage = server.usage()?;
     sample.set(Metric::WriteGap, gap.as_secs_f64() * 1e6);
     sample.set(Metric::JoinTime, joined.as_secs_f64());
@@ -162,19 +177,18 @@ impl Clients {
         let shared = Arc::<Shared>::default();
         let mut tasks = JoinSet::new();
         let keys = KeySpace::new(KEYS, plan.seed);
-        let connections = plan.connect(server, CLIENTS).await?;
         for number in 0..CLIENTS {
             let client = Client {
-                addresses: server.all_addresses(),
+                connections: Connections::open(&server.endpoints(), server.voters()).await?,
+                timeout: TIMEOUT + TIMEOUT_STEP.mul_f64(number as f64),
                 at: number,
-                connections: None,
             };
             let requests = match kind {
                 RequestKind::Put => Requests::Puts(keys.clone(), number),
                 RequestKind::Lock => {
-                    let lease = lease::grant_one(&connections, number, lease::TTL_S).await?;
+                    let lease = lease::grant_one(&client.connections, number, lease::TTL_S).await?;
                     Requests::Lock(LockRequest {
-                        name: format!("outage-{number}").into(),
+                        name: format!("outage-{lease}").into(),
                         lease,
                     })
                 }
@@ -196,7 +210,7 @@ impl Clients {
         };
         timeout(REQUEST_LIMIT, found)
             .await
-            .map_err(|_| Failure::broken(format!("nothing was answered for {REQUEST_LIMIT:?}")))
+            .map_err(|_| Failure::broken(format!("no response for {REQUEST_LIMIT:?}")))
     }
 
     /// Returns the longest time between two responses from `since` until now, and its beginning.
@@ -216,16 +230,10 @@ impl Clients {
             .unwrap_or((Duration::ZERO, since))
     }
 
-    /// Ends the clients. Returns a sample with the number of requests that failed in spite of their
-    /// retries.
-    async fn finish(mut self) -> Sample {
+    /// Ends the clients. Returns the number of requests that failed in spite of their retries.
+    async fn finish(mut self) -> u64 {
         self.tasks.shutdown().await;
-        let mut sample = Sample::default();
-        sample.set(
-            Metric::Errors,
-            self.shared.failed.load(Ordering::Relaxed) as f64,
-        );
-        sample
+        self.shared.failed.load(Ordering::Relaxed)
     }
 }
 
@@ -262,34 +270,32 @@ impl Requests {
 
 /// A client.
 struct Client {
-    addresses: Vec<SocketAddr>,
-    /// Number of the current address.
+    /// One for each member. They are open before the outage, so no handshake delays a retry.
+    connections: Connections,
+    timeout: Duration,
+    /// Number of the current connection.
     at: usize,
-    connections: Option<Connections>,
 }
 
 impl Client {
     /// Makes one attempt. After a failure, the next attempt goes to the next member.
     async fn send_request(&mut self, request: Request) -> Result<(), Failure> {
         let attempt = async {
-            let connections = match self.connections.take() {
-                Some(connections) => connections,
-                None => {
-                    Connections::open(&[self.addresses[self.at % self.addresses.len()]], 1).await?
-                }
-            };
+            let connections = &self.connections;
             match request {
-                Request::Put(put) => drop(connections.kv(0).put(put).await?),
+                Request::Put(put) => drop(connections.kv(self.at).put(put).await?),
                 // A retry with the same lease gets the same key.
                 Request::Lock(lock) => {
-                    let key = connections.lock(0).lock(lock).await?.into_inner().key;
-                    connections.lock(0).unlock(UnlockRequest { key }).await?;
+                    let key = connections.lock(self.at).lock(lock).await?.into_inner().key;
+                    connections
+                        .lock(self.at)
+                        .unlock(UnlockRequest { key })
+                        .await?;
                 }
             }
-            self.connections = Some(connections);
             Ok(())
         };
-        let completed_at = timeout(TIMEOUT, attempt)
+        let completed_at = timeout(self.timeout, attempt)
             .await
             .unwrap_or_else(|_| Err(Failure::broken("no response")));
         if completed_at.is_err() {

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::StatusRequest;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -33,15 +32,15 @@ pub(super) async fn run(server: &Server, plan: &Plan) -> Result<Sample, Failure>
     for client in 0..LEASES {
         leases.spawn(keep(Keeper::open(&others, client, TTL_S).await?));
     }
-    let term = term(&others).await?;
+    let term = server.status(0).await?.raft_term;
     let connections = plan.connect(server, CLIENTS).await?;
     let before = run_over(&connections, server, plan, CLIENTS, Shape::Put).await?;
-    let connections = Connections::open(&server.all_addresses(), plan.connections * FACTOR).await?;
+    let connections = Connections::open(&server.endpoints(), plan.connections * FACTOR).await?;
     let mut under = run_over(&connections, server, plan, CLIENTS * FACTOR, Shape::Put).await?;
     if let Some(lost) = leases.try_join_next() {
         return Err(lost.unwrap_or_else(|error| Failure::broken(error.to_string())));
     }
-    if term != self::term(&others).await? {
+    if term != server.status(0).await?.raft_term {
         return Err(Failure::broken("the leader changed"));
     }
     let kept = under.figures[&Metric::Throughput] / before.figures[&Metric::Throughput] * 100.0;
@@ -58,13 +57,4 @@ async fn keep(mut keeper: Keeper) -> Failure {
         }
         sleep(KEEP_ALIVE_INTERVAL).await;
     }
-}
-
-async fn term(connections: &Connections) -> Result<u64, Failure> {
-    Ok(connections
-        .maintenance(0)
-        .status(StatusRequest {})
-        .await?
-        .into_inner()
-        .raft_term)
 }

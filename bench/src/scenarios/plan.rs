@@ -22,6 +22,8 @@ pub(crate) struct Plan {
     pub(crate) followers: usize,
     /// Number of outages in a trial.
     pub(crate) outages: usize,
+    /// Operations a second in an open loop.
+    pub(crate) rate: u32,
     /// Seed of all random data.
     pub(crate) seed: u64,
 }
@@ -33,6 +35,6 @@ impl Plan {
         server: &Server,
         clients: usize,
     ) -> Result<Connections, Failure> {
-        Connections::open(&server.all_addresses(), self.connections.min(clients)).await
+        Connections::open(&server.endpoints(), self.connections.min(clients)).await
     }
 }

@@ -4,7 +4,7 @@
 //! affects all equally.
 
 use bytes::Bytes;
-use http::{HeaderName, Method, header};
+use http::{HeaderName, HeaderValue, Method};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
@@ -12,7 +12,6 @@ use proto::etcdserverpb::{
 };
 use tokio::task::JoinSet;
 
-use super::auth::{USERS, add_users, log_in, token_of};
 use super::kv::{Consistency, Shape, run_over};
 use super::plan::Plan;
 use super::{preload, watch};
@@ -21,6 +20,7 @@ use crate::keys::KeySpace;
 use crate::load::{Operation, Window, drive};
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::Server;
+use crate::users::{self, ROOT, USER, log_in};
 
 /// Concurrent clients.
 const CLIENTS: usize = 64;
@@ -89,7 +89,7 @@ pub(super) async fn compare(
     };
     preload::load(server, plan, &plan.keys).await?;
     if load == UserLoad::LockGet {
-        let mut rest = Rest::open(server.address()).await?;
+        let mut rest = Rest::open(&server.endpoint()).await?;
         send(
             &mut rest,
             Method::POST,
@@ -99,9 +99,8 @@ pub(super) async fn compare(
         .await?;
     }
     let connections = plan.connect(server, CLIENTS).await?;
-    add_users(&connections).await?;
-    let [root, user] = USERS;
-    let callers = [None, Some(root), Some(user)];
+    users::add(&connections).await?;
+    let callers = [None, Some(ROOT), Some(USER)];
     let mut samples = [const { Vec::new() }; 3];
     for index in [0, 1, 2, 2, 1, 0] {
         let mut token = None;
@@ -110,14 +109,14 @@ pub(super) async fn compare(
                 .auth(0)
                 .auth_enable(AuthEnableRequest {})
                 .await?;
-            token = Some(token_of(&connections, name).await?);
+            token = Some(log_in(&connections, name).await?);
         }
         if load == UserLoad::Post && samples[index].is_empty() {
-            store_responses(server, token.as_deref()).await?;
+            store_responses(server, token.as_ref()).await?;
         }
-        samples[index].push(measure(server, plan, load, token.as_deref()).await?);
+        samples[index].push(measure(server, plan, load, token.as_ref()).await?);
         if token.is_some() {
-            let root = log_in(&connections, root).await?;
+            let root = connections.with_token(&log_in(&connections, ROOT).await?);
             root.auth(0).auth_disable(AuthDisableRequest {}).await?;
         }
     }
@@ -145,11 +144,11 @@ async fn measure(
     server: &Server,
     plan: &Plan,
     load: UserLoad,
-    token: Option<&str>,
+    token: Option<&HeaderValue>,
 ) -> Result<Sample, Failure> {
     let mut connections = plan.connect(server, CLIENTS).await?;
     if let Some(token) = token {
-        connections = connections.with_token(token)?;
+        connections = connections.with_token(token);
     }
     let clients = match load {
         UserLoad::Get => {
@@ -167,7 +166,7 @@ async fn measure(
         .plain_sample())
 }
 
-async fn store_responses(server: &Server, token: Option<&str>) -> Result<(), Failure> {
+async fn store_responses(server: &Server, token: Option<&HeaderValue>) -> Result<(), Failure> {
     let mut running = JoinSet::new();
     for mut client in rest_clients(server, token, Client::Post).await? {
         running.spawn(async move {
@@ -192,15 +191,12 @@ fn kv_clients(
 
 async fn rest_clients(
     server: &Server,
-    token: Option<&str>,
+    token: Option<&HeaderValue>,
     new: fn(Rest) -> Client,
 ) -> Result<Vec<Client>, Failure> {
     let mut clients = Vec::new();
-    for address in server.all_addresses().into_iter().cycle().take(CLIENTS) {
-        let mut rest = Rest::open(address).await?;
-        if let Some(token) = token {
-            rest.set_header(header::AUTHORIZATION, token)?;
-        }
+    for endpoint in server.endpoints().iter().cycle().take(CLIENTS) {
+        let rest = Rest::open(&endpoint.with_token(token.cloned())).await?;
         clients.push(new(rest));
     }
     Ok(clients)

@@ -1,10 +1,11 @@
-//! Operations on single members of a running cluster: kill, stop, restart and join.
+//! Operations on single members of a running cluster: kill, freeze, stop, restart and join.
 
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::{MemberAddRequest, StatusRequest, StatusResponse};
+use rustix::process::Signal;
 
-use super::{PROBE_INTERVAL, PROBE_LIMIT, START_LIMIT, Server, free_addresses, terminate};
+use super::{Member, PROBE_INTERVAL, PROBE_LIMIT, Role, START_LIMIT, Server, signal, terminate};
 use crate::connection::Connections;
 use crate::sample::Failure;
 
@@ -14,9 +15,12 @@ impl Server {
     /// # Errors
     /// There is no leader within [`START_LIMIT`].
     pub(crate) async fn leader(&self) -> Result<usize, Failure> {
+        if !self.kind.has_members() {
+            return Ok(0);
+        }
         let begun = Instant::now();
         while begun.elapsed() < START_LIMIT {
-            for member in 0..self.addresses.len() {
+            for member in 0..self.voters() {
                 let Ok(status) = self.status(member).await else {
                     continue;
                 };
@@ -40,6 +44,23 @@ impl Server {
         Ok(self.children[member].kill().await?)
     }
 
+    /// Freezes a member with SIGSTOP. It is silent, like a machine without power.
+    ///
+    /// # Errors
+    /// It cannot be signalled.
+    pub(crate) fn freeze_member(&self, member: usize) -> Result<(), Failure> {
+        Ok(signal(&self.children[member], Signal::STOP)?)
+    }
+
+    /// Lets a frozen member continue, and waits until all members respond.
+    ///
+    /// # Errors
+    /// A process exits, or does not respond in time.
+    pub(crate) async fn thaw_member(&mut self, member: usize) -> Result<(), Failure> {
+        signal(&self.children[member], Signal::CONT)?;
+        self.wait_until_ready().await
+    }
+
     /// Stops a member, and waits until its process has ended.
     ///
     /// # Errors
@@ -53,7 +74,7 @@ impl Server {
     /// # Errors
     /// A process cannot run, exits, or does not respond in time. The caller fails the trial.
     pub(crate) async fn restart_member(&mut self, member: usize) -> Result<(), Failure> {
-        self.children[member] = self.spawn(member, "new")?;
+        self.children[member] = self.spawn(member)?;
         self.wait_until_ready().await
     }
 
@@ -65,9 +86,9 @@ impl Server {
     pub(crate) async fn join_member(&mut self) -> Result<(), Failure> {
         let leader = self.leader().await?;
         let goal = self.status(leader).await?.raft_applied_index;
-        let addresses = free_addresses()?;
-        let peer_ur_ls = vec![format!("http://{}", addresses.peer)];
-        let connections = Connections::open(&[self.addresses[leader].client], 1).await?;
+        let learner = Member::new(Role::Learner, &self.certificate)?;
+        let peer_ur_ls = vec![learner.peer_url.clone()];
+        let connections = Connections::open(&[self.root_endpoint_of(leader)], 1).await?;
         connections
             .cluster(0)
             .member_add(MemberAddRequest {
@@ -75,9 +96,7 @@ impl Server {
                 is_learner: true,
             })
             .await?;
-        self.addresses.push(addresses);
-        let member = self.addresses.len() - 1;
-        self.children.push(self.spawn(member, "existing")?);
+        let member = self.start_member(learner)?;
         let begun = Instant::now();
         while begun.elapsed() < START_LIMIT {
             if self
@@ -92,10 +111,20 @@ impl Server {
         Err(self.failed("has a new member that does not catch up"))
     }
 
+    /// Starts a read replica, and waits until it serves a read. Returns its number.
+    ///
+    /// # Errors
+    /// It cannot run, exits, or does not respond in time.
+    pub(crate) async fn add_replica(&mut self) -> Result<usize, Failure> {
+        let member = self.start_member(Member::new(Role::Replica, &self.certificate)?)?;
+        self.wait_until_ready().await?;
+        Ok(member)
+    }
+
     /// Requests the status of a member.
-    async fn status(&self, member: usize) -> Result<StatusResponse, Failure> {
+    pub(crate) async fn status(&self, member: usize) -> Result<StatusResponse, Failure> {
         let request = async {
-            let connections = Connections::open(&[self.addresses[member].client], 1).await?;
+            let connections = Connections::open(&[self.root_endpoint_of(member)], 1).await?;
             Ok(connections
                 .maintenance(0)
                 .status(StatusRequest {})
@@ -105,6 +134,13 @@ impl Server {
         tokio::time::timeout(PROBE_LIMIT, request)
             .await
             .unwrap_or_else(|_| Err(Failure::broken("no response")))
+    }
+
+    fn start_member(&mut self, member: Member) -> Result<usize, Failure> {
+        let number = self.members.len();
+        self.members.push(member);
+        self.children.push(self.spawn(number)?);
+        Ok(number)
     }
 }
 

@@ -20,8 +20,9 @@ use crate::banner::banner;
 use crate::config::{ListenAddress, Settings, flag_of};
 use crate::initial_root;
 
-/// Maximum number of connections that wait in the kernel to be accepted.
-const BACKLOG: u32 = 1024;
+/// Maximum number of connections that wait in the kernel to be accepted. The clients of a failed
+/// member arrive together. The kernel lowers the number to its `somaxconn`.
+const BACKLOG: u32 = 65_535;
 
 /// Threads for the blocking work outside the limiters, such as flushes, log reads and passwords.
 /// Each thread also needs memory of its own in the allocator.
@@ -63,8 +64,8 @@ pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl F
 }
 
 /// Returns the number of worker threads: half the cores. The others are for the log writer, flushes
-/// and the kernel's network code. Measurements in `bench/README.md` show that fewer, busier workers
-/// are faster.
+/// and the kernel's network code. Fewer, busier workers are faster: on two cores, two workers
+/// served a third fewer gets than one.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }

@@ -1,7 +1,7 @@
 //! Tests of locks over REST, with a server that gives prepared responses.
 
 use std::convert::Infallible;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use http::{Request, Response, header};
 use http_body_util::{BodyExt as _, Full};
@@ -12,21 +12,28 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::certificate::Certificate;
+use crate::connection::Endpoint;
 
 /// Responses of the server, in order.
 type Script = Vec<(StatusCode, &'static str)>;
 /// Received requests: method, path, `If-Match` and body.
 type Seen = Arc<Mutex<Vec<(Method, String, Option<String>, Bytes)>>>;
 
-async fn server(mut script: Script) -> (SocketAddr, Seen) {
+async fn server(mut script: Script) -> (Endpoint, Seen) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let address = listener.local_addr().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let certificate = Certificate::in_folder(folder.path()).unwrap();
+    let tls = certificate.acceptor().unwrap();
+    let endpoint = Endpoint::new(listener.local_addr().unwrap(), &certificate).unwrap();
     let seen = Seen::default();
     script.reverse();
     let script = Arc::new(Mutex::new(script));
     let log = Arc::clone(&seen);
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
+        let stream = tls.accept(stream).await.unwrap();
+        drop(folder);
         let service = service_fn(move |request: Request<Incoming>| {
             let script = Arc::clone(&script);
             let log = Arc::clone(&log);
@@ -53,23 +60,23 @@ async fn server(mut script: Script) -> (SocketAddr, Seen) {
             .await
             .unwrap();
     });
-    (address, seen)
+    (endpoint, seen)
 }
 
-async fn open(address: SocketAddr) -> Result<LockHandle, Failure> {
-    LockHandle::open_rest(Rest::open(address).await?, "hot").await
+async fn open(endpoint: Endpoint) -> Result<LockHandle, Failure> {
+    LockHandle::open_rest(Rest::open(&endpoint).await?, "hot").await
 }
 
 #[tokio::test]
 async fn a_queued_claim_is_asked_for_again_and_released_with_its_token() {
-    let (address, seen) = server(vec![
+    let (endpoint, seen) = server(vec![
         (StatusCode::CREATED, r#"{"id":"5e55","ttl":"300s"}"#),
         (StatusCode::ACCEPTED, r#"{"state":"queued","position":1}"#),
         (StatusCode::CREATED, r#"{"state":"held","token":1842}"#),
         (StatusCode::NO_CONTENT, ""),
     ])
     .await;
-    let mut lock = open(address).await.unwrap();
+    let mut lock = open(endpoint).await.unwrap();
     let held = lock.acquire().await.unwrap();
     lock.release(held).await.unwrap();
 
@@ -95,19 +102,19 @@ async fn a_queued_claim_is_asked_for_again_and_released_with_its_token() {
 
 #[tokio::test]
 async fn a_server_without_sessions_does_not_offer_locks() {
-    let (address, _) = server(vec![(StatusCode::NOT_FOUND, "")]).await;
-    assert!(matches!(open(address).await, Err(Failure::NotOffered(_))));
+    let (endpoint, _) = server(vec![(StatusCode::NOT_FOUND, "")]).await;
+    assert!(matches!(open(endpoint).await, Err(Failure::NotOffered(_))));
 }
 
 #[tokio::test]
 async fn a_refused_release_is_a_failure() {
-    let (address, _) = server(vec![
+    let (endpoint, _) = server(vec![
         (StatusCode::CREATED, r#"{"id":"5e55"}"#),
         (StatusCode::OK, r#"{"token":1}"#),
         (StatusCode::PRECONDITION_FAILED, r#"{"title":"stale"}"#),
     ])
     .await;
-    let mut lock = open(address).await.unwrap();
+    let mut lock = open(endpoint).await.unwrap();
     let held = lock.acquire().await.unwrap();
     let failure = lock.release(held).await.unwrap_err();
     assert!(failure.to_string().contains("stale"), "{failure}");
@@ -115,10 +122,7 @@ async fn a_refused_release_is_a_failure() {
 
 #[test]
 fn two_holders_at_once_are_noticed_and_a_hand_off_is_timed() {
-    let hand_off = HandOff {
-        state: Arc::new(Mutex::new(State::Free)),
-        latencies: Latencies::new(),
-    };
+    let hand_off = HandOff::new();
     hand_off.acquired().unwrap();
     assert!(hand_off.acquired().is_err());
     hand_off.releasing();

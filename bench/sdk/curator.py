@@ -1,0 +1,79 @@
+"""Compares the Java SDK with Curator, on three servers each.
+
+Prints JSON: the lock cycles a second of each round, by scenario and server.
+"""
+
+import argparse
+import json
+import signal
+import tempfile
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from subprocess import PIPE
+
+import clusters
+import servers
+from compare import Contender
+
+# The warm-up for each number of threads, in samples. ZooKeeper's servers need a long
+# one, until their JIT compilers have done their work.
+WARM_UP = {16: 20, 1: 2}
+
+
+@contextmanager
+def start(cluster, folder):
+    with (
+        cluster as (command, variables),
+        servers.process(
+            command, cwd=folder, env=variables, stdin=PIPE, stdout=PIPE, text=True
+        ) as process,
+    ):
+        yield Contender(process)
+
+
+def measure(contenders, threads, options):
+    load = f"own {threads}"
+    for contender in contenders.values():
+        for _ in range(WARM_UP[threads]):
+            contender.rate(load, options.seconds)
+    rates = {server: [] for server in contenders}
+    for _ in range(options.rounds):
+        for server, contender in contenders.items():
+            rates[server].append(contender.rate(load, options.seconds))
+    return rates
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the path of quorate")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=2, help="of each sample")
+    parser.add_argument(
+        "--data-root", type=Path, default="/var/tmp", help="must be on a real disk"
+    )
+    return parser.parse_args()
+
+
+def main():
+    options = parse_options()
+    # Ends the servers after a SIGTERM, too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with ExitStack() as stack:
+        directory = tempfile.TemporaryDirectory(dir=options.data_root.resolve())
+        folder = Path(stack.enter_context(directory))
+        clusters.make_certificate(folder)
+        zookeeper = clusters.zookeeper(folder)
+        quorate = clusters.quorate(options.program.resolve(), folder)
+        contenders = {
+            "zookeeper": stack.enter_context(start(zookeeper, folder)),
+            "quorate": stack.enter_context(start(quorate, folder)),
+        }
+        rates = {
+            f"java-lock-{threads}": measure(contenders, threads, options)
+            for threads in WARM_UP
+        }
+    print(json.dumps(rates))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,74 @@
+//! The scripts of this repository that a run calls: for etcd, for Curator, and for the charts.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::Context as _;
+
+use crate::results::Results;
+use crate::sample::{Metric, Outcome, Sample};
+use crate::servers::Programs;
+
+/// Description of the scenarios of `bench/sdk/curator.sh`.
+const JAVA_LOCKS: &str = "lock cycles of Java threads at a follower: the SDK, and Curator";
+
+/// The cycles a second of each round, by scenario and server.
+type Rates = BTreeMap<String, BTreeMap<String, Vec<f64>>>;
+
+/// Returns a path in this workspace.
+pub(crate) fn in_workspace(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(path)
+}
+
+/// Returns the path of the newest release of etcd. Builds it if it is missing.
+pub(crate) fn newest_etcd() -> anyhow::Result<PathBuf> {
+    let path = output(Command::new(in_workspace("tests/clients/etcd.sh")).arg("newest"))
+        .context("there is no etcd to compare with: name one with --etcd")?;
+    Ok(path.trim_end().into())
+}
+
+/// Compares the Java SDK with Curator, and adds the figures or the failure to `results`.
+pub(crate) fn compare_with_curator(programs: &Programs, results: &mut Results) {
+    let mut command = Command::new(in_workspace("bench/sdk/curator.sh"));
+    command
+        .arg(&programs.quorate)
+        .arg(format!("--rounds={}", results.settings.rounds))
+        .arg(format!("--seconds={}", results.settings.duration_s))
+        .arg("--data-root")
+        .arg(&programs.data_root);
+    match output(&mut command).and_then(|text| Ok(serde_json::from_str(&text)?)) {
+        Ok(rates) => add_rates(rates, results),
+        Err(error) => {
+            let outcome = Outcome::Failed(error.to_string());
+            results.add("java-lock", JAVA_LOCKS, "quorate", outcome);
+        }
+    }
+}
+
+/// Draws the charts for the `results.json` in `out`, into the same folder.
+pub(crate) fn draw_charts(out: &Path) -> anyhow::Result<()> {
+    output(Command::new(in_workspace("bench/charts/draw.sh")).arg(out)).map(drop)
+}
+
+fn add_rates(rates: Rates, results: &mut Results) {
+    for (scenario, servers) in rates {
+        for (server, rounds) in servers {
+            for rate in rounds {
+                let mut sample = Sample::default();
+                sample.set(Metric::Throughput, rate);
+                results.add(&scenario, JAVA_LOCKS, &server, Outcome::Measured(sample));
+            }
+        }
+    }
+}
+
+fn output(command: &mut Command) -> anyhow::Result<String> {
+    let script = command.get_program().display().to_string();
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .context(script.clone())?;
+    anyhow::ensure!(output.status.success(), "{script}: {}", output.status);
+    Ok(String::from_utf8(output.stdout)?)
+}
