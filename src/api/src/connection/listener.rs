@@ -6,6 +6,7 @@
 //! that have not ended by the drain deadline are closed.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use net::socket::Socket;
@@ -27,6 +28,7 @@ pub(crate) async fn serve(
     mut draining: Draining,
     drain_deadline: Duration,
 ) {
+    let connections = Arc::new(connections);
     let mut tasks = JoinSet::new();
     loop {
         tokio::select! {
@@ -41,7 +43,7 @@ pub(crate) async fn serve(
                     continue
                 };
                 let activity = admitted.activity.clone();
-                let connection = connections.clone();
+                let connection = Arc::clone(&connections);
                 let served = async move { connection.serve(stream, address, &admitted).await };
                 // Each warning about a request then names its client.
                 let served = served.instrument(tracing::warn_span!("client", %address));

@@ -122,6 +122,42 @@ pub(crate) async fn refuse_plain(stream: &mut TcpStream) -> io::Result<()> {
 }
 
 impl<S: AsyncRead + Unpin> Opened<S> {
+    /// Whether the client has sent the preface of HTTP/2.
+    pub(crate) fn is_http2(&self) -> bool {
+        self.head == *PREFACE
+    }
+
+    /// Reads on, and enforces the limit of frames and the deadline of heads.
+    fn poll_read_within_limits(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let since = self.reading_since.take();
+        if since.is_some_and(|since| since.elapsed() >= YIELD_AFTER) {
+            // Unlike a plain wake, this lets the runtime poll the sockets of other connections
+            // first.
+            ready!(pin!(yield_now()).poll(cx));
+        }
+        let before = buf.filled().len();
+        let read = self.poll_read_on(cx, buf);
+        self.reading_since = read.is_ready().then(|| since.unwrap_or_else(Instant::now));
+        if let Some(limit) = &mut self.frame_limit {
+            // A read that fails must return no bytes.
+            limit
+                .receive(&buf.filled()[before..])
+                .inspect_err(|_| buf.set_filled(before))?;
+        }
+        match &mut self.head_deadline {
+            Some(head_deadline) if read.is_pending() => head_deadline.poll_late(cx),
+            Some(head_deadline) if buf.filled().len() > before => {
+                head_deadline.receive();
+                read
+            }
+            Some(_) | None => read,
+        }
+    }
+
     /// Reads the bytes after the first ones.
     fn poll_read_on(
         &mut self,
@@ -152,34 +188,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
-            let since = self.reading_since.take();
-            if since.is_some_and(|since| since.elapsed() >= YIELD_AFTER) {
-                // Unlike a plain wake, this lets the runtime poll the sockets of other connections
-                // first.
-                ready!(pin!(yield_now()).poll(cx));
-            }
-            let before = buf.filled().len();
-            let read = self.poll_read_on(cx, buf);
-            self.reading_since = read.is_ready().then(|| since.unwrap_or_else(Instant::now));
-            if let Some(limit) = &mut self.frame_limit {
-                // A read that fails must return no bytes.
-                limit
-                    .receive(&buf.filled()[before..])
-                    .inspect_err(|_| buf.set_filled(before))?;
-            }
-            return match &mut self.head_deadline {
-                Some(head_deadline) if read.is_pending() => head_deadline.poll_late(cx),
-                Some(head_deadline) if buf.filled().len() > before => {
-                    head_deadline.receive();
-                    read
-                }
-                Some(_) | None => read,
-            };
+            return self.poll_read_within_limits(cx, buf);
         }
+        let before = buf.filled().len();
         let count = self.unread.len().min(buf.remaining());
         let start = self.unread.start;
         buf.put_slice(&self.head[start..start + count]);
         self.unread.start += count;
+        // hyper doubles its buffer if the first read has only a part of the request head.
+        if buf.remaining() > 0
+            && let Poll::Ready(Err(error)) = self.poll_read_within_limits(cx, buf)
+        {
+            buf.set_filled(before);
+            return Poll::Ready(Err(error));
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -274,6 +296,23 @@ mod tests {
                     assert_eq!(read.is_ok(), is_admitted, "{count} frames, cut at {cut}");
                 }
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_read_has_all_bytes_that_have_arrived() {
+        for text in [
+            &b"GET"[..],
+            b"GET /v1/configs/shop/prod/events HTTP/1.1\r\n\r\n",
+        ] {
+            let (mut client, server) = tokio::io::duplex(1024);
+            client.write_all(text).await.expect("a write");
+            let mut opened = open(server, DEADLINE, Activity::default())
+                .await
+                .expect("a connection");
+            let mut read = [0; 1024];
+            let count = opened.read(&mut read).await.expect("bytes");
+            assert_eq!(&read[..count], text);
         }
     }
 

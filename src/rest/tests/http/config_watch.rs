@@ -1,6 +1,11 @@
 //! Streams of a configuration lose, repeat and skip no change.
 
+use std::pin::pin;
+use std::time::Duration;
+
+use admission::Purpose;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::support::{Client, EPOCH, Events, RestMember, seconds};
 
@@ -334,4 +339,22 @@ async fn a_stopping_member_sends_goaway_with_a_delay() {
     );
     assert!(events.is_over().await);
     member.stop().await;
+}
+
+/// A release for a whole fleet fills the memory for responses.
+#[tokio::test]
+async fn a_large_release_waits_for_memory() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, "prod", json!({"a": "small"})).await;
+    let mut events = watch(client, "", &[]).await;
+    events.expect("snapshot").await;
+    let memory = member.handle().memory().clone();
+    let full = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
+    let revision = publish(client, "prod", json!({"a": "x".repeat(20_000)})).await;
+    let mut release = pin!(events.expect("release"));
+    let early = timeout(Duration::from_millis(300), &mut release).await;
+    assert!(early.is_err(), "the event did not wait");
+    drop(full);
+    assert_eq!(release.await.id, id(revision));
 }
