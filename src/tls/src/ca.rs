@@ -16,7 +16,7 @@ use x509_parser::parse_x509_certificate;
 use crate::TlsError;
 use crate::error::unusable;
 use crate::files::certificates;
-use crate::self_signed::LEEWAY;
+use crate::self_signed::{LEEWAY, generate_key};
 
 /// Validity of a CA. It is long, because a new CA must be copied to every client.
 const CA_DAYS: i64 = 20 * 365;
@@ -94,7 +94,7 @@ impl PrivateKey {
     ///
     /// The system has no random numbers. Show the error to the operator.
     pub fn generate() -> Result<Self, TlsError> {
-        KeyPair::generate().map(Self).map_err(failed)
+        generate_key().map(Self).map_err(failed)
     }
 
     /// Reads a key in PKCS #8 from a PEM file.

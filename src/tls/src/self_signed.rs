@@ -79,12 +79,17 @@ pub(crate) fn make_pair(
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = generate_key().map_err(failed)?;
     let certificate = sign(params, &key).map_err(failed)?;
     let (cert_file, key_file) = pair_in(folder);
     fs::create_dir_all(folder).map_err(|error| unusable(folder, error))?;
     write(&key_file, key.serialize_pem().as_bytes(), 0o600)?;
     write(&cert_file, certificate.pem().as_bytes(), 0o644)
+}
+
+/// Generates a P-256 key. rcgen's default is P-384, which makes handshakes much slower.
+pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// Writes a file, which gets this mode if it is new.
