@@ -19,6 +19,7 @@ use crate::apply::watermark::Watermark;
 use crate::leader::keepalives::Keepalive;
 use crate::leader::leadership::LeaderLease;
 use crate::leader::lease_source::LeaseSource;
+use crate::log::log_reader::LogView;
 use crate::membership::refused_joins::RefusedJoins;
 use crate::membership::roster::Roster;
 use crate::membership::silent_members::SilentMembers;
@@ -33,7 +34,7 @@ use crate::propose::submissions::Submission;
 use crate::snapshot::Flushed;
 use crate::stall::meter::Waits;
 use crate::stall::stage::Stage;
-use crate::types::{RaftLogId, ServerMetrics};
+use crate::types::{RaftLogId, ServerMetrics, Vote};
 use crate::{Config, Error, Leadership, ReadIndexError};
 
 /// Access to the consensus of this member. Clones are cheap and share all state.
@@ -49,6 +50,7 @@ pub(crate) type ReadWaiter = oneshot::Sender<Result<u64, ReadIndexError>>;
 pub struct Shared {
     pub(crate) config: Config,
     pub(crate) raft: Raft,
+    pub(crate) log: Arc<LogView>,
     pub(crate) peers: Peers,
     pub(crate) applied: Applied,
     /// Number of consecutive checks at which members have not responded to this leader.
@@ -76,6 +78,8 @@ pub struct Shared {
     pub(crate) waits: Mutex<[Waits; Stage::ALL.len()]>,
     /// The sender of the last heartbeat, even if Raft has not seen that heartbeat yet.
     pub(crate) heartbeat_sender: Mutex<Option<MemberId>>,
+    /// The vote of a leader whose port has just begun to refuse this member.
+    pub(crate) down_leader: Mutex<Option<Vote>>,
 }
 
 /// The applied state, and the progress of the apply worker.
@@ -211,9 +215,9 @@ impl Handle {
         self.status().is_leader && self.leader_lease.has_quorum()
     }
 
-    /// Whether this member leads in `term`, and a quorum has confirmed it so recently that no other
-    /// member can have been elected. Then its own decisions, for example about the expiry of
-    /// leases, are valid. A confirmation in another term does not count.
+    /// Whether this member leads in `term`, and a quorum has confirmed it recently in that term.
+    /// Another member may already lead, after a transfer or a fast failover. So decisions must go
+    /// through [`Handle::propose_as_leader`] or [`Handle::query_as_leader`].
     #[must_use]
     pub fn is_confirmed_leader_in(&self, term: Term) -> bool {
         *self.leadership.borrow() == Leadership::Leader { term } && self.leader_lease.has_quorum()

@@ -18,12 +18,16 @@ use http_body_util::combinators::MapFrame;
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use proto::quoratepb::peer_client::PeerClient;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower_service::Service;
 
 use crate::multiplexer::Multiplexer;
 use crate::{CallError, MESSAGE_BYTES_MAX, status_details};
+
+/// Set when a connection ends, to its error if there was one.
+pub(crate) type End = Arc<SetOnce<Option<String>>>;
 
 /// Connection to a member. Cheap to clone. It closes when all clones and all calls have ended.
 #[derive(Clone, Debug)]
@@ -33,16 +37,12 @@ pub(crate) struct Connection {
     opened_at: Instant,
     is_given_up: Arc<AtomicBool>,
     multiplexer: Arc<OnceLock<Multiplexer>>,
-    end: Arc<OnceLock<String>>,
+    end: End,
 }
 
 impl Connection {
-    /// Wraps an open connection. If it ends with an error, `end` gets the reason.
-    pub(crate) fn new(
-        requests: SendRequest<Body>,
-        origin: Uri,
-        end: Arc<OnceLock<String>>,
-    ) -> Self {
+    /// Wraps an open connection.
+    pub(crate) fn new(requests: SendRequest<Body>, origin: Uri, end: End) -> Self {
         let is_given_up = Arc::default();
         let multiplexer = Arc::default();
         Self {
@@ -75,7 +75,14 @@ impl Connection {
 
     /// Error that ended the connection, if there was one.
     pub(crate) fn end(&self) -> Option<&str> {
-        self.end.get().map(String::as_str)
+        self.end.get()?.as_deref()
+    }
+
+    /// Waits for the end of the connection, without keeping it open.
+    pub(crate) async fn closed(self) {
+        let end = Arc::clone(&self.end);
+        drop(self);
+        end.wait().await;
     }
 
     /// Excludes the connection from new calls. Calls in progress continue.

@@ -3,7 +3,7 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::client::conn::http2::{self, SendRequest};
@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, End};
 use crate::socket::connect;
 use crate::socket::url::PeerUrl;
 use crate::tls::explained;
@@ -90,6 +90,17 @@ impl Endpoint {
         })
     }
 
+    /// Whether each URL refuses a connection now. Other errors and timeouts do not count.
+    pub(crate) async fn is_refused(&self) -> bool {
+        for url in self.urls.iter().filter_map(|url| PeerUrl::parse(url).ok()) {
+            match timeout(CONNECT_TIMEOUT, connect(&url)).await {
+                Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+                Ok(_) | Err(_) => return false,
+            }
+        }
+        true
+    }
+
     async fn open_one(&self, url: &PeerUrl) -> Result<Connection, String> {
         let stream = within(CONNECT_TIMEOUT, connect(url)).await?;
         let end = Arc::default();
@@ -127,7 +138,7 @@ async fn within<T>(
 async fn begin_http2(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     traffic: Traffic,
-    end: &Arc<OnceLock<String>>,
+    end: &End,
 ) -> hyper::Result<SendRequest<Body>> {
     let (stream, cork) = cork(stream, CORKED_BYTES_MAX);
     let (ping_after, ping_timeout) = traffic.keep_alive();
@@ -147,7 +158,7 @@ async fn begin_http2(
     tokio::spawn(cork.run());
     let end = Arc::clone(end);
     tokio::spawn(async move {
-        if let Err(error) = driver.await {
+        let reason = driver.await.err().map(|error| {
             // In TLS 1.3, a refusal of the certificate arrives only after the handshake.
             let reason = explained(
                 error
@@ -155,8 +166,9 @@ async fn begin_http2(
                     .map_or_else(|| error.to_string(), ToString::to_string),
             );
             tracing::debug!(reason, "a connection to a member ended");
-            let _ = end.set(reason);
-        }
+            reason
+        });
+        let _ = end.set(reason);
     });
     Ok(requests)
 }

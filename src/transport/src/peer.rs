@@ -27,6 +27,13 @@ pub type Requests<T> = BoxStream<'static, T>;
 /// Frames that the called member sends. An error is the last item.
 pub type Responses<T> = BoxStream<'static, Result<T, CallError>>;
 
+/// Whether a request of [`Peer::append`] only reports a new commit index: it has no entries, and is
+/// not the first of its stream. It gets a response only if the member refuses it.
+#[must_use]
+pub fn is_commit_notice(request: &AppendRequest) -> bool {
+    request.entries.is_empty() && request.header.is_none()
+}
+
 /// One member as the others call it. A connection to a member implements this trait, and so does
 /// the served member. `peer.proto` describes each call.
 ///
@@ -64,6 +71,12 @@ pub trait Peer: Send + Sync + 'static {
     /// Asks the member for its identity and its cluster.
     fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         not_serving()
+    }
+
+    /// Completes when an open connection to the member has closed, and its port refuses a new one.
+    /// Its process has probably ended, but a firewall can cause the same. Silence never counts.
+    fn down(&self) -> BoxFuture<'static, ()> {
+        future::pending().boxed()
     }
 
     /// Sends a snapshot. A connection ends the call when the receiver has read nothing for `idle`.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{self, BoxFuture, Shared};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::CallError;
 use crate::connection::Connection;
@@ -19,6 +19,10 @@ use crate::endpoint::{Endpoint, Traffic};
 /// Time without a new attempt after a failure. It does not grow: a refused attempt is cheap, and
 /// members are few.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// First backoff between checks of the port after the loss of a connection. A dying process may
+/// close its port a little later than its connections.
+const PORT_BACKOFF_MIN: Duration = Duration::from_millis(2);
 
 /// Reason for the end of a connection that had no error.
 const CLOSED: &str = "the connection was closed at once";
@@ -74,6 +78,22 @@ impl Reconnector {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(failed)) => Err(CallError::Unreachable(failed.reason)),
             Err(_) => Err(CallError::Unreachable("no connection in time".to_owned())),
+        }
+    }
+
+    /// Keeps a connection open. Returns when it has closed, and the port refuses a new one.
+    pub(crate) async fn down(&self) {
+        let mut was_open = false;
+        let mut backoff = PORT_BACKOFF_MIN;
+        while !(was_open && self.endpoint.is_refused().await) {
+            if let Ok(connection) = self.attempt().await {
+                connection.closed().await;
+                was_open = true;
+                backoff = PORT_BACKOFF_MIN;
+            } else {
+                sleep(backoff).await;
+                backoff = RECONNECT_BACKOFF.min(2 * backoff);
+            }
         }
     }
 

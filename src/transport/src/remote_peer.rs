@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use prost::Message;
 use proto::quoratepb::peer_client::PeerClient;
@@ -234,6 +235,11 @@ impl Peer for RemotePeer {
         self.send(ProbeRequest {}, timeout, |mut client, request| async move {
             client.probe(request).await
         })
+    }
+
+    fn down(&self) -> BoxFuture<'static, ()> {
+        let reconnector = self.calls.clone();
+        async move { reconnector.down().await }.boxed()
     }
 
     fn snapshot(

@@ -1,5 +1,7 @@
 //! Members that are killed: the leader, and all members at once.
 
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
+use super::program::Program;
 use super::run::{Run, gaps, report};
 
 /// K07, K15: acknowledged writes survive, all members have the same data, and revisions continue
@@ -18,6 +20,37 @@ async fn k07_a_killed_leader_is_replaced_and_loses_nothing() {
     }
     let history = run.finish().await;
     report("leader killed", gaps(&history, &kills));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k07_a_leader_whose_port_closes_is_replaced_without_the_election_timeout() {
+    const FAST_ELECTION: &str = "the leader's port refuses a majority";
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::prepare(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+    let mut initial = Vec::new();
+    for member in &mut cluster.members {
+        member.bypass_proxy();
+        initial.push(format!("{}={}", member.name, member.peer_url));
+    }
+    cluster.initial = initial.join(",");
+    (0..3).for_each(|number| cluster.start_member(number));
+    // On a machine that stalls for seconds, the timeout may come first.
+    for _ in 0..5 {
+        for number in 0..3 {
+            cluster.votes(number).await;
+        }
+        let old = cluster.leader().await;
+        cluster.members[old].kill();
+        let new = cluster.leader().await;
+        cluster.start_member(old);
+        cluster.agree().await;
+        if cluster.members[new].has_logged(FAST_ELECTION) > 0 {
+            return;
+        }
+    }
+    panic!("only the timeout elects\n{}", cluster.output());
 }
 
 /// A cluster of seven survives the loss of three leaders, one after the other.

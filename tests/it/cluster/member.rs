@@ -67,6 +67,11 @@ impl MemberProcess {
         );
     }
 
+    /// Advertises the member's own port, which closes with its process. A proxy stays open.
+    pub(crate) fn bypass_proxy(&mut self) {
+        self.peer_url = format!("{}://127.0.0.1:{}", self.scheme, self.peer_port);
+    }
+
     /// Changes the member's peer URLs to `https://`, from its next start on.
     pub(crate) fn use_peer_tls(&mut self) {
         self.scheme = "https";

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::SimProcess;
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use proto::quoratepb::{
     AppendRequest, AppendResponse, FetchRequest, ProbeResponse, SnapshotChunk, SnapshotResponse,
@@ -348,6 +349,10 @@ impl Peer for Connection {
             serve: |peer, (), timeout| peer.probe(timeout),
         };
         self.send_request((), timeout, exchange)
+    }
+
+    fn down(&self) -> BoxFuture<'static, ()> {
+        self.network.clone().down(self.from, self.to).boxed()
     }
 
     fn snapshot(

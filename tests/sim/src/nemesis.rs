@@ -83,7 +83,7 @@ impl Nemesis {
     fn act(&mut self) {
         // A single member has no connections to other members.
         let first = if self.cluster.nodes().len() > 1 { 0 } else { 6 };
-        match self.rng.between(first, 12) {
+        match self.rng.between(first, 13) {
             0 => self.isolate(),
             1 => self.cut_one_way(),
             2 => self.split(),
@@ -95,6 +95,7 @@ impl Nemesis {
             9 => self.slow_a_disk(),
             10 => self.fail_a_disk(),
             11 => self.stop_one(),
+            12 => self.signal_falsely(),
             _ => self.move_leader(),
         }
     }
@@ -206,6 +207,28 @@ impl Nemesis {
             self.cluster
                 .network
                 .set(*caller, victim, |link| link.is_closed = true);
+        }
+    }
+
+    /// Tells one follower or all that the leader is down, although it serves. Half of the time,
+    /// the leader then hears nothing from them, so it does not learn of a successor.
+    fn signal_falsely(&mut self) {
+        let leader = self.leader();
+        let mut followers = self.others(leader);
+        if self.rng.once_in(3) {
+            self.rng.shuffle(&mut followers);
+            followers.truncate(1);
+        }
+        let is_cut = self.rng.once_in(2);
+        trace!(
+            self.cluster.trace,
+            "nemesis tells {followers:?} that {leader} is down, cut {is_cut}"
+        );
+        for follower in followers {
+            self.cluster.network.signal_down(follower, leader);
+            if is_cut {
+                self.cut(follower, leader);
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use consensus::SimProcess;
 use parking_lot::Mutex;
 use testkit::Rng;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use transport::Peer;
 
@@ -95,6 +95,8 @@ struct Shared {
     rng: Rng,
     links: BTreeMap<(NodeIndex, NodeIndex), Link>,
     servers: BTreeMap<NodeIndex, Server>,
+    /// Tells the first member that the second one is down.
+    down_signals: BTreeMap<(NodeIndex, NodeIndex), Arc<Notify>>,
 }
 
 impl Network {
@@ -104,6 +106,7 @@ impl Network {
                 rng,
                 links: BTreeMap::new(),
                 servers: BTreeMap::new(),
+                down_signals: BTreeMap::new(),
             })),
             changed: watch::Sender::new(0),
             observers: Arc::default(),
@@ -140,6 +143,28 @@ impl Network {
 
     pub(crate) fn server(&self, node: NodeIndex) -> Option<Server> {
         self.shared.lock().servers.get(&node).cloned()
+    }
+
+    /// Lets `from` see that its connection to `to` has closed, and that the port refuses it. That
+    /// need not be true. A link that drops frames shows only silence.
+    pub(crate) fn signal_down(&self, from: NodeIndex, to: NodeIndex) {
+        if !self.link(from, to).stops(Frame::Call) && !self.link(to, from).stops(Frame::Response) {
+            self.down_signal(from, to).notify_waiters();
+        }
+    }
+
+    /// Waits until the next [`Self::signal_down`] has arrived.
+    pub(crate) async fn down(self, from: NodeIndex, to: NodeIndex) {
+        self.down_signal(from, to).notified().await;
+        let (least, most) = self.link(to, from).delay;
+        let delay = self.shared.lock().rng.between(least, most);
+        tokio::time::sleep(Duration::from_millis(delay)).await;
+        trace!(self.trace, "{from} sees that {to} is down");
+    }
+
+    fn down_signal(&self, from: NodeIndex, to: NodeIndex) -> Arc<Notify> {
+        let mut shared = self.shared.lock();
+        Arc::clone(shared.down_signals.entry((from, to)).or_default())
     }
 
     /// Changes one direction between two members.

@@ -7,11 +7,11 @@
 //! single other member suffices: a follower sends it with its own request, and the leader asks one
 //! member for its own reads. In larger clusters it asks all.
 //!
-//! The confirmation does not rely on a lease, since clocks may differ. Nor on metrics, which lag:
-//! votes are read from Raft's own state. A vote from before a member's restart cannot pass for a
-//! leader's, because openraft restores no leader without an election. Nor does it use openraft's
-//! `ReadIndex`, which must infer the request that an acknowledgement belongs to. Each vote is the
-//! response to exactly one request.
+//! The confirmation does not rely on a lease, since clocks may differ, and a fast failover ends it
+//! early. Nor on metrics, which lag: votes are read from Raft's own state or log. A vote from
+//! before a member's restart cannot pass for a leader's, because openraft restores no leader
+//! without an election. Nor does it use openraft's `ReadIndex`, which must infer the request that
+//! an acknowledgement belongs to. Each vote is the response to exactly one request.
 
 use std::time::Duration;
 
@@ -45,14 +45,9 @@ enum Support {
     None,
 }
 
-/// The present vote of a member.
-pub(crate) async fn vote_of(raft: &Raft) -> Option<Vote> {
-    read_raft_state(raft, |state| *state.vote_ref()).await
-}
-
 /// Reads Raft's state; none when Raft has stopped. openraft's own `with_raft_state` would log an
 /// error for each caller that gives up.
-async fn read_raft_state<T: Send + 'static>(
+pub(crate) async fn read_raft_state<T: Send + 'static>(
     raft: &Raft,
     read_raft_state: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
 ) -> Option<T> {
@@ -100,7 +95,8 @@ async fn support(raft: &Raft, member: u64, votes: Votes) -> Result<Support, Read
     support.await.ok_or(ReadIndexError::Stopped)
 }
 
-fn is_leader(vote: &Vote, member: u64) -> bool {
+/// Whether a quorum has granted this vote to `member`.
+pub(crate) fn is_leader(vote: &Vote, member: u64) -> bool {
     vote.is_committed() && vote.leader_id().voted_for == member
 }
 
@@ -127,7 +123,10 @@ impl Confirmation {
     /// [`ReadIndexError::Stopped`]: this member is shutting down. Fail the waiting reads.
     pub(crate) async fn index(&mut self) -> Result<Option<u64>, ReadIndexError> {
         #[cfg(feature = "seeded-bugs")]
-        if model::seeded_bug("read index without a quorum") {
+        if model::seeded_bug("read index without a quorum")
+            || (model::seeded_bug("read index confirmed by the lease")
+                && self.handle.is_confirmed_leader_in(self.handle.term()))
+        {
             use openraft::async_runtime::watch::WatchReceiver;
             return Ok(self
                 .handle

@@ -52,8 +52,8 @@ pub(crate) struct LeaderLease {
 }
 
 impl LeaderLease {
-    /// Whether a quorum has confirmed this member as the leader within the lease, so that no other
-    /// member can have been elected since.
+    /// Whether a quorum has confirmed this member as the leader within the lease. That proves
+    /// nothing: a transfer or a fast failover elects another member before the lease ends.
     pub(crate) fn has_quorum(&self) -> bool {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("renewal on a stale leader") {
@@ -124,6 +124,8 @@ impl LeadershipTask {
                 biased;
                 changed = self.metrics.changed() => if changed.is_err() { break },
                 changed = self.blank_term.changed() => if changed.is_err() { break },
+                // A new leader may apply its blank entry before the metrics show its quorum.
+                Ok(()) = self.leader_lease.data.changed(), if now == Leadership::None => {}
                 _ = ticks.tick() => {}
             }
         }

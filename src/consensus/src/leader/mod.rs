@@ -3,6 +3,7 @@
 
 pub(crate) mod check_quorum;
 pub(crate) mod confirm_leader;
+pub(crate) mod failover;
 pub(crate) mod keepalives;
 pub(crate) mod known_commit;
 pub(crate) mod last_heartbeat;

@@ -357,8 +357,8 @@ impl Keeper {
         }
     }
 
-    /// Returns the term in which this keeper decides about leases. Its clocks then run, and those
-    /// of no other member do.
+    /// Returns the term in which this keeper decides about leases. Its clocks then run. A quorum
+    /// must still confirm each decision, because another member may already lead.
     fn leading_term(&self) -> Option<Term> {
         let term = (*self.leading.borrow())?;
         self.context

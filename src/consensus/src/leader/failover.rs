@@ -1,0 +1,168 @@
+//! Fast failover: an election without the timeout, when a majority sees that the leader is down.
+//!
+//! The connections of a dead process close, and its port refuses new ones. A voter that sees both
+//! asks the others whether they have seen the same. If a majority has, the voter with the longest
+//! log campaigns as if the leader had handed over to it. So the others vote although the leader's
+//! lease is still valid. After silence, or if any step fails, the election timeout applies.
+//!
+//! The signal may be false, for example because of a firewall. That costs one election: reads and
+//! keepalives rely on votes, not on the lease (`confirm_leader.rs`).
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::time::{sleep, timeout};
+
+use crate::Leadership;
+use crate::handle::Handle;
+use crate::leader::confirm_leader::{is_leader, read_raft_state};
+use crate::membership::roster::are_quorum;
+use crate::peers::frames;
+use crate::types::{Membership, TypeConfig, Vote};
+
+/// Backoff between two rounds of requests. Other voters may get the signal a little later.
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
+
+/// A member's vote and last entry. The vote counts as granted if it sees that the leader is down.
+type LeaderReport = VoteResponse<TypeConfig>;
+
+/// Watches each leader that this member follows, until the future is dropped or openraft stops.
+pub(crate) async fn run(handle: Handle) {
+    let mut leadership = handle.leadership();
+    loop {
+        let known = *leadership.borrow_and_update();
+        tokio::select! {
+            biased;
+            changed = leadership.changed() => if changed.is_err() { return },
+            () = watch_leader(&handle, known) => {}
+        }
+        *handle.down_leader.lock() = None;
+    }
+}
+
+/// This member's report about the leader with the vote `leader`; none when openraft has stopped.
+pub(crate) async fn own_report(handle: &Handle, leader: Vote) -> Option<LeaderReport> {
+    // The metrics may lack the leader's last entries. Then voters choose different successors.
+    let (vote, last) = read_raft_state(&handle.raft, |state| {
+        (*state.vote_ref(), state.log_ids.last().copied())
+    })
+    .await?;
+    let is_down = vote == leader && *handle.down_leader.lock() == Some(leader);
+    #[cfg(feature = "seeded-bugs")]
+    let is_down = is_down || model::seeded_bug("fast failover without a majority");
+    Some(LeaderReport::new(vote, last, is_down))
+}
+
+/// Waits until the leader is down, and then tries to replace it for a limited time.
+async fn watch_leader(handle: &Handle, known: Leadership) {
+    let Leadership::Follower { leader } = known else {
+        return std::future::pending().await;
+    };
+    let Some(peer) = handle.peers.to(leader.get()) else {
+        // This member has not applied the membership with the leader's address yet.
+        return sleep(handle.config.heartbeat).await;
+    };
+    peer.down().await;
+    let vote = handle.server.borrow_watched().vote;
+    if !is_leader(&vote, leader.get()) {
+        return;
+    }
+    *handle.down_leader.lock() = Some(vote);
+    // The signal expires, so that unrelated faults of several followers make no majority.
+    let _ = timeout(handle.config.lease(), campaign(handle, vote)).await;
+}
+
+/// Starts an election as soon as this member is the successor.
+async fn campaign(handle: &Handle, leader: Vote) {
+    let member = handle.config.member.get();
+    loop {
+        let membership = handle.effective_membership();
+        if !membership.voter_ids().any(|voter| voter == member) {
+            return;
+        }
+        let reports = membership
+            .voter_ids()
+            .filter(|voter| *voter != leader.leader_id().voted_for)
+            .map(|voter| async move { Some((voter, report_of(handle, voter, leader).await?)) });
+        let reports: Vec<_> = join_all(reports).await.into_iter().flatten().collect();
+        if successor(&reports, membership.membership()) == Some(member) {
+            break;
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
+    tracing::info!(
+        leader = format_args!("{:x}", leader.leader_id().voted_for),
+        "the leader's port refuses a majority: starting an election"
+    );
+    // Only the candidate makes this call, because it disables the lease for the rest of the term.
+    // openraft ignores it if the vote has changed meanwhile.
+    let transfer = TransferLeaderRequest::new(leader, member, None);
+    let _ = handle.raft.handle_transfer_leader(transfer).await;
+}
+
+/// The report of a voter; none if it does not respond within a heartbeat interval.
+async fn report_of(handle: &Handle, voter: u64, leader: Vote) -> Option<LeaderReport> {
+    let member = handle.config.member.get();
+    if voter == member {
+        return own_report(handle, leader).await;
+    }
+    let vote = Vote::new(leader.leader_id().term.saturating_add(1), member);
+    let mut request = VoteRequest::new(vote, handle.last_log());
+    request.leadership_transfer_from = Some(leader);
+    let request = frames::vote_request(handle.peers.header(voter), &request);
+    let peer = handle.peers.to(voter)?;
+    let response = peer.pre_vote(request, handle.config.heartbeat).await;
+    frames::read_vote_response(response.ok()?).ok()
+}
+
+/// The voter that campaigns, if a majority sees that the leader is down. Voters without the signal
+/// are ranked too, since they may get it in a moment, and two candidates would split the vote.
+fn successor(reports: &[(u64, LeaderReport)], membership: &Membership) -> Option<u64> {
+    let witnesses: Vec<u64> = reports
+        .iter()
+        .filter(|(_, report)| report.vote_granted)
+        .map(|(voter, _)| *voter)
+        .collect();
+    let (voter, _) = reports
+        .iter()
+        .max_by_key(|(voter, report)| (report.last_log_id, *voter))?;
+    are_quorum(&witnesses, membership).then_some(*voter)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::log_id;
+
+    /// The successor of member 1 among five voters. Each report has a voter, the index of its last
+    /// entry, and whether it sees that the leader is down.
+    fn successor_by(reports: &[(u64, u64, bool)]) -> Option<u64> {
+        let leader = Vote::new_committed(7, 1);
+        let report = |&(voter, index, is_down)| {
+            let last = Some(log_id(7, index));
+            (voter, LeaderReport::new(leader, last, is_down))
+        };
+        let reports: Vec<_> = reports.iter().map(report).collect();
+        let membership = Membership::new_with_defaults(vec![(1..=5).collect()], []);
+        successor(&reports, &membership)
+    }
+
+    #[test]
+    fn a_minority_has_no_successor() {
+        assert_eq!(successor_by(&[(2, 9, true), (3, 9, true)]), None);
+        assert_eq!(
+            successor_by(&[(2, 9, true), (3, 9, true), (4, 9, false)]),
+            None
+        );
+    }
+
+    #[test]
+    fn the_successor_has_the_longest_log_and_then_the_highest_id() {
+        let mut reports = vec![(2, 9, true), (3, 9, true), (4, 8, true)];
+        assert_eq!(successor_by(&reports), Some(3));
+        reports.push((5, 9, false));
+        assert_eq!(successor_by(&reports), Some(5));
+    }
+}
