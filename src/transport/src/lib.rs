@@ -43,7 +43,10 @@ pub use error::CallError;
 pub use headers::{Local, check};
 pub use listener::Listener;
 pub use network::Network;
-pub use peer::{Absent, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses};
+pub use peer::{
+    Absent, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+    is_commit_notice,
+};
 pub use proto::quoratepb::{Header, ProbeResponse};
 pub use setup_error::SetupError;
 pub use snapshot_reader::read_snapshot;
