@@ -4,6 +4,7 @@ A link that leaves docs/ then works both in a clone and in the site. Markdown be
 listings below source/, which the search leaves out. The build fails if SUMMARY.md lacks a page of docs/.
 """
 
+import base64
 import json
 import os
 import re
@@ -80,6 +81,9 @@ def rewrite_links(file, text):
         target = (file.parent / match["path"]).resolve()
         if (target / "README.md").exists():
             target /= "README.md"
+        # mdBook copies only the images in docs/.
+        if target.suffix == ".svg" and target.exists() and not target.is_relative_to(DOCS):
+            return f"](data:image/svg+xml;base64,{base64.b64encode(target.read_bytes()).decode()})"
         # links.py reports the missing ones.
         if target.exists():
             targets.append(target)
