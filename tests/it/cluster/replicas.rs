@@ -33,6 +33,8 @@ async fn replicas_serve_a_load_and_never_vote() {
     run.progress(30).await;
     run.cluster.members[1].signal(Signal::CONT);
     start_replica(&mut run.cluster, 2).await;
+    // `finish` needs more than 200 responses, however few the other clients get on a slow machine.
+    run.progress(120).await;
 
     let cluster = &run.cluster;
     let known = cluster
