@@ -180,12 +180,6 @@ impl Policy {
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         #[expect(deprecated, reason = "only for its lack of post-quantum key exchange")]
         let mut provider = ring::default_provider();
-        // A client offers a key of the first group. The default is P-384, which is much slower.
-        provider.kx_groups = vec![
-            ring::kx_group::X25519,
-            ring::kx_group::SECP256R1,
-            ring::kx_group::SECP384R1,
-        ];
         if !self.suites.is_empty() {
             let chosen: Vec<_> = self.suites.iter().map(|index| SUITES[*index].1).collect();
             provider
@@ -217,14 +211,6 @@ pub fn install_default_provider() {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn handshakes_use_the_fast_curves() {
-        let offered = Policy::default().provider().kx_groups[0];
-        assert_eq!(offered.name(), ring::kx_group::X25519.name());
-        let key = crate::self_signed::generate_key().unwrap();
-        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
-    }
 
     fn policy(min: &str, max: &str, suites: &[&str]) -> Result<Policy, TlsError> {
         let suites: Vec<_> = suites.iter().map(ToString::to_string).collect();

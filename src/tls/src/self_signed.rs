@@ -103,3 +103,12 @@ pub(crate) fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), TlsErr
         .and_then(|mut file| file.write_all(content))
         .map_err(|error| unusable(path, error))
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn generated_keys_use_the_fast_curve() {
+        let key = super::generate_key().unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+}
