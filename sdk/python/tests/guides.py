@@ -13,6 +13,10 @@ def run_job(token: int) -> None:
     print("token", token)
 
 
+def compute() -> None:
+    print("computed")
+
+
 def handle(text: str) -> None:
     print(text)
     handled.release()
@@ -26,6 +30,9 @@ def locks(q: Quorate) -> None:
     # guide: locks
     with q.lock("my-job") as held:
         run_job(held.token)  # stop when held.lost is set
+
+    with q.locks(["account-1", "account-2"]) as both:  # a lock set
+        run_job(both.token)
     # end
 
     # guide: fencing
@@ -89,6 +96,13 @@ def coordination(q: Quorate) -> None:
     latch.count_down("shard-1")
     latch.count_down("shard-2")
     latch.wait()
+
+    with q.double_barrier("step", parties=2):  # waits before and after the block
+        compute()
+
+    for _ in range(3):
+        compute()
+        q.cyclic_barrier("round", parties=2).wait()
     # end
 
     # guide: groups

@@ -16,6 +16,10 @@ fn run_job(token: u64) {
     println!("token {token}");
 }
 
+fn compute() {
+    println!("computed");
+}
+
 fn handle(value: impl Display) {
     println!("{value}");
     HANDLED.notify_one();
@@ -30,6 +34,10 @@ async fn locks(q: &Quorate) -> Result<()> {
     let held = q.lock("my-job").await?;
     run_job(held.token()); // stop when held.lost() returns
     held.release().await?;
+
+    let both = q.locks(["account-1", "account-2"]).await?; // a lock set
+    run_job(both.token());
+    both.release().await?;
     // end
 
     // guide: fencing
@@ -108,6 +116,15 @@ async fn coordination(q: &Quorate) -> Result<()> {
     latch.count_down_as("shard-1").await?;
     latch.count_down_as("shard-2").await?;
     latch.wait().await?;
+
+    let party = q.double_barrier("step", 2).enter().await?;
+    compute();
+    party.leave().await?;
+
+    for _ in 0..3 {
+        compute();
+        q.cyclic_barrier("round", 2).wait().await?;
+    }
     // end
 
     // guide: groups

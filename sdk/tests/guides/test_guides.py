@@ -5,8 +5,10 @@ from snippets import PROGRAMS, pages, snippets, updated
 from harness.processes import Program
 from harness.waiting import eventually
 
-# Of the lock, the reader, the writer, the permit and the leader.
-TOKEN_COUNT = 5
+# Of the lock, the lock set, the reader, the writer, the permit and the leader.
+TOKEN_COUNT = 6
+# Of the cyclic barrier.
+ROUNDS = 3
 
 
 def test_the_pages_show_the_code_that_runs():
@@ -28,7 +30,10 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     with output.open("w") as stdout:
         process = Program("guides", guide).start(tmp_path / "log", env, stdout=stdout)
     try:
+        be_the_second_party(api)
         eventually(lambda: process.poll() is not None, "the end of the program")
+    except AssertionError as error:
+        raise AssertionError(f"{error}\n{process.log.read_text()}") from None
     finally:
         process.end()
     assert process.returncode == 0, process.log.read_text()
@@ -39,6 +44,7 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     assert lines[TOKEN_COUNT:] == [
         "ann@example.com",
         "now",
+        *["computed"] * (1 + ROUNDS),
         "10.0.0.7:8080",
         "3",
         "red",
@@ -49,3 +55,19 @@ def test_the_code_does_what_the_pages_say(guide, cluster, api, tmp_path):
     api.expect("queues/emails", {"messages": 0})
     api.expect("schedules/nightly", {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"})
     api.expect("latches/shards", {"remaining": 0})
+
+
+def be_the_second_party(api):
+    """Arrives at each barrier after the program, and leaves after it."""
+    session = api.request("POST", "sessions", {"ttl": "5m"})["id"]
+    step = "double-barriers/step"
+    api.expect(step, {"arrived": 1})
+    api.request("PUT", f"{step}/parties/{session}", {"parties": 2})
+    api.expect(step, {"arrived": 1})
+    api.request("DELETE", f"{step}/parties/{session}")
+
+    rounds = "cyclic-barriers/round"
+    for generation in range(1, ROUNDS + 1):
+        api.expect(rounds, {"arrived": 1, "generation": generation})
+        arrival = {"parties": 2, "generation": generation}
+        api.request("PUT", f"{rounds}/parties/{session}", arrival)

@@ -11,6 +11,10 @@ async function runJob(token) {
   console.log(`token ${token}`);
 }
 
+function compute() {
+  console.log("computed");
+}
+
 function handle(text) {
   console.log(text);
   handlers.emit("handled");
@@ -25,6 +29,9 @@ async function locks(q) {
   await q.withLock("my-job", async (held) => {
     await runJob(held.token); // stop when held.signal aborts
   });
+
+  const both = await q.locks(["account-1", "account-2"]); // a lock set
+  await both.run(() => runJob(both.token)); // then releases
   // end
 
   // guide: fencing
@@ -91,6 +98,15 @@ async function coordination(q) {
   await latch.countDown({ by: "shard-1" });
   await latch.countDown({ by: "shard-2" });
   await latch.wait();
+
+  const party = await q.doubleBarrier("step", 2).enter();
+  compute();
+  await party.leave();
+
+  for (let round = 0; round < 3; round++) {
+    compute();
+    await q.cyclicBarrier("round", 2).wait();
+  }
   // end
 
   // guide: groups

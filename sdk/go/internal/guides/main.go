@@ -35,6 +35,10 @@ func runJob(token int64) {
 	fmt.Println("token", token)
 }
 
+func compute() {
+	fmt.Println("computed")
+}
+
 func handle(text string) {
 	fmt.Println(text)
 	handled <- struct{}{}
@@ -52,6 +56,13 @@ func locks(ctx context.Context, q *quorate.Client) error {
 	}
 	defer held.Release()
 	runJob(held.Token()) // stop when held.Context() ends
+
+	both, err := q.Locks(ctx, []string{"account-1", "account-2"}) // a lock set
+	if err != nil {
+		return err
+	}
+	defer both.Release()
+	runJob(both.Token())
 	// end
 	return nil
 }
@@ -180,6 +191,22 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 	}
 	if err := latch.Wait(ctx); err != nil {
 		return err
+	}
+
+	party, err := q.DoubleBarrier("step", 2).Enter(ctx)
+	if err != nil {
+		return err
+	}
+	compute()
+	if err := party.Leave(ctx); err != nil {
+		return err
+	}
+
+	for range 3 {
+		compute()
+		if err := q.CyclicBarrier("round", 2).Wait(ctx); err != nil {
+			return err
+		}
 	}
 	// end
 	return nil

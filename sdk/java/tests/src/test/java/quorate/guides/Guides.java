@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.time.Duration;
 import java.time.ZoneId;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Semaphore;
 import quorate.Election;
@@ -37,6 +38,10 @@ final class Guides {
     System.out.println("token " + token);
   }
 
+  private static void compute() {
+    System.out.println("computed");
+  }
+
   private static void handle(String text) {
     System.out.println(text);
     HANDLED.release();
@@ -55,6 +60,10 @@ final class Guides {
     // guide: locks
     try (Held held = q.lock("my-job")) {
       runJob(held.token()); // stop when held.lost() completes
+    }
+
+    try (Held both = q.locks(List.of("account-1", "account-2"))) { // a lock set
+      runJob(both.token());
     }
     // end
 
@@ -125,6 +134,16 @@ final class Guides {
     latch.countDown("shard-1");
     latch.countDown("shard-2");
     latch.await();
+
+    var party = q.doubleBarrier("step", 2).enter();
+    try (party) { // leaves at the end
+      compute();
+    }
+
+    for (int round = 0; round < 3; round++) {
+      compute();
+      q.cyclicBarrier("round", 2).await();
+    }
     // end
 
     // guide: groups
