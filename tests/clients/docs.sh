@@ -5,6 +5,6 @@ set -euo pipefail
 [ "$(id -u)" = 0 ] || unshare --map-root-user --net true ||
     skip "needs user namespaces: allow them, as tests/clients/README.md describes"
 "$here/typescript_build.sh"
-# This Python has the dependencies of the SDK.
-export PATH=$tools/python-sdk/bin:$PATH
+# This Python has the dependencies of the SDK, and OpenFeature.
+export PATH=$tools/python-sdk/bin:$PATH NODE_PACKAGES=$tools/node
 exec "$here/docs/run.py" "$@"

@@ -126,8 +126,6 @@ ETCD_INITIAL_CLUSTER_STATE=existing deploy/local/cluster.sh start n3 >cluster.lo
 
 # Beginnings of blocks and commands that do not run here, with the reasons.
 NOT_RUN = {
-    "from openfeature": "needs OpenFeature's provider",
-    "import { OpenFeature }": "needs OpenFeature's provider",
     "cargo run": "the test has built the program",
     "curl localhost:8080/": "the suite `services` calls the example services",
     "curl -X POST localhost:8080/": "the suite `services` calls the example services",

@@ -9,6 +9,7 @@ page are free, a folder that looks like a clone, and a single member. A section 
 - A comment behind a command is its output if it is `OK`, a status, or a document.
 - In blocks without a language, lines that begin with `$ ` are commands, and what follows is their output.
 - Programs in Python and JavaScript use the client packages of the clone. A program continues those before it in the same shell.
+  If its last line is a comment `Prints TEXT`, it must end by itself, and its output must end with this text.
 
 Blocks and commands that begin with a key of NOT_RUN are left out, with the reason there. Needs root, or a kernel that allows namespaces to
 other users.
@@ -83,6 +84,7 @@ class Shell:
         (work / "bin").mkdir()
         (work / "node_modules").mkdir()
         (work / "node_modules/quorate").symlink_to(ROOT / "sdk/typescript")
+        (work / "node_modules/@openfeature").symlink_to(Path(os.environ["NODE_PACKAGES"], "node_modules/@openfeature"))
         for name in ("target/release/quorate", "bin/quorate", "bin/etcdctl"):
             (work / name).symlink_to(program)
         for name, text in FILES.get(page, {}).items():
@@ -265,13 +267,16 @@ class Scene:
         self.programs[language] = self.programs.get(language, prelude) + "\n" + text
         (Path(shell.folder.name) / name).write_text(self.programs[language])
         before = shell.sessions()
-        output, status = shell.run(f"timeout 5 {command} {name}")
+        shown = re.search(r"\n(?:#|//) Prints (.+)\Z", text)
+        output, status = shell.run(f"{command} {name}" if shown else f"timeout 5 {command} {name}")
         # A stopped program keeps its claims for the disconnect grace. A reader is slower than that.
         for session in shell.sessions() - before:
             shell.run(f"curl -X DELETE localhost:2379/v1/sessions/{session}")
         self.count += 1
         if status not in {0, 124} or "Traceback" in output:
             raise Failure(f"{text}\n--- ends with status {status}\n{output}")
+        if shown and not output.rstrip().endswith(shown[1]):
+            raise Failure(f"{text}\n--- shows\n{output}")
 
 
 def is_left_out(text):
