@@ -48,9 +48,17 @@ mod tests {
         let rows = ResourceKind::ALL.map(|kind| {
             let (name, need) = kind.name_and_need();
             let (article, name) = name.split_once(' ').unwrap();
-            let page = format!("{}.md", kind.folder());
+            let (page, anchor) = match kind {
+                ResourceKind::LockSets => ("locks", "#lock-sets"),
+                ResourceKind::RwLocks => ("read-write-locks", ""),
+                ResourceKind::DoubleBarriers => ("barriers", "#double-barrier"),
+                ResourceKind::CyclicBarriers => ("barriers", "#cyclic-barrier"),
+                ResourceKind::Latches => ("barriers", "#countdown-latch"),
+                _ => (kind.folder(), ""),
+            };
+            let page = format!("{page}.md");
             let address = if docs.join(&page).exists() {
-                format!(" ([{page}]({page}))")
+                format!(" ([{page}]({page}{anchor}))")
             } else {
                 format!(", `/v1/{}/{{name}}`", kind.folder())
             };
