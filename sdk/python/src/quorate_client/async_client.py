@@ -66,7 +66,11 @@ class AsyncQuorate(BaseClient):
         reentrant: bool = False,
         meta: Mapping[str, Any] | None = None,
     ) -> Acquisition:
-        """As `Quorate.lock`, for `async with` or `await`. The owner is the task."""
+        """Takes a lock for the current task.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the arguments.
+        """
         return _lock(self._context, name, wait, hold_at_most, meta, reentrant=reentrant)
 
     async def try_lock(
@@ -77,7 +81,10 @@ class AsyncQuorate(BaseClient):
         reentrant: bool = False,
         meta: Mapping[str, Any] | None = None,
     ) -> AsyncHeld | None:
-        """As `Quorate.try_lock`."""
+        """Takes a lock if it is free, and returns None at once if it is taken.
+
+        `Quorate.lock` has the arguments.
+        """
         try:
             return await self.lock(
                 name, wait=0, hold_at_most=hold_at_most, reentrant=reentrant, meta=meta
@@ -92,7 +99,11 @@ class AsyncQuorate(BaseClient):
         wait: float | None = None,
         hold_at_most: float | None = None,
     ) -> Acquisition:
-        """As `Quorate.locks`, for `async with` or `await`."""
+        """Takes 1 to 64 locks: all or none, and without a deadlock.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the arguments.
+        """
         return _lock_set(self._context, names, wait, hold_at_most)
 
     def rw_lock(self, name: str) -> AsyncReadWriteLock:
@@ -171,10 +182,11 @@ class AsyncQuorate(BaseClient):
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> Coroutine[Any, Any, AsyncWorker] | Callable[[AsyncHandler], AsyncHandler]:
-        """As `Quorate.every`. With a handler, await it.
+        """Runs a job at fixed times, once for all clients that use this name.
 
-        The decorator is for module level: its schedule starts at `async with q`.
-        After that, the decorator raises `RuntimeError`.
+        With `handler`, await it for the worker. Without, it is a decorator for module
+        level: its schedule starts at `async with q`. After that, the decorator raises
+        `RuntimeError`. `Quorate.every` has the arguments.
         """
 
         def create(handler: AsyncHandler) -> Schedule:
@@ -235,7 +247,11 @@ class AsyncQuorate(BaseClient):
         layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Any]:
-        """As `Quorate.config`. `apply` may be an `async def`."""
+        """Reads a configuration, and follows its releases until the client closes.
+
+        `apply` may be an `async def`. Raises `ConfigError` if the release does not fit
+        `model`. `Quorate.config` has the arguments and errors.
+        """
         subscription = _Subscription(
             name,
             model,
@@ -257,7 +273,10 @@ class AsyncQuorate(BaseClient):
         message: str | None = None,
         rollout: Mapping[str, Any] | None = None,
     ) -> int:
-        """As `Quorate.publish`."""
+        """Publishes the live release with changes, and returns the new version.
+
+        `Quorate.publish` has the arguments and errors.
+        """
         return await _publish(self._context, name, changes, message, rollout)
 
     @property
@@ -274,15 +293,22 @@ class AsyncQuorate(BaseClient):
         *,
         wait: float = 0,
     ) -> Response:
-        """As `Quorate.request`."""
+        """Sends any other request of the REST API, with retries and failover.
+
+        `Quorate.request` has the arguments.
+        """
         return await self._request(method, path, body, headers, wait)
 
     def events(self, path: str) -> AsyncGenerator[StreamEvent, None]:
-        """As `Quorate.events`."""
+        """Follows a stream such as `locks/job/events`, until the client closes."""
         return self._context.events(relative_path(path))
 
     async def close(self, drain: float = 30) -> None:
-        """As `Quorate.close`. It cancels the handlers that outlast `drain`."""
+        """Takes no new work, waits for running work, and releases everything.
+
+        It cancels the handlers that outlast `drain` seconds. `Quorate.close` has the
+        details.
+        """
         if self._declared and not self._is_entered:
             log.warning("the schedules of @q.every never ran: they need `async with q`")
         await self._context.close(drain)

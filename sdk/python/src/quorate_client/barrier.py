@@ -44,15 +44,15 @@ class AsyncBarrier:
         self._path = f"barriers/{segment(name)}"
 
     async def hold(self) -> None:
-        """As `Barrier.hold`."""
+        """Closes the barrier. It stays closed, also if this client dies."""
         await self._context.call("PUT", self._path)
 
     async def release(self) -> None:
-        """As `Barrier.release`."""
+        """Opens the barrier. Any client may do so."""
         await self._context.call("DELETE", self._path)
 
     async def wait(self, wait: float | None = None) -> None:
-        """As `Barrier.wait`."""
+        """Waits while it is held. Raises `WaitTimeout` after `wait` seconds."""
         await _wait_while(self._context, self._path, "held", Wait.of(wait))
 
 
@@ -91,7 +91,7 @@ class AsyncLatch:
         self._count = count
 
     async def count_down(self, by: str | None = None) -> int:
-        """As `Latch.count_down`."""
+        """Counts down, and returns the rest. Each name in `by` counts only once."""
         deadline = self._context.deadline()
         await self._create(deadline)
         latch = await self._context.call(
@@ -100,13 +100,13 @@ class AsyncLatch:
         return int(latch["remaining"])
 
     async def wait(self, wait: float | None = None) -> None:
-        """As `Latch.wait`."""
+        """Waits until it is open. Raises `WaitTimeout` after `wait` seconds."""
         limits = Wait.of(wait)
         await self._create(limits.deadline)
         await _wait_while(self._context, self._path, "remaining", limits)
 
     async def delete(self) -> None:
-        """As `Latch.delete`."""
+        """Deletes the latch, so that its next use starts at `count` again."""
         await self._context.call("DELETE", self._path)
 
     async def _create(self, deadline: float) -> None:
@@ -156,7 +156,7 @@ class AsyncDoubleBarrier:
         self._generation = 0
 
     async def enter(self, wait: float | None = None) -> None:
-        """As `DoubleBarrier.enter`."""
+        """Waits for all parties. After `wait` seconds, withdraws with `WaitTimeout`."""
         if self._party.session:
             raise RuntimeError("this party has entered; each needs a double_barrier()")
         try:
@@ -168,7 +168,7 @@ class AsyncDoubleBarrier:
             raise
 
     async def leave(self, wait: float | None = None) -> None:
-        """As `DoubleBarrier.leave`."""
+        """Waits for all to leave. Raises `WaitTimeout` after `wait` seconds."""
         party = self._party
         if not party.session:
             raise RuntimeError("this party has not entered")
@@ -231,7 +231,10 @@ class AsyncCyclicBarrier:
         self._parties = parties
 
     async def wait(self, wait: float | None = None) -> int:
-        """As `CyclicBarrier.wait`."""
+        """Waits for all parties, and returns the number of the round, from 1.
+
+        After `wait` seconds, it withdraws and raises `WaitTimeout`.
+        """
         limits = Wait.of(wait)
         # With the generation, a retry cannot count as an arrival in the next round.
         state = await self._context.call("GET", self._path, deadline=limits.deadline)

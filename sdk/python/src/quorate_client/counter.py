@@ -38,16 +38,16 @@ class AsyncCounter:
         self._path = f"counters/{segment(name)}"
 
     async def add(self, by: int = 1) -> int:
-        """As `Counter.add`."""
+        """Adds `by`, once in spite of retries, and returns the new value."""
         counter = await self._context.call(
             "POST", f"{self._path}/increments", {"by": by}
         )
         return int(counter["value"])
 
     async def get(self) -> int:
-        """As `Counter.get`."""
+        """Returns the value."""
         return int((await self._context.call("GET", self._path))["value"])
 
     async def set(self, value: int) -> None:
-        """As `Counter.set`."""
+        """Replaces the value."""
         await self._context.call("PUT", self._path, {"value": value})

@@ -85,7 +85,11 @@ class AsyncElection:
         self._path = f"elections/{segment(name)}"
 
     def campaign(self, value: str, *, wait: float | None = None) -> Acquisition:
-        """As `Election.campaign`."""
+        """Waits to lead for one term. Others see `value`.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the other errors.
+        """
         target = self._target(value, wait)
         return Acquisition(lambda: acquire(self._context, target))
 
@@ -96,16 +100,20 @@ class AsyncElection:
         *,
         on_error: OnError | None = None,
     ) -> AsyncWorker:
-        """As `Election.run`. A loss or a stop cancels `lead`."""
+        """Campaigns in the background, and calls `lead` in a task for each term.
+
+        Returns the worker. A loss or a stop cancels `lead`. `Election.run` has the
+        arguments.
+        """
         return await self._run(value, lead, AsyncHeld, on_error)
 
     async def leader(self) -> Leader | None:
-        """As `Election.leader`."""
+        """Returns the current leader, if there is one."""
         leader = (await self._context.call("GET", self._path)).get("leader")
         return _leader_of(leader) if leader else None
 
     async def observe(self) -> AsyncGenerator[Leader | None, None]:
-        """As `Election.observe`."""
+        """Yields the leader now and after each change, until the client closes."""
         previous: object = object()
         async with aclosing(self._context.events(f"{self._path}/events")) as events:
             async for event in events:

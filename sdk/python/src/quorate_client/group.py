@@ -69,7 +69,7 @@ class AsyncGroup:
         self._path = f"groups/{segment(name)}"
 
     async def join(self, value: str) -> "AsyncMembership":
-        """As `Group.join`."""
+        """Joins with a value such as an address, and again after a lost session."""
         presence = _Presence(self._context, self._path, value)
         try:
             await presence.join()
@@ -80,11 +80,11 @@ class AsyncGroup:
         return AsyncMembership(presence)
 
     async def members(self) -> list[GroupMember]:
-        """As `Group.members`."""
+        """Returns the members, in the order in which they joined."""
         return _members_of(await self._context.call("GET", self._path))
 
     async def observe(self) -> AsyncGenerator[list[GroupMember], None]:
-        """As `Group.observe`."""
+        """Yields the members now and after each change, until the client closes."""
         async with aclosing(self._context.events(f"{self._path}/events")) as events:
             async for event in events:
                 if event.event == "members":
@@ -98,7 +98,7 @@ class AsyncMembership:
         self._presence = presence
 
     async def leave(self) -> None:
-        """As `Membership.leave`."""
+        """Leaves the group. In an outage, the client retries in the background."""
         await self._presence.stop(0)
 
 

@@ -110,7 +110,7 @@ class AsyncKV:
         self._context = context
 
     async def get(self, key: str) -> Entry | None:
-        """As `KV.get`."""
+        """Returns the newest state of a key, or None if it does not exist."""
         try:
             return _entry_of(
                 await self._context.call(
@@ -131,7 +131,11 @@ class AsyncKV:
         fence: Fence | None = None,
         ttl: float | None = None,
     ) -> int:
-        """As `KV.put`."""
+        """Writes a key, and returns its new revision.
+
+        Raises `Problem` if `if_revision` or `fence` does not hold. `KV.put` has the
+        arguments and errors.
+        """
         check_seconds(ttl=ttl)
         path = with_query(_path_of(key), ttl=format_duration(ttl))
         request = Request(
@@ -142,7 +146,10 @@ class AsyncKV:
     async def delete(
         self, key: str, *, if_revision: int | None = None, fence: Fence | None = None
     ) -> None:
-        """As `KV.delete`."""
+        """Deletes a key if it exists.
+
+        `KV.put` has the conditions and errors.
+        """
         if if_revision == 0:
             raise ValueError("if_revision must be the revision of an existing key")
         await self._write(
@@ -150,7 +157,7 @@ class AsyncKV:
         )
 
     async def list(self, prefix: str) -> Sequence[Entry]:
-        """As `KV.list`."""
+        """Returns the keys with this prefix, in byte order and from one revision."""
         entries: list[Entry] = []
         deadline = self._context.deadline()
         token = None
@@ -162,7 +169,10 @@ class AsyncKV:
                 return entries
 
     async def watch(self, prefix: str) -> AsyncGenerator[Change, None]:
-        """As `KV.watch`."""
+        """Yields the keys with this prefix, then each change, until the client closes.
+
+        It resumes after an outage. `KV.watch` has the details.
+        """
         known: dict[str, int] = {}
         snapshot: list[Entry] = []
         async with aclosing(

@@ -120,7 +120,10 @@ class AsyncHeld(Fence):
         self._claim.on_release_request(hook)
 
     async def release(self) -> None:
-        """As `Held.release`."""
+        """Lets the next client have the lock.
+
+        Raises `LockLost` if it was lost before. `Held.release` has the details.
+        """
         await self._release()
 
     async def __aenter__(self) -> "AsyncHeld":
@@ -220,13 +223,21 @@ class AsyncReadWriteLock:
     def read(
         self, *, wait: float | None = None, hold_at_most: float | None = None
     ) -> Acquisition:
-        """As `ReadWriteLock.read`."""
+        """Takes the lock as a reader, after all earlier writers are done.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the arguments.
+        """
         return self._acquisition("shared", wait, hold_at_most)
 
     def write(
         self, *, wait: float | None = None, hold_at_most: float | None = None
     ) -> Acquisition:
-        """As `ReadWriteLock.write`."""
+        """Takes the lock as the writer, after all earlier holders are done.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the arguments.
+        """
         return self._acquisition("exclusive", wait, hold_at_most)
 
     def _acquisition(
@@ -280,7 +291,11 @@ class AsyncSemaphore:
         wait: float | None = None,
         hold_at_most: float | None = None,
     ) -> Acquisition:
-        """As `Semaphore.acquire`."""
+        """Waits for all `permits`, and takes them.
+
+        Use it with `async with`, or await it for an `AsyncHeld`. Raises `LockHeld`
+        after `wait` seconds. `Quorate.lock` has the other arguments.
+        """
         check_counts(permits=permits)
         target = Target(
             self._path, [self._path], {"permits": permits}, wait, hold_at_most

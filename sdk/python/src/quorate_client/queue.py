@@ -91,7 +91,10 @@ class AsyncQueue:
         delay: float | None = None,
         idempotency_key: str | None = None,
     ) -> str:
-        """As `Queue.send`."""
+        """Sends a message, and returns its id.
+
+        `Queue.send` has the arguments.
+        """
         check_seconds(delay=delay)
         path = with_query(
             f"{self._path}/messages", delay=format_duration(delay or None)
@@ -109,7 +112,11 @@ class AsyncQueue:
         timeout: float | None = None,
         on_error: OnError | None = None,
     ) -> AsyncWorker:
-        """As `Queue.work`, with tasks. A timeout or a lost session cancels them."""
+        """Handles messages in background tasks, also after an outage.
+
+        Returns the worker. A timeout or a lost session cancels a handler. `Queue.work`
+        has the arguments.
+        """
         return await self._start(
             Work(handler, workers, max_attempts, timeout, on_error)
         )

@@ -26,5 +26,9 @@ class AsyncWorker:
         self._service = service
 
     async def stop(self, drain: float = 30) -> bool:
-        """As `Worker.stop`. It cancels the handlers that outlast `drain`."""
+        """Takes no new work, and waits up to `drain` seconds for running handlers.
+
+        If they take longer, it cancels them and returns false. Their messages then go
+        to other workers.
+        """
         return await self._service.stop(drain)
