@@ -141,7 +141,7 @@ pub(crate) async fn drive<O: Operation>(
 /// count. A latency begins at the due time, so it includes any wait for a free client.
 ///
 /// # Errors
-/// Those of [`drive`].
+/// The server does not offer the operation, no operation succeeded, or the process ended.
 pub(crate) async fn drive_at_rate<O: Operation>(
     clients: Vec<O>,
     usage: impl Fn() -> Result<Usage, Failure>,

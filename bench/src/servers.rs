@@ -347,7 +347,7 @@ impl Server {
     /// Stops the processes, and starts them with these additional flags.
     ///
     /// # Errors
-    /// Those of [`Self::stop`] and [`Self::restart`].
+    /// A process cannot be stopped or started, or does not respond in time.
     pub(crate) async fn restart_with(&mut self, flags: &[&str]) -> Result<(), Failure> {
         self.stop().await?;
         self.flags = flags.iter().map(ToString::to_string).collect();

@@ -79,7 +79,7 @@ pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Fail
     sample.set(Metric::PeakRss, after.peak_rss_kib as f64);
     let [p50, p99] = [0.5, 0.99].map(|quantile| short.micros_at(quantile) / 1_000.0);
     sample.note = Some(format!(
-        "{count} wait; in a line of {HAND_OFFS} a hand-off takes {p50:.3} ms, p99 {p99:.3}"
+        "{count} wait; in a wait queue of {HAND_OFFS} a hand-off takes {p50:.3} ms, p99 {p99:.3}"
     ));
     Ok(sample)
 }

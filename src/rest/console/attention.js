@@ -121,7 +121,7 @@ export function attention({
       add(
         "warn",
         `${plural(state.messages, "dead letter")} in ${name.slice(0, -5)}`,
-        "Set aside after too many attempts",
+        "Moved here after too many attempts",
         url,
       );
     }

@@ -132,7 +132,7 @@ impl TlsFlags {
     ///
     /// # Errors
     ///
-    /// Names the flag.
+    /// `--client-cert-auth` is set.
     pub(super) fn check_without_tls(&self) -> Result<()> {
         ensure!(
             !self.client_cert_auth,
