@@ -235,7 +235,9 @@ impl Claim {
             });
         }
         let other_permits = self.permits().is_some() && known.permits != self.permits();
-        if other_permits || (self.record.is_some() && known.keys != self.keys()) {
+        // A writer that has let readers in keeps its key, but is no longer alone.
+        let other_mode = known.keys != self.keys() || known.shared.is_some();
+        if other_permits || (self.record.is_some() && other_mode) {
             return Ok(ClaimOutcome::OtherClaim);
         }
         ledger.permit_to_take_part(&record.key)?;

@@ -29,7 +29,7 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
             .iter()
             .map(|key| Bytes::from(key.clone()))
             .eq(keys.iter().cloned());
-        if (claim.record.is_some() && !listed)
+        if (claim.record.is_some() && (!listed || known.shared.is_some()))
             || permits_of(claim).is_some_and(|permits| known.permits != Some(permits))
         {
             return ClaimOutcome::OtherClaim;

@@ -1,8 +1,8 @@
 //! Documents of the claims in the queue of a lock: of the holder, and of claims that wait.
 
-use model::{Identity, KeyValue};
+use model::{Identity, KeyValue, LeaseId};
 use recipes::names::{Namespace, SessionId};
-use recipes::{ClaimRecord, ResourceKind};
+use recipes::{ClaimRecord, ResourceKind, contender_key, sharers};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::task::coop::consume_budget;
@@ -77,6 +77,8 @@ impl Holder {
             .collect::<Option<Vec<u64>>>()
             .filter(|_| is_alone);
         let first_since = first_since.and_then(|since| since.into_iter().max());
+        let is_downgraded = mode == Some(Mode::Exclusive)
+            && admits_readers(rest.latest(caller), &whole, kv.lease).await;
         Self {
             session,
             name,
@@ -84,7 +86,7 @@ impl Holder {
             since: first_since.or(record.held_at).and_then(Timestamp::of_ms),
             expires_in: None,
             session_ended: record.ended,
-            mode,
+            mode: is_downgraded.then_some(Mode::Shared).or(mode),
             permits,
             locks: locks_of(resource, &record),
             meta: record.meta.filter(Value::is_object),
@@ -136,6 +138,12 @@ fn mode_of(kind: ResourceKind, kv: &KeyValue) -> Option<Mode> {
             Mode::Exclusive
         }
     })
+}
+
+/// Whether the writer of a read-write lock has downgraded its claim. Its own key does not show it.
+async fn admits_readers(at: ReadAt<'_>, prefix: &[u8], lease: LeaseId) -> bool {
+    let marker = contender_key(&sharers(prefix), lease);
+    at.key(marker).await.is_ok_and(|kv| kv.is_some())
 }
 
 fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {

@@ -124,6 +124,38 @@ async fn a_writer_lets_readers_in_and_takes_the_lock_back_when_they_left() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_downgraded_writer_is_never_reported_as_exclusive() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let writer = claim_path(client, "rw-locks/catalog").await;
+    let reader = claim_path(client, "rw-locks/catalog").await;
+    let next = claim_path(client, "rw-locks/catalog").await;
+    client.put(&writer, "").await.expect(201);
+    patch(client, &writer, r#"{"mode":"shared"}"#)
+        .await
+        .expect(200);
+    client.put(&reader, WAITING_READER).await.expect(201);
+    client
+        .put(&writer, r#"{"mode":"exclusive"}"#)
+        .await
+        .problem(409, "claim-conflict");
+    let lock = client.get("/v1/rw-locks/catalog").await.expect(200);
+    assert_eq!(lock["holders"][0]["mode"], "shared");
+    assert_eq!(lock["holders"][1]["mode"], "shared");
+    let queued = client.put(&next, KEEP).await.expect(202);
+    assert_eq!(queued["holder"]["mode"], "shared");
+
+    client.delete(&reader).await.expect(204);
+    patch(client, &writer, r#"{"mode":"exclusive"}"#)
+        .await
+        .expect(200);
+    assert_eq!(client.put(&writer, "").await.expect(200)["state"], "held");
+    let lock = client.get("/v1/rw-locks/catalog").await.expect(200);
+    assert_eq!(lock["holders"][0]["mode"], "exclusive");
+    member.stop().await;
+}
+
 /// The session's event stream has the new token.
 #[tokio::test]
 async fn a_reader_that_becomes_the_writer_has_a_new_token() {
