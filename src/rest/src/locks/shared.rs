@@ -80,7 +80,7 @@ pub(crate) struct SharedLockState {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"limit": 3}))]
 pub(crate) struct LimitRequest {
-    /// Number of permits; with 0 all claims wait.
+    /// Number of permits. A new claim for more gets 409 `permits-exceed-limit`.
     pub(crate) limit: Option<u32>,
 }
 
