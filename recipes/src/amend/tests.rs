@@ -185,3 +185,18 @@ fn a_change_needs_the_token_of_the_claim() {
     };
     assert_eq!(bad.check(), Err(Invalid::Meta));
 }
+
+#[test]
+fn the_record_of_a_change_of_mode_cannot_be_in_the_wait_queue() {
+    for change in [
+        Amendment::Downgrade(RW.into()),
+        Amendment::Upgrade(RW.into()),
+    ] {
+        let amend = Amend {
+            record: format!("{RW}write/1").into(),
+            token: None,
+            change,
+        };
+        assert_eq!(amend.check(), Err(Invalid::RecordContends), "{amend:?}");
+    }
+}

@@ -6,7 +6,7 @@ use super::*;
 use crate::testing::MemoryLedger;
 use crate::{
     Command, GiveUp, GiveUpExtent, GiveUpOutcome, LimitOutcome, Notice, Notify, NotifyOutcome,
-    OpenSession, SetLimit,
+    OpenSession, SessionRecord, SetLimit,
 };
 
 const LOCK: &str = "/ns/locks/orders/";
@@ -629,6 +629,118 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
         "the record of a session is no claim"
     );
     assert_eq!(ledger.run(notify), NotifyOutcome::NotHeld);
+}
+
+#[test]
+fn a_notice_for_an_earlier_claim_does_not_reach_the_session() {
+    let mut ledger = with_leases(1);
+    ledger.put_all([("/ns/_sessions/1".into(), "{}".into(), lease(1))]);
+    let mine = claim(1, &[mutex(LOCK)]);
+    let earlier = claimed(&mut ledger, &mine).token;
+    give_up(&mut ledger, &mine, None, GiveUpExtent::Whole);
+    let current = claimed(&mut ledger, &mine).token;
+    let before = ledger.clone();
+    let notify = Notify {
+        record: mine.record_key(),
+        token: Some(earlier),
+        notice: Notice {
+            key: "/ns/_notices/1".into(),
+            value: "why".into(),
+        },
+    };
+    assert_eq!(ledger.run(notify), NotifyOutcome::Stale { current });
+    assert_eq!(ledger, before);
+}
+
+#[test]
+fn a_key_that_a_record_lists_twice_is_deleted_once() {
+    let mut ledger = with_leases(1);
+    let both = claim(1, &[mutex("a/"), mutex("b/")]);
+    let token = claimed(&mut ledger, &both).token;
+    let forged = ClaimRecord {
+        keys: vec!["a/1".into(), "b/1".into(), "a/1".into()],
+        shared: Some("/ns/_meta/lock-sets/a/1".into()),
+        ..ClaimRecord::default()
+    };
+    ledger.put_all([(both.record_key(), forged.write(), lease(1))]);
+    assert_eq!(
+        give_up(&mut ledger, &both, None, GiveUpExtent::Whole),
+        GiveUpOutcome::Gone { token }
+    );
+    assert_eq!(ledger.range(&KeyRange::From("/".into())).count(), 0);
+}
+
+#[test]
+fn the_name_of_a_hold_is_short_text_and_a_description_is_json() {
+    let check = |hold: Vec<u8>, meta: &'static str| {
+        let described = Claim {
+            hold: hold.into(),
+            meta: meta.into(),
+            ..claim(1, &[mutex(LOCK)])
+        };
+        described.check()
+    };
+    assert_eq!(check(vec![b'x'; HOLD_BYTES_MAX], "{}"), Ok(()));
+    for hold in [vec![b'x'; HOLD_BYTES_MAX + 1], vec![0xff]] {
+        assert_eq!(check(hold, "{}"), Err(Invalid::HoldName));
+    }
+    assert_eq!(check(vec![], "{"), Err(Invalid::Meta));
+}
+
+#[test]
+fn a_claim_and_its_new_session_cannot_share_a_record() {
+    let mine = claim(1, &[writer()]);
+    let check = |key: Bytes| {
+        let session = Session::New(OpenSession {
+            lease: lease(1),
+            ttl: 10,
+            record: Some(SessionRecord {
+                key,
+                value: Bytes::new(),
+            }),
+        });
+        Claim {
+            session,
+            ..mine.clone()
+        }
+        .check()
+    };
+    assert_eq!(check("/ns/_sessions/1".into()), Ok(()));
+    assert_eq!(check(mine.record_key()), Err(Invalid::RecordMisplaced));
+}
+
+#[test]
+fn the_limit_of_a_semaphore_cannot_be_in_its_wait_queue() {
+    let inside = || Bytes::from(format!("{PERMITS}limit"));
+    let set = SetLimit {
+        prefix: PERMITS.into(),
+        key: inside(),
+        limit: 1,
+    };
+    assert_eq!(set.check(), Err(Invalid::RecordContends));
+    let target = ClaimTarget::Permits {
+        prefix: PERMITS.into(),
+        limit: inside(),
+        permits: 1,
+    };
+    assert_eq!(claim(1, &[target]).check(), Err(Invalid::RecordContends));
+}
+
+#[test]
+fn a_request_that_stops_waiting_names_a_bounded_number_of_targets() {
+    let check = |count: usize| {
+        let targets = (0..count).map(|name| mutex(&format!("{name}/"))).collect();
+        let give_up = GiveUp {
+            record: "r".into(),
+            token: None,
+            extent: GiveUpExtent::IfWaiting(targets),
+        };
+        give_up.check()
+    };
+    assert_eq!(check(TARGETS_MAX), Ok(()));
+    for count in [0, TARGETS_MAX + 1] {
+        assert_eq!(check(count), Err(Invalid::TargetsOutOfRange), "{count}");
+    }
 }
 
 #[test]

@@ -10,7 +10,10 @@ use model::{LeaseId, Revision};
 
 use super::*;
 use crate::config::*;
-use crate::{ClaimTarget, Enqueue, Session, SessionRecord, ValueMetadata};
+use crate::{
+    ClaimTarget, Enqueue, GUARDS_MAX, Guard, Session, SessionRecord, ValueMetadata, decode_guards,
+    encode_guards,
+};
 
 fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..40).prop_map(Bytes::from)
@@ -401,4 +404,41 @@ fn decoding_shares_memory() {
         panic!("a release")
     };
     assert!(encoded.as_ptr_range().contains(&decoded.key.as_ptr()));
+}
+
+#[test]
+fn the_guards_of_a_command_are_bounded() {
+    let guard = Guard {
+        prefix: "l/".into(),
+        token: Revision::FIRST,
+    };
+    let mut guards = vec![guard.clone(); GUARDS_MAX];
+    let encoded = encode_guards(&guards).unwrap();
+    assert_eq!(decode_guards(encoded).unwrap(), guards);
+    guards.push(guard);
+    assert_eq!(encode_guards(&guards), Err(Invalid::TooMany));
+}
+
+#[test]
+fn a_key_that_expires_has_no_session_record_and_a_bounded_number_of_conditions() {
+    let check = |record, conditions| {
+        let put = PutExpiring {
+            key: "k".into(),
+            value: "v".into(),
+            lease: OpenSession {
+                lease: LeaseId::new(1),
+                ttl: 10,
+                record,
+            },
+            expect: vec![Expect::Absent; conditions],
+        };
+        put.check()
+    };
+    assert_eq!(check(None, WRITES_MAX), Ok(()));
+    assert_eq!(check(None, WRITES_MAX + 1), Err(Invalid::TooMany));
+    let record = SessionRecord {
+        key: "s".into(),
+        value: "r".into(),
+    };
+    assert_eq!(check(Some(record), 0), Err(Invalid::RecordContends));
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::keys::{acks_prefix, below};
 use super::*;
 use crate::testing::MemoryLedger;
-use crate::{Invalid, Ledger};
+use crate::{Invalid, Ledger, RemoveOutcome};
 
 pub(super) const SET: &[u8] = b"/default/config/shop/prod/";
 pub(super) const LEASE: LeaseId = LeaseId::new(7);
@@ -298,6 +298,28 @@ fn only_a_draft_can_be_edited() {
 }
 
 #[test]
+fn the_writes_and_the_conditions_of_an_edit_are_bounded() {
+    let check = |writes: usize, conditions: usize| {
+        let condition = Condition {
+            key: "schema".into(),
+            expect: Expect::Absent,
+        };
+        let edit = EditDraft {
+            set: set(),
+            writes: (0..writes)
+                .map(|number| write(&format!("items/{number}"), None))
+                .collect(),
+            conditions: vec![condition; conditions],
+            draft: None,
+        };
+        edit.check()
+    };
+    assert_eq!(check(WRITES_MAX, WRITES_MAX), Ok(()));
+    assert_eq!(check(WRITES_MAX + 1, 0), Err(Invalid::TooMany));
+    assert_eq!(check(0, WRITES_MAX + 1), Err(Invalid::TooMany));
+}
+
+#[test]
 fn a_release_is_a_key_written_once() {
     let mut store = live();
     let first = value(&store, "releases/0000000000000001");
@@ -430,6 +452,29 @@ fn a_draft_with_too_many_items_cannot_be_published() {
     );
     store.put_all([(below(SET, b"items/more"), Bytes::new(), LeaseId::NONE)]);
     assert_eq!(publish_now(&mut store), PublishOutcome::Outdated);
+}
+
+#[test]
+fn a_draft_whose_items_and_metadata_are_too_large_together_cannot_be_published() {
+    for (meta, outcome) in [
+        ("m", PublishOutcome::Published { version: 2 }),
+        ("mm", PublishOutcome::Outdated),
+    ] {
+        let mut store = live();
+        store.put_all([
+            (
+                below(SET, b"items/a"),
+                vec![0; BYTES_MAX - 1].into(),
+                LeaseId::NONE,
+            ),
+            (below(SET, b"meta/a"), meta.into(), LeaseId::NONE),
+        ]);
+        let of_draft = Publish {
+            draft: Some(store.latest()),
+            ..release(Target::Kept)
+        };
+        assert_eq!(publish(&mut store, of_draft), outcome);
+    }
 }
 
 #[test]
@@ -593,5 +638,53 @@ fn a_set_keeps_its_newest_releases_and_those_in_use() {
     assert_eq!(
         releases(&store),
         Vec::from_iter([1].into_iter().chain(181..=190))
+    );
+}
+
+#[test]
+fn all_releases_stay_while_the_labels_are_too_many_or_too_large_to_read() {
+    let label = |name: usize, value: Bytes| {
+        let key = below(SET, format!("labels/{name}").as_bytes());
+        (key, value, LeaseId::NONE)
+    };
+    // The label `live` adds one label and one byte.
+    let many: Vec<_> = (0..10_000).map(|name| label(name, "1".into())).collect();
+    let large = vec![
+        label(0, vec![b'x'; (4 << 20) - 1].into()),
+        label(1, "1".into()),
+    ];
+    for labels in [many, large] {
+        let mut store = live();
+        for _ in 2..=102 {
+            publish(&mut store, release(Target::Kept));
+        }
+        assert_eq!(releases(&store)[..3], [1, 3, 4]);
+        store.put_all(labels);
+        let remove = || RemoveRelease {
+            set: set(),
+            version: 50,
+        };
+        assert_eq!(store.run(remove()), RemoveOutcome::InUse);
+        publish(&mut store, release(Target::Kept));
+        assert_eq!(releases(&store)[..3], [1, 3, 4]);
+
+        store.delete_all(&[below(SET, b"labels/1")]);
+        assert_eq!(store.run(remove()), RemoveOutcome::Removed);
+        publish(&mut store, release(Target::Kept));
+        assert_eq!(releases(&store)[..3], [1, 5, 6]);
+    }
+}
+
+#[test]
+fn a_foreign_key_among_old_metadata_does_not_expire_a_new_release() {
+    let mut store = live();
+    let foreign = below(&about_key(SET, 1), b"/100");
+    store.put_all([(foreign, Bytes::new(), LeaseId::NONE)]);
+    for _ in 2..=102 {
+        publish(&mut store, release(Target::Kept));
+    }
+    assert_eq!(
+        releases(&store),
+        Vec::from_iter([1].into_iter().chain(3..=102))
     );
 }

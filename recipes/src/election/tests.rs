@@ -372,6 +372,27 @@ fn apply_to_both(step: Step, store: &mut MemoryLedger, twin: &mut MemoryLedger) 
     }
 }
 
+#[test]
+fn the_record_of_a_new_session_cannot_be_a_candidate() {
+    let check = |key: Bytes| {
+        let session = Session::New(OpenSession {
+            lease: lease(1),
+            ttl: 5,
+            record: Some(SessionRecord {
+                key,
+                value: "".into(),
+            }),
+        });
+        Campaign {
+            session,
+            ..candidate(1, "v")
+        }
+        .check()
+    };
+    assert_eq!(check("/ns/_sessions/1".into()), Ok(()));
+    assert_eq!(check(key_of(2)), Err(Invalid::RecordContends));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 400, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()

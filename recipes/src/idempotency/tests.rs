@@ -557,6 +557,86 @@ fn commands_without_a_stored_outcome_are_refused() {
     );
 }
 
+#[test]
+fn a_delivery_from_another_queue_belongs_to_another_request() {
+    let mut ledger = store();
+    ledger.apply(&send(None));
+    let first = take(Session::Existing(SESSION));
+    apply(&mut ledger, once("a", 1, Some(first.clone())));
+    let after = ledger.clone();
+    let Command::Take(first) = first else {
+        panic!("a take")
+    };
+    let other_messages = Take {
+        messages: "other/".into(),
+        ..first.clone()
+    };
+    let other_holds = Take {
+        holds: "other/".into(),
+        ..first
+    };
+    for other in [other_messages, other_holds] {
+        assert_eq!(
+            apply(&mut ledger, once("a", 1, Some(other.into()))),
+            IdempotentOutcome::Reused
+        );
+    }
+    assert_eq!(ledger, after, "nothing was written");
+}
+
+#[test]
+fn a_damaged_command_has_no_stored_response() {
+    let mut ledger = store();
+    let request = once("a", 1, Some(increment(9)));
+    let encoded = Command::Idempotent(request.clone()).encode();
+    apply(&mut ledger, request);
+    assert_eq!(has_stored_response(&mut ledger, &encoded), Ok(true));
+    let cut = encoded.slice(..encoded.len() - 1);
+    assert_eq!(has_stored_response(&mut ledger, &cut), Ok(false));
+}
+
+#[test]
+fn a_position_needs_a_record_only_if_its_session_is_new() {
+    let join = |session| {
+        Command::Join(Join {
+            prefix: "g/".into(),
+            session,
+            value: "v".into(),
+        })
+    };
+    let open = OpenSession {
+        lease: SESSION,
+        ttl: 10,
+        record: Some(SessionRecord {
+            key: "s/1".into(),
+            value: "".into(),
+        }),
+    };
+    assert!(Idempotent::is_for(&join(Session::New(open))));
+    assert!(!Idempotent::is_for(&join(Session::Existing(SESSION))));
+}
+
+#[test]
+fn a_record_needs_a_lease_with_a_valid_ttl() {
+    let check = |lease, ttl| {
+        Idempotent {
+            lease,
+            ttl,
+            ..once("a", 1, None)
+        }
+        .check()
+    };
+    for ttl in [1, TTL_SECONDS_MAX] {
+        assert_eq!(check(KEEP, ttl), Ok(()));
+    }
+    for ttl in [0, TTL_SECONDS_MAX + 1] {
+        assert_eq!(check(KEEP, ttl), Err(Invalid::TtlOutOfRange));
+    }
+    for lease in [LeaseId::NONE, LeaseId::new(-1)] {
+        assert_eq!(check(lease, 1), Err(Invalid::LeaseOutOfRange));
+    }
+}
+
 /// A command that writes the key of its own record is executed, and no outcome is stored.
 #[test]
 fn no_key_is_written_twice() {

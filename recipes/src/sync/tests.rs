@@ -35,6 +35,18 @@ pub(super) fn opening(id: i64) -> OpenSession {
     }
 }
 
+/// A session that is opened with a record under this key.
+pub(super) fn with_record(id: i64, key: &str) -> Session {
+    let record = SessionRecord {
+        key: key.to_owned().into(),
+        value: Bytes::new(),
+    };
+    Session::New(OpenSession {
+        record: Some(record),
+        ..opening(id)
+    })
+}
+
 /// A store with leases 1 to `count`.
 pub(super) fn with_leases(count: i64) -> MemoryLedger {
     let mut ledger = MemoryLedger::default();

@@ -330,6 +330,23 @@ fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
     assert_eq!(value(&store, "items/b").as_deref(), Some("1"));
 }
 
+#[test]
+fn an_abort_leaves_the_draft_alone_if_the_release_or_its_base_was_deleted() {
+    for deleted in [1, 2] {
+        let mut store = live_with(&[("a", "1")]);
+        roll_out(&mut store, OnFailure::Halt, &[("a", "2")]);
+        store.delete_all(&[release_key(SET, deleted)]);
+        control(&mut store, 2, RolloutAction::Abort);
+        let aborted = rollout(&store);
+        assert_eq!(
+            (aborted.state, aborted.taken_back),
+            (RolloutState::Aborted, TakenBack::default()),
+            "{deleted}"
+        );
+        assert_eq!(value(&store, "items/a").as_deref(), Some("2"), "{deleted}");
+    }
+}
+
 /// The draft has no earlier release to return to, and users have written all of it.
 #[test]
 fn the_draft_keeps_a_first_release_that_is_aborted() {
@@ -610,6 +627,40 @@ fn a_timer_without_its_rollout_goes() {
     let (written, _) = timer(&store).expect("a timer");
     assert_eq!(end_wait(&mut store, written), WaitOutcome::Obsolete);
     assert_eq!(timer(&store), None);
+}
+
+#[test]
+fn a_timer_for_which_the_rollout_does_not_wait_goes_and_ends_no_step() {
+    for foreign in ["odd", r#"{"version":2,"step":0,"for_ms":1}"#] {
+        let mut store = live();
+        publish(&mut store, to_rollout(OnFailure::Halt));
+        let before = value(&store, "rollout");
+        store.put_all([(timer_key(SET), foreign.into(), LeaseId::NONE)]);
+        let written = store.latest();
+        assert_eq!(
+            end_wait(&mut store, written),
+            WaitOutcome::Obsolete,
+            "{foreign}"
+        );
+        assert_eq!((value(&store, "rollout"), timer(&store)), (before, None));
+    }
+}
+
+#[test]
+fn a_key_without_a_lease_does_not_reserve_the_name_of_a_client() {
+    let mut store = live();
+    store.put_all([(below(SET, b"clients/a"), "1 Applied".into(), LeaseId::NONE)]);
+    let outcome = ack(&mut store, "a", 1, AckStatus::Applied);
+    assert!(
+        matches!(outcome, AckOutcome::Recorded { revision, .. } if revision == store.latest()),
+        "{outcome:?}"
+    );
+    store.revoke(LEASE);
+    assert_eq!(
+        value(&store, "clients/a"),
+        None,
+        "the report has moved to the session"
+    );
 }
 
 #[test]

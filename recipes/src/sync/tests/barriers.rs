@@ -277,6 +277,42 @@ fn parties_of_a_round_agree_on_their_number() {
 }
 
 #[test]
+fn the_only_party_makes_its_round_ready_by_lowering_the_number_to_one() {
+    let mut ledger = with_leases(2);
+    assert_eq!(entering(&enter(&mut ledger, 1, 3)), (1, 1));
+    assert_eq!(ready(&enter(&mut ledger, 1, 1)), 1);
+    assert_eq!(names(&ledger, DOUBLE), ["ready", "waiters/1"]);
+    assert_eq!(
+        enter(&mut ledger, 2, 3),
+        EnterOutcome::Mismatch { count: 1 }
+    );
+    assert_eq!(leave(&mut ledger, 1, Some(1)), (0, true));
+}
+
+#[test]
+fn the_records_of_rounds_and_of_a_new_session_are_apart_and_outside_the_barrier() {
+    let check = |rounds: &'static str, session: &str| {
+        let enter = Enter {
+            prefix: DOUBLE.into(),
+            record: rounds.into(),
+            session: with_record(1, session),
+            count: 2,
+        };
+        enter.check()
+    };
+    let inside = "/ns/double-barriers/stage/ready";
+    let outside = "/ns/_sessions/1";
+    assert_eq!(check(ROUNDS, outside), Ok(()));
+    for (rounds, session) in [(inside, outside), (ROUNDS, inside), (ROUNDS, ROUNDS)] {
+        assert_eq!(
+            check(rounds, session),
+            Err(Invalid::RecordContends),
+            "{rounds} {session}"
+        );
+    }
+}
+
+#[test]
 fn a_party_of_etcds_own_recipe_counts() {
     let mut ledger = with_leases(2);
     ledger.put_all([(

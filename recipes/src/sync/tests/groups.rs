@@ -74,3 +74,17 @@ fn a_member_that_came_without_a_session_is_taken_over_by_the_session_it_is_named
     ledger.revoke(lease(1));
     assert!(names(&ledger, GROUP).is_empty());
 }
+
+#[test]
+fn the_record_of_a_new_session_cannot_be_a_member() {
+    let with = |record: &str| Join {
+        prefix: GROUP.into(),
+        session: with_record(1, record),
+        value: "a".into(),
+    };
+    assert_eq!(with("/ns/_sessions/1").check(), Ok(()));
+    assert_eq!(
+        with(&format!("{GROUP}2")).check(),
+        Err(Invalid::RecordContends)
+    );
+}

@@ -62,6 +62,31 @@ fn status(remaining: u64, count: u64, is_changed: bool) -> LatchOutcome {
 }
 
 #[test]
+fn a_latch_cannot_be_one_of_its_own_parties() {
+    let key = || Bytes::from(format!("{PARTIES}a"));
+    let commands = [
+        Command::SetLatch(SetLatch {
+            key: key(),
+            parties: PARTIES.into(),
+            count: 1,
+        }),
+        Command::CountDown(CountDown {
+            key: key(),
+            parties: PARTIES.into(),
+            by: Some("a".into()),
+        }),
+        Command::DropLatch(DropLatch {
+            key: key(),
+            parties: PARTIES.into(),
+            is_continued: false,
+        }),
+    ];
+    for command in commands {
+        assert_eq!(command.check(), Err(Invalid::RecordContends), "{command:?}");
+    }
+}
+
+#[test]
 fn a_named_party_counts_once_and_an_unnamed_one_every_time() {
     let mut ledger = MemoryLedger::default();
     assert_eq!(count_down(&mut ledger, None), LatchOutcome::Missing);

@@ -7,6 +7,7 @@ use super::*;
 const MESSAGES: &str = "/ns/queues/jobs/";
 const HOLDS: &str = "/ns/_meta/queues/jobs/holds/";
 const DEAD: &str = "/ns/queues/jobs.dead/";
+const UNHANDLED_MARKS: &str = "/ns/_meta/queues/jobs/unhandled/";
 const ATTEMPTS: &str = "/ns/_meta/queues/jobs/max_attempts";
 
 /// Commands with any content.
@@ -61,17 +62,20 @@ fn send(ledger: &mut MemoryLedger, text: &'static str, delay: Option<OpenSession
     run(ledger, send)
 }
 
-fn take(ledger: &mut MemoryLedger, session: Session) -> TakeOutcome {
-    let take = Take {
+fn taking(session: Session) -> Take {
+    Take {
         messages: MESSAGES.into(),
         holds: HOLDS.into(),
         dead: DEAD.into(),
-        unhandled: "/ns/_meta/queues/jobs/unhandled/".into(),
+        unhandled: UNHANDLED_MARKS.into(),
         consumer_attempts_max: None,
         attempts_max: ATTEMPTS.into(),
         session,
-    };
-    run(ledger, take)
+    }
+}
+
+fn take(ledger: &mut MemoryLedger, session: Session) -> TakeOutcome {
+    run(ledger, taking(session))
 }
 
 fn settle(
@@ -280,6 +284,80 @@ fn a_message_of_etcds_own_recipe_is_taken_too_unless_its_name_is_too_long() {
     let (raw, _) = taken(take(&mut ledger, existing(1)));
     assert_eq!(raw.0.key, format!("{MESSAGES}1700000000000000000"));
     assert_eq!(take(&mut ledger, existing(1)), EMPTY);
+}
+
+#[test]
+fn a_message_that_was_deleted_in_flight_is_settled_and_leaves_no_key() {
+    let mark = format!("{UNHANDLED_MARKS}1").into();
+    for verdict in [Verdict::Done, Verdict::Unhandled { mark }] {
+        let mut ledger = with_leases(1);
+        let message = send(&mut ledger, "job", None);
+        let (delivery, _) = taken(take(&mut ledger, existing(1)));
+        ledger.delete_all(&[message]);
+        assert_eq!(
+            settle(&mut ledger, &delivery, verdict.clone()),
+            SettleOutcome::Settled
+        );
+        assert!(names(&ledger, "/ns/").is_empty(), "{verdict:?}");
+    }
+}
+
+#[test]
+fn a_delay_on_a_lease_that_is_in_use_returns_the_message_at_once() {
+    let mut ledger = with_leases(2);
+    send(&mut ledger, "job", None);
+    let (delivery, _) = taken(take(&mut ledger, existing(1)));
+    let delay = Some(opening(2));
+    assert_eq!(
+        settle(&mut ledger, &delivery, Verdict::Return { delay }),
+        SettleOutcome::Settled
+    );
+    assert_eq!(taken(take(&mut ledger, existing(1))).1, 2);
+}
+
+#[test]
+fn no_folder_of_a_queue_contains_another_of_its_keys() {
+    let valid = taking(existing(1));
+    assert_eq!(valid.check(), Ok(()));
+    for dead in [MESSAGES, "/ns/queues/jobs/dead/", "/ns/queues/"] {
+        let nested = Take {
+            dead: dead.into(),
+            ..valid.clone()
+        };
+        assert_eq!(nested.check(), Err(Invalid::RecordContends), "{dead}");
+    }
+    for folder in [MESSAGES, HOLDS, DEAD, UNHANDLED_MARKS] {
+        let key = format!("{folder}1");
+        let session_inside = taking(with_record(1, &key));
+        let setting_inside = Take {
+            attempts_max: key.into(),
+            ..valid.clone()
+        };
+        for take in [session_inside, setting_inside] {
+            assert_eq!(take.check(), Err(Invalid::RecordContends), "{take:?}");
+        }
+    }
+}
+
+#[test]
+fn a_message_its_hold_and_its_mark_are_different_keys() {
+    let check = |hold: &'static str, mark: &'static str| {
+        let settle = Settle {
+            message: "m".into(),
+            hold: hold.into(),
+            token: Revision::FIRST,
+            verdict: Verdict::Unhandled { mark: mark.into() },
+        };
+        settle.check()
+    };
+    assert_eq!(check("h", "u"), Ok(()));
+    for (hold, mark) in [("m", "u"), ("h", "m"), ("h", "h")] {
+        assert_eq!(
+            check(hold, mark),
+            Err(Invalid::RecordContends),
+            "{hold} {mark}"
+        );
+    }
 }
 
 proptest! {

@@ -204,6 +204,17 @@ fn a_schedule_reaches_only_queues_of_its_namespace() {
 }
 
 #[test]
+fn the_namespace_of_a_schedule_is_one_part_of_a_path() {
+    for key in ["//schedules/a", "/ns/kv/schedules/a"] {
+        let set = SetSchedule {
+            key: key.into(),
+            spec: None,
+        };
+        assert_eq!(set.check(), Err(Invalid::BadName), "{key}");
+    }
+}
+
+#[test]
 fn a_schedule_reaches_only_the_queue_with_which_it_was_set() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);
