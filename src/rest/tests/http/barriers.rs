@@ -517,3 +517,57 @@ async fn invalid_requests_are_refused() {
     assert_eq!(left.len(), 1, "the session, and nothing else");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_party_that_leaves_waits_until_the_others_have_left() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let first = format!("{STAGE}/parties/{}", client.session().await);
+    let second = format!("{STAGE}/parties/{}", client.session().await);
+    client.put(&first, r#"{"parties":2}"#).await.expect(202);
+    client.put(&second, r#"{"parties":2}"#).await.expect(200);
+    assert_eq!(client.get(STAGE).await.expect(200)["state"], "ready");
+    let leaving = client
+        .delete(&format!("{first}?generation=1&wait=20ms"))
+        .await
+        .expect(202);
+    assert_eq!(
+        (&leaving["state"], &leaving["arrived"]),
+        (&json!("leaving"), &json!(1))
+    );
+    client.delete(&second).await.expect(204);
+
+    client.put(&first, r#"{"parties":2}"#).await.expect(202);
+    client.put(&second, r#"{"parties":2}"#).await.expect(200);
+    let waiting = tokio::spawn(async move { client.delete(&format!("{first}?wait=5m")).await });
+    until(client, STAGE, |state| parties(state) == 1).await;
+    assert!(!waiting.is_finished());
+    client.delete(&second).await.expect(204);
+    joined(waiting).await.expect(204);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_party_stays_when_its_wait_ends() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for barrier in [STAGE, STEP] {
+        let first = format!("{barrier}/parties/{}", client.session().await);
+        let second = format!("{barrier}/parties/{}", client.session().await);
+        let party = client
+            .put(&first, r#"{"parties":2,"wait":"20ms"}"#)
+            .await
+            .expect(202);
+        assert_eq!(
+            (&party["state"], &party["arrived"]),
+            (&json!("entering"), &json!(1)),
+            "{barrier}"
+        );
+        assert_eq!(
+            client.put(&second, r#"{"parties":2}"#).await.expect(200)["state"],
+            "ready",
+            "{barrier}"
+        );
+    }
+    member.stop().await;
+}

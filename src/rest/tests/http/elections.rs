@@ -532,3 +532,24 @@ async fn the_first_event_of_a_stream_counts_for_the_user() {
         .await;
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_content_type_has_at_most_256_bytes_and_no_control_characters() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = candidate(&client.session().await);
+    let campaign = async |content_type: &str| {
+        let document = serde_json::json!({"value": "a", "content_type": content_type});
+        client.put(&path, &document.to_string()).await
+    };
+    let longest = format!("text/{}", "x".repeat(251));
+    for wrong in [&format!("{longest}x"), "text/plain\r\nset-cookie: a"] {
+        campaign(wrong).await.problem(400, "invalid-request");
+    }
+    campaign(&longest).await.expect(201);
+    assert_eq!(
+        client.get(SHARDS).await.expect(200)["leader"]["content_type"],
+        longest
+    );
+    member.stop().await;
+}

@@ -250,3 +250,47 @@ async fn exports_count_schemas_and_imports_count_their_responses() {
         .expect(200);
     member.stop().await;
 }
+
+/// Writes more parties of the latch `start` than one command deletes.
+async fn forge_parties(member: &RestMember) {
+    for part in 0..42 {
+        let put = |number| {
+            Op::Put(PutRequest {
+                key: format!("/default/_meta/latches/start/{part}.{number}").into(),
+                ..PutRequest::default()
+            })
+        };
+        let txn = TxnRequest {
+            success: (0..100).map(put).collect(),
+            ..TxnRequest::default()
+        };
+        member
+            .handle()
+            .txn(Identity::default(), txn)
+            .await
+            .expect("parties");
+    }
+}
+
+#[tokio::test]
+async fn no_party_outlasts_the_deletion_or_the_setup_of_its_latch() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let latch = "/v1/latches/start";
+    let parties = "/v1/kv?prefix=/default/_meta/latches/start/&limit=1";
+    forge_parties(&member).await;
+    assert_eq!(
+        client.put(latch, r#"{"count":2}"#).await.expect(201)["remaining"],
+        2
+    );
+    assert_eq!(client.get(parties).await.expect(200)["items"], json!([]));
+    client
+        .post(&format!("{latch}/count-downs"), r#"{"by":"a"}"#)
+        .await
+        .expect(200);
+    assert_eq!(length(&client.get(parties).await.expect(200)["items"]), 1);
+    forge_parties(&member).await;
+    client.delete(latch).await.expect(204);
+    assert_eq!(client.get(parties).await.expect(200)["items"], json!([]));
+    member.stop().await;
+}

@@ -476,3 +476,192 @@ async fn no_operation_ignores_if_lock() {
     }
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_claim_has_at_most_256_holds() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = format!("{ORDERS}/claims/{}", client.session().await);
+    let hold = async |number: usize| {
+        client
+            .put(&path, &format!(r#"{{"hold":"{number}"}}"#))
+            .await
+    };
+    hold(1).await.expect(201);
+    for number in 2..=256 {
+        hold(number).await.expect(200);
+    }
+    let refused = hold(257).await.problem(400, "invalid-request");
+    assert_eq!(refused["detail"], "orders: the claim has too many holds");
+    assert_eq!(
+        hold(256).await.expect(200)["holds"],
+        256,
+        "a repetition adds no hold"
+    );
+    client.delete(&format!("{path}?hold=1")).await.expect(204);
+    assert_eq!(hold(257).await.expect(200)["holds"], 256);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_single_hold_cannot_be_broken() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = format!("{ORDERS}/claims/{}", client.session().await);
+    client.put(&path, r#"{"hold":"outer"}"#).await.expect(201);
+    client
+        .delete(&format!("{path}?force=true&hold=outer"))
+        .await
+        .problem(400, "invalid-request");
+    assert_eq!(client.get(&path).await.expect(200)["state"], "held");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_reason_has_at_most_1024_bytes() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = format!("{ORDERS}/claims/{}", client.session().await);
+    client.put(&path, "").await.expect(201);
+    let ask = async |reason: &str| {
+        let document = format!(r#"{{"reason":"{reason}"}}"#);
+        client
+            .post(&format!("{path}/revocation-requests"), &document)
+            .await
+    };
+    let force = async |reason: &str| {
+        client
+            .delete(&format!("{path}?force=true&reason={reason}"))
+            .await
+    };
+    let longest = "r".repeat(1024);
+    let too_long = "r".repeat(1025);
+    let revision = member.handle().revision();
+    for response in [ask(&too_long).await, force(&too_long).await] {
+        assert_eq!(
+            response.problem(400, "invalid-request")["detail"],
+            "a reason has at most 1024 bytes"
+        );
+    }
+    assert_eq!(member.handle().revision(), revision, "nothing was written");
+    ask(&longest).await.expect(202);
+    force(&longest).await.expect(204);
+    client.get(&path).await.problem(404, "claim-not-found");
+    member.stop().await;
+}
+
+/// Breaks a claim if it has this token.
+async fn break_if(client: Client, path: &str, token: &serde_json::Value) -> TestResponse {
+    let tag = format!("\"{token}\"");
+    client
+        .call(
+            Method::DELETE,
+            &format!("{path}?force=true"),
+            &[("if-match", &tag)],
+            "",
+        )
+        .await
+}
+
+#[tokio::test]
+async fn a_repeated_break_leaves_a_newer_claim_alone() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = format!("{ORDERS}/claims/{}", client.session().await);
+    let older = client.put(&path, "").await.expect(201);
+    break_if(client, &path, &older["token"]).await.expect(204);
+    let newer = client.put(&path, "").await.expect(201);
+    break_if(client, &path, &older["token"])
+        .await
+        .problem(412, "fencing-token-stale");
+    assert_eq!(client.get(&path).await.expect(200)["token"], newer["token"]);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_writer_without_its_record_is_broken_only_under_its_token() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let lock = "/v1/rw-locks/catalog";
+    let path = format!("{lock}/claims/{session}");
+    let older = client.put(&path, "").await.expect(201);
+    client.delete(&path).await.expect(204);
+    let newer = client.put(&path, "").await.expect(201);
+    client
+        .delete(&format!(
+            "/v1/kv/%2Fdefault%2F_meta%2Frw-locks%2Fcatalog%2F{session}"
+        ))
+        .await
+        .expect(204);
+    client.get(&path).await.problem(404, "claim-not-found");
+    break_if(client, &path, &older["token"])
+        .await
+        .problem(412, "fencing-token-stale");
+    assert_eq!(client.get(lock).await.expect(200)["holding"], 1);
+    break_if(client, &path, &newer["token"]).await.expect(204);
+    assert_eq!(client.get(lock).await.expect(200)["holding"], 0);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_set_that_lost_a_lock_must_be_released_before_it_is_claimed_again() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let path = format!("/v1/lock-sets/both/claims/{session}");
+    let both = r#"{"locks":["a","b"]}"#;
+    let first = client.put(&path, both).await.expect(201);
+    client
+        .delete(&format!("/v1/kv/%2Fdefault%2Flocks%2Fb%2F{session}"))
+        .await
+        .expect(204);
+    client.put(&path, both).await.problem(409, "claim-lost");
+    let set = client.get("/v1/lock-sets/both").await.expect(200);
+    for list in ["holders", "queue"] {
+        assert_eq!(set[list], serde_json::json!([]), "{list}");
+    }
+    client.delete(&path).await.expect(204);
+    let second = client.put(&path, both).await.expect(201);
+    assert!(second["token"].as_i64() > first["token"].as_i64());
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_poll_without_a_claim_does_not_wait() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let path = format!("{ORDERS}/claims/{}?wait=5m", client.session().await);
+    client.get(&path).await.problem(404, "claim-not-found");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_depends_on_at_most_16_locks() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let mut conditions = Vec::new();
+    for lock in 0..17 {
+        let held = client
+            .put(&format!("/v1/locks/{lock}/claims/{session}"), "")
+            .await
+            .expect(201);
+        conditions.push(format!("\"{lock}\";token={}", held["token"]));
+    }
+    let sixteen = conditions[..16].join(", ");
+    let headers = [
+        ("if-lock", sixteen.as_str()),
+        ("if-lock", conditions[16].as_str()),
+    ];
+    let refused = client
+        .call(Method::PUT, "/v1/kv/guarded", &headers, "a")
+        .await
+        .problem(400, "invalid-request");
+    assert_eq!(refused["detail"], "If-Lock may name at most 16 locks");
+    client
+        .call(Method::PUT, "/v1/kv/guarded", &headers[..1], "a")
+        .await
+        .expect(201);
+    member.stop().await;
+}

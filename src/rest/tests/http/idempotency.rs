@@ -484,3 +484,48 @@ async fn a_repetition_ignores_later_changes() {
     assert_eq!(client.get("/v1/configs/shop/prod/draft/a").await.body, "2");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_repeated_take_gets_no_other_message_after_its_delivery_has_ended() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for text in ["one", "two"] {
+        client
+            .call(Method::POST, "/v1/queues/jobs/messages", &[], text)
+            .await
+            .expect(201);
+    }
+    let take = async || post(client, "a", "/v1/queues/jobs/claims", r#"{"ttl":"5m"}"#).await;
+    let taken = take().await;
+    client.delete(taken.header("location")).await.expect(204);
+    take().await.problem(404, "claim-not-found");
+    let queue = client.get("/v1/queues/jobs").await.expect(200);
+    assert_eq!(
+        (&queue["messages"], &queue["in_flight"]),
+        (&json!(1), &json!(0))
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_repetition_does_not_bring_back_a_party_whose_session_has_ended() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    for barrier in ["/v1/double-barriers/stage", "/v1/cyclic-barriers/step"] {
+        let parties = format!("{barrier}/parties");
+        let join = async || post(client, barrier, &parties, r#"{"ttl":"5m","parties":2}"#).await;
+        let party = join().await.expect(202);
+        let session = party["session"].as_str().expect("a session");
+        client
+            .delete(&format!("/v1/sessions/{session}"))
+            .await
+            .expect(204);
+        join().await.problem(409, "claim-lost");
+        assert_eq!(
+            client.get(barrier).await.expect(200)["arrived"],
+            0,
+            "{barrier}"
+        );
+    }
+    member.stop().await;
+}

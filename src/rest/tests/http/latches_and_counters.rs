@@ -169,3 +169,26 @@ async fn a_counter_is_set_where_it_was_expected() {
     assert_eq!(set(None, r#"{"value":7}"#).await.expect(200)["value"], 7);
     member.stop().await;
 }
+
+/// A client that sends a condition relies on it.
+#[tokio::test]
+async fn a_counter_refuses_conditions_that_it_does_not_check() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let set = client.put(COUNTER, r#"{"value":5}"#).await;
+    let tag = set.header("etag");
+    for conditions in [
+        vec![("if-match", "*")],
+        vec![("if-none-match", tag)],
+        vec![("if-match", tag), ("if-none-match", "*")],
+    ] {
+        let mut headers = vec![("content-type", "application/json")];
+        headers.extend(conditions);
+        client
+            .call(Method::PUT, COUNTER, &headers, r#"{"value":6}"#)
+            .await
+            .problem(400, "invalid-request");
+    }
+    assert_eq!(client.get(COUNTER).await.expect(200)["value"], 5);
+    member.stop().await;
+}

@@ -321,3 +321,121 @@ async fn a_session_finds_its_deliveries_and_returns_them_without_an_attempt() {
     );
     member.stop().await;
 }
+
+#[tokio::test]
+async fn an_unhandled_message_cannot_be_delayed() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    send(client, "job").await;
+    let delivery = take(client, TTL).await.expect(201);
+    let nack = format!("{}/nack", claim(&delivery));
+    client
+        .post(&nack, r#"{"unhandled":true,"delay":"5m"}"#)
+        .await
+        .problem(400, "invalid-request");
+    client
+        .post(&nack, r#"{"unhandled":false,"delay":"5m"}"#)
+        .await
+        .expect(204);
+    assert_eq!(client.get(JOBS).await.expect(200)["delayed"], 1);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_consumer_gets_the_message_behind_many_dead_letters() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let in_session = json!({"session": session}).to_string();
+    client.put(JOBS, r#"{"max_attempts":1}"#).await.expect(200);
+    // More than one command moves.
+    for _ in 0..20 {
+        send(client, "poison").await;
+        take(client, &in_session).await.expect(201);
+    }
+    send(client, "job").await;
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
+    assert_eq!(take(client, TTL).await.expect(201)["value"], "job");
+    assert_eq!(
+        client.get(&format!("{JOBS}.dead")).await.expect(200)["messages"],
+        20
+    );
+    member.stop().await;
+}
+
+/// Returns when a consumer waits for a message.
+async fn until_consumer_waits(member: &RestMember) {
+    let poller = Poller::start();
+    while member.handle().watch_counters().watchers.get() == 0 {
+        poller.wait("a consumer shall wait").await;
+    }
+}
+
+#[tokio::test]
+async fn a_wait_behind_another_consumer_ends_in_time() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let first = tokio::spawn(async move { take(client, r#"{"ttl":"1m","wait":"5m"}"#).await });
+    until_consumer_waits(&member).await;
+    take(client, r#"{"ttl":"1m","wait":"20ms"}"#)
+        .await
+        .expect(204);
+    send(client, "job").await;
+    assert_eq!(joined(first).await.expect(201)["value"], "job");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_consumer_whose_session_ends_while_it_waits_takes_nothing() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = client.session().await;
+    let request = json!({"session": session, "wait": "5m"}).to_string();
+    let waiting = tokio::spawn(async move { take(client, &request).await });
+    until_consumer_waits(&member).await;
+    client
+        .delete(&format!("/v1/sessions/{session}"))
+        .await
+        .expect(204);
+    send(client, "job").await;
+    joined(waiting).await.problem(404, "session-not-found");
+    assert_eq!(take(client, TTL).await.expect(201)["attempt"], 1);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_new_messages_but_serves_repetitions_and_consumers() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let messages = format!("{JOBS}/messages");
+    let send_once = async |key: &str| {
+        client
+            .call(Method::POST, &messages, &[("idempotency-key", key)], "job")
+            .await
+    };
+    let sent = send_once("first").await.expect(201);
+    // Each KiB counts as another message, and the size of a queue is an estimate.
+    let large = bytes::Bytes::from(vec![b'x'; 1000 * 1024]);
+    let mut accepted = 0;
+    let refused = loop {
+        let response = client
+            .call(Method::POST, &messages, &[], large.clone())
+            .await;
+        if response.status != 201 || accepted == 110 {
+            break response;
+        }
+        accepted += 1;
+    };
+    refused.problem(409, "queue-full");
+    assert!(accepted >= 100, "{accepted}");
+    send_once("second").await.problem(409, "queue-full");
+    assert_eq!(send_once("first").await.expect(201), sent);
+    assert_eq!(
+        take(client, TTL).await.expect(201)["message"],
+        sent["message"]
+    );
+    member.stop().await;
+}

@@ -157,6 +157,7 @@ async fn an_invalid_time_is_refused_by_name() {
     let member = RestMember::start().await;
     for (document, named) in [
         ("", "five fields"),
+        (r#"{"cron":"daily"}"#, "five fields"),
         (r#"{"cron":"0 25 * * *"}"#, "the hour"),
         (r#"{"cron":"0 0 31 2 *"}"#, "no day"),
         (r#"{"cron":"0 3 * * *","time_zone":"Berlin"}"#, "IANA"),

@@ -542,3 +542,21 @@ async fn a_head_request_is_no_stream() {
     }
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_stream_beats_faster_when_the_ttl_becomes_shorter() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let session = format!("/v1/sessions/{}", client.session().await);
+    let accept = [("accept", "application/x-ndjson")];
+    let mut lines = client
+        .events(Method::GET, &format!("{session}/events"), &accept)
+        .await;
+    assert!(lines.line().await.contains(r#""event":"session""#));
+    client
+        .post(&format!("{session}/keepalive"), r#"{"ttl":"3s"}"#)
+        .await
+        .expect(200);
+    assert_eq!(lines.line().await, "", "before the session ends");
+    member.stop().await;
+}

@@ -6,7 +6,8 @@ use http::Method;
 use model::{Identity, LeaseId, PutRequest};
 use serde_json::{Value, json};
 
-use crate::support::{Client, KEEP, RestMember, seconds};
+use crate::access::call;
+use crate::support::{Client, Issuer, KEEP, RestMember, seconds, secured};
 
 async fn open(client: Client, document: &str) -> String {
     let opened = client.post("/v1/sessions", document).await.expect(201);
@@ -362,5 +363,60 @@ async fn many_sessions_are_kept_alive_in_one_request() {
         .post("/v1/sessions:keepalive", r#"{"ids":["x"]}"#)
         .await
         .problem(400, "invalid-request");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_keeps_at_most_1000_sessions_alive() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let keep_alive = async |count: usize| {
+        let ids: Vec<_> = (1..=count).map(|id| format!("{id:x}")).collect();
+        client
+            .post("/v1/sessions:keepalive", &json!({"ids": ids}).to_string())
+            .await
+    };
+    let kept = keep_alive(1000).await.expect(200);
+    assert_eq!(kept["results"].as_array().map(Vec::len), Some(1000));
+    keep_alive(1001).await.problem(400, "invalid-request");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_session_shows_only_the_claims_and_deliveries_that_the_caller_may_read() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.access_tokens()).await;
+    let client = member.client;
+    let worker = issuer.token("worker", "locks:acquire sync:acquire");
+    let post = async |path: &str, document: &str| {
+        call(client, &worker, Method::POST, path, document)
+            .await
+            .expect(201)
+    };
+    let opened = post("/v1/sessions", r#"{"ttl":"5m"}"#).await;
+    let id = opened["id"].as_str().expect("an id");
+    let claim = format!("/v1/locks/orders/claims/{id}");
+    call(client, &worker, Method::PUT, &claim, "")
+        .await
+        .expect(201);
+    post("/v1/queues/jobs/messages", "1").await;
+    post(
+        "/v1/queues/jobs/claims",
+        &json!({"session": id}).to_string(),
+    )
+    .await;
+    let path = format!("/v1/sessions/{id}");
+    for (scope, claims, deliveries) in [("locks:acquire", 1, 0), ("sync:acquire", 0, 1)] {
+        let token = issuer.token("worker", scope);
+        let session = call(client, &token, Method::GET, &path, "")
+            .await
+            .expect(200);
+        let count = |list: &str| session[list].as_array().map_or(0, Vec::len);
+        assert_eq!(
+            (count("claims"), count("deliveries")),
+            (claims, deliveries),
+            "{scope}"
+        );
+    }
     member.stop().await;
 }
