@@ -1,5 +1,6 @@
 //! Tests of tokens from another implementation, and of own signatures, with every algorithm.
 
+use jwt::errors::ErrorKind;
 use jwt::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation};
 use serde_json::{Value, json};
 
@@ -52,7 +53,7 @@ fn a_changed_claim_breaks_the_signature() {
             .expect_err("a forged token");
         assert_eq!(
             *refused.kind(),
-            jwt::errors::ErrorKind::InvalidSignature,
+            ErrorKind::InvalidSignature,
             "{algorithm:?}"
         );
     }
@@ -92,5 +93,38 @@ fn the_public_half_checks_what_the_private_one_signed() {
         let public = jwt::verifying_key_of(key, algorithm).expect("its public half");
         let decoded = jwt::decode::<Value>(&token, &public, &Validation::new(algorithm));
         assert_eq!(decoded.expect("a valid token").header.alg, algorithm);
+    }
+}
+
+/// Otherwise, everybody who knows a public key could sign with it.
+#[test]
+fn a_public_key_is_not_taken_as_a_shared_secret() {
+    let public = [7; 32];
+    let claims = json!({"exp": 4_294_967_295_u64});
+    let secret = EncodingKey::from_secret(&public).expect("a key");
+    let forged = jwt::encode(&Header::new(Algorithm::HS256), &claims, &secret).expect("a token");
+    let validation = Validation::new(Algorithm::HS256);
+    let decode = |key| jwt::decode::<Value>(&forged, &key, &validation);
+    assert!(decode(DecodingKey::from_secret(&public).expect("a key")).is_ok());
+    let refused = decode(DecodingKey::from_ed_der(&public)).expect_err("a forged token");
+    assert_eq!(*refused.kind(), ErrorKind::InvalidKeyFormat);
+}
+
+#[test]
+fn a_key_signs_only_with_the_algorithms_of_its_family() {
+    let ed = EncodingKey::from_ed_pem(ED25519).expect("a key");
+    let secret = EncodingKey::from_secret(b"a secret").expect("a key");
+    for (key, algorithm) in [
+        (&ed, Algorithm::HS256),
+        (&ed, Algorithm::ES256),
+        (&secret, Algorithm::RS256),
+        (&secret, Algorithm::EdDSA),
+    ] {
+        let refused = jwt::sign(b"message", key, algorithm).expect_err("another family");
+        assert_eq!(
+            *refused.kind(),
+            ErrorKind::InvalidKeyFormat,
+            "{algorithm:?}"
+        );
     }
 }

@@ -4,6 +4,7 @@
 use admission::Purpose;
 use api::Options;
 use futures::future::BoxFuture;
+use model::Identity;
 use proto::authpb::{Permission, UserAddOptions};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::auth_client::AuthClient;
@@ -28,6 +29,7 @@ use crate::support::{assert_refused, put};
 use crate::watch::Stream;
 
 pub(crate) const READ: i32 = 0;
+const WRITE: i32 = 1;
 const READ_WRITE: i32 = 2;
 
 /// A request with `token`.
@@ -835,6 +837,139 @@ async fn roles_and_permissions_are_reported_as_they_were_granted() {
             }
         ]
     );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_permission_to_write_does_not_allow_reading() {
+    let member = secured().await;
+    let mut auth = auth(&member).await;
+    let root = log_in(&member, "root").await;
+    auth.role_grant_permission(with(Some(&root), allow("ro", WRITE, "z", "")))
+        .await
+        .expect("a permission");
+    let role = pb::AuthRoleGetRequest {
+        role: "ro".to_owned(),
+    };
+    let role = auth
+        .role_get(with(Some(&root), role))
+        .await
+        .expect("a role");
+    let kinds = role.get_ref().perm.iter().map(|perm| perm.perm_type);
+    assert_eq!(kinds.collect::<Vec<_>>(), [READ, WRITE]);
+    let token = log_in(&member, "reader").await;
+    let mut kv = member.kv().await;
+    assert_eq!(code(kv.put(with(Some(&token), put("z", "new"))).await), OK);
+    assert_eq!(code(kv.range(with(Some(&token), get("z", ""))).await), NO);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_revoked_permission_ends_for_users_that_are_logged_in() {
+    let member = secured().await;
+    let root = log_in(&member, "root").await;
+    let token = log_in(&member, "reader").await;
+    let mut kv = member.kv().await;
+    assert_eq!(code(kv.range(with(Some(&token), get("b", ""))).await), OK);
+    let revoke = pb::AuthRoleRevokePermissionRequest {
+        role: "ro".to_owned(),
+        key: "a".into(),
+        range_end: "m".into(),
+    };
+    auth(&member)
+        .await
+        .role_revoke_permission(with(Some(&root), revoke))
+        .await
+        .expect("it is revoked");
+    assert_eq!(code(kv.range(with(Some(&token), get("b", ""))).await), NO);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_role_does_not_get_the_users_of_a_deleted_one_with_its_name() {
+    let member = secured().await;
+    let mut auth = auth(&member).await;
+    let root = log_in(&member, "root").await;
+    let token = log_in(&member, "reader").await;
+    let mut kv = member.kv().await;
+    let delete = pb::AuthRoleDeleteRequest {
+        role: "ro".to_owned(),
+    };
+    auth.role_delete(with(Some(&root), delete))
+        .await
+        .expect("it is deleted");
+    assert_eq!(code(kv.range(with(Some(&token), get("b", ""))).await), NO);
+    auth.role_add(with(Some(&root), add_role("ro")))
+        .await
+        .expect("a role");
+    auth.role_grant_permission(with(Some(&root), allow("ro", READ, "a", "m")))
+        .await
+        .expect("a permission");
+    assert_eq!(code(kv.range(with(Some(&token), get("b", ""))).await), NO);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_lease_without_keys_is_listed_for_its_owner_or_for_all_if_it_has_none() {
+    let member = secured().await;
+    let writer = log_in(&member, "writer").await;
+    let reader = log_in(&member, "reader").await;
+    let delete = pb::DeleteRangeRequest {
+        key: "b".into(),
+        ..Default::default()
+    };
+    let mut kv = member.kv().await;
+    kv.delete_range(with(Some(&writer), delete))
+        .await
+        .expect("a delete");
+    let mut leases = member.lease().await;
+    let grant = pb::LeaseGrantRequest { id: 10, ttl: 600 };
+    leases
+        .lease_grant(with(Some(&writer), grant))
+        .await
+        .expect("a lease");
+    for (token, expected) in [(writer, vec![9, 10]), (reader, vec![9])] {
+        let list = leases.lease_leases(with(Some(&token), pb::LeaseLeasesRequest {}));
+        let list = list.await.expect("a list").into_inner();
+        let mut ids: Vec<_> = list.leases.iter().map(|lease| lease.id).collect();
+        ids.sort_unstable();
+        assert_eq!(ids, expected);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn tokens_and_certificates_name_nobody_while_authentication_is_off() {
+    let member = Member::start().await;
+    let handle = member.handle();
+    assert_eq!(
+        handle.auth().identify(Some("invented.1")).await,
+        Ok(Identity::default())
+    );
+    assert_eq!(
+        handle.auth().identify_certificate("root"),
+        Identity::default()
+    );
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_initial_password_changes_nothing_in_a_cluster_that_has_root() {
+    let member = Member::start().await;
+    auth(&member)
+        .await
+        .user_add(add_user("root"))
+        .await
+        .expect("a user");
+    let handle = member.handle();
+    let before = handle.auth().current().revision();
+    timeout(TIMEOUT, handle.auth().ensure_root("another"))
+        .await
+        .expect("root exists");
+    let after = handle.auth().current();
+    assert_eq!((after.is_enabled(), after.revision()), (false, before));
+    drop(handle);
     member.stop().await;
 }
 

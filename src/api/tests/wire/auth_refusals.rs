@@ -1,6 +1,6 @@
 //! Every refusal of etcd's Auth service, with its code and text.
 
-use api::Options;
+use api::{AccessTokens, Options};
 use proto::etcdserverpb as pb;
 use testkit_member::Member;
 use tokio::task::JoinSet;
@@ -94,6 +94,33 @@ async fn changes_of_users_and_roles_are_refused_in_etcds_words() {
         "etcdserver: permission is not granted to the role",
     );
     member.stop().await;
+}
+
+#[test]
+fn a_file_of_issuers_is_refused_if_the_rights_of_a_subject_would_grant_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("issuers.yaml");
+    let read = |rights: &str| {
+        let issuer = "issuer: k8s, audiences: [quorate], jwks_file: keys, namespaces: [pay]";
+        let text = format!("[{{{issuer}, subjects: {{billing: {{{rights}}}}}}}]");
+        std::fs::write(&path, text).expect("written");
+        AccessTokens::of_file(&path)
+    };
+    assert!(
+        read("namespace: pay")
+            .expect("issuers")
+            .has_external_issuers()
+    );
+    for (rights, reason) in [
+        ("namespace: shop", "the issuer does not list its namespace"),
+        ("namespace: a/b", "a namespace has 1 to"),
+        ("namespace: pay, scopes: []", "list at least one scope"),
+        ("namespace: pay, scopes: ['kv:acquire']", "unknown scope"),
+    ] {
+        let error = read(rights).expect_err(rights).to_string();
+        let expected = format!("issuer \"k8s\": subject \"billing\": {reason}");
+        assert!(error.starts_with(&expected), "{error}");
+    }
 }
 
 /// The code is the one that etcd sends, not the one that it declares.

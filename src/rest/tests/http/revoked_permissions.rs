@@ -371,11 +371,7 @@ async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
     attach(&member, "/alice/locks/l/1", lease).await;
     assert!(!grace.renew().await);
     drop(grace);
-    // A proposal of the closed stream would be applied before the second of these.
-    for key in ["/alice/a", "/alice/b"] {
-        attach(&member, key, LeaseId::NONE).await;
-    }
-    assert!(handle.leases().info(lease).is_some());
+    assert!(stays(&member, lease).await);
     member.stop().await;
 }
 
@@ -396,6 +392,87 @@ async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
         poller.wait("the session stays").await;
     }
     drop((other, handle));
+    member.stop().await;
+}
+
+/// Whether a lease outlives the streams that have closed.
+async fn stays(member: &RestMember, lease: LeaseId) -> bool {
+    // A proposal of a closed stream would be applied before the second of these.
+    for key in ["/alice/a", "/alice/b"] {
+        attach(member, key, LeaseId::NONE).await;
+    }
+    member.handle().leases().info(lease).is_some()
+}
+
+#[tokio::test]
+async fn a_stream_neither_renews_nor_ends_a_session_after_its_token_is_withdrawn() {
+    let member = secured(None).await;
+    let is_withdrawn = Arc::<AtomicBool>::default();
+    let token = participant("a", Arc::clone(&is_withdrawn));
+    let [lease, _] = two_leases(&member, &token).await;
+    let grace = member.handle().sessions().disconnect_grace(token, lease, 0);
+    assert!(grace.renew().await);
+    is_withdrawn.store(true, Ordering::Relaxed);
+    assert!(!grace.renew().await);
+    drop(grace);
+    assert!(stays(&member, lease).await);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_session_ends_only_with_the_last_stream_of_its_client() {
+    let (member, ..) = with_guest().await;
+    let handle = member.handle();
+    let guest = guest_of(&member);
+    let [lease, _] = two_leases(&member, &guest).await;
+    let open = || handle.sessions().disconnect_grace(guest.clone(), lease, 0);
+    let first = open();
+    let second = open();
+    drop(first);
+    assert!(stays(&member, lease).await, "another stream is open");
+    drop(second);
+    // No other task runs in between.
+    let third = open();
+    assert!(stays(&member, lease).await, "the client came back at once");
+    drop(third);
+    let poller = Poller::start();
+    while handle.leases().info(lease).is_some() {
+        poller.wait("the session stays").await;
+    }
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_its_owner_reads_the_record_of_a_session_without_the_right_to_read() {
+    let member = secured(None).await;
+    let handle = member.handle();
+    let [owner, other] = ["owner", "other"].map(|subject| {
+        let rights = RightSet::of(&[Right::TakePart, Right::Write]);
+        let grant = Grant::new(vec![(rights, "/pay/".into())]).expect("a grant");
+        Identity::of_subject(format!("issuer#{subject}"), Arc::new(grant))
+    });
+    let sessions = handle.sessions();
+    let opened = sessions.open(
+        owner.clone(),
+        None,
+        600,
+        "/pay/_sessions/".into(),
+        "{}".into(),
+    );
+    let lease = opened.await.expect("a session").lease;
+    let key = || format!("/pay/_sessions/{:x}", lease.get()).into();
+    let record = sessions.record(&owner, lease, key()).await;
+    assert_eq!(
+        record.expect("the owner may").expect("a record").value,
+        "{}"
+    );
+    assert_eq!(handle.auth().permit_renewal(&other, lease), Ok(()));
+    assert_eq!(
+        sessions.record(&other, lease, key()).await,
+        Err(Rejection::PermissionDenied.into())
+    );
+    drop(handle);
     member.stop().await;
 }
 

@@ -13,7 +13,8 @@ use recipes::{Enqueue, OpenSession, Session, SessionRecord, contender_key};
 use super::harness::{
     Harness, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn,
 };
-use crate::Outcome;
+use crate::metadata::MetadataTable;
+use crate::{Auth, Fault, Outcome};
 
 fn auth(command: AuthCommand) -> Command {
     Command::Auth(command)
@@ -257,6 +258,36 @@ fn k10_everything_is_kept_sent_and_the_same_on_every_member() {
             (before, harness.everything())
         );
         denied(&mut other, "reader", txn_reading("b"));
+    }
+}
+
+#[test]
+fn a_damaged_record_of_users_and_roles_is_a_fault() {
+    let load = |name: &str, record: &[u8]| {
+        let mut table = MetadataTable::default();
+        table.set(bytes(name), Bytes::copy_from_slice(record));
+        Auth::load(table.metadata()).map(drop)
+    };
+    let store = [1, 0, 0, 0, 0, 0, 0, 0, 7];
+    let role = [2, 0, 0, 0, 1, b'a', 0, 0, 0, 1, b'm'];
+    load("auth/store", &store).unwrap();
+    load("auth/role/r", &role).unwrap();
+    for (name, record) in [
+        ("auth/store", store[..8].to_vec()),
+        ("auth/store", [&store[..], &[0]].concat()),
+        // An unknown kind of access.
+        ("auth/role/r", [&[3], &role[1..]].concat()),
+        ("auth/role/r", role[..10].to_vec()),
+        ("auth/user/u", store.to_vec()),
+        ("auth/token/t", store.to_vec()),
+    ] {
+        assert!(
+            matches!(
+                load(name, &record),
+                Err(Fault::Damaged("record of users and roles"))
+            ),
+            "{name}: {record:?}"
+        );
     }
 }
 

@@ -328,6 +328,32 @@ fn a_lease_of_a_recipe_takes_only_keys_of_its_namespace() {
     }
 }
 
+/// Members attach these two, so the client has no rights to them.
+#[test]
+fn a_session_record_and_its_notice_do_not_keep_a_lease_whose_own_key_is_deleted() {
+    let notice = "/a/_notices/1";
+    for (attached, stays) in [
+        (vec![SESSION, notice], false),
+        (vec![notice], true),
+        (vec![SESSION, notice, "/a/other"], true),
+    ] {
+        let mut harness = secured();
+        let client = writer_of("client", ["/a/own"]);
+        ok(&mut harness, &client, put_expiring("/a/own", 1));
+        for key in &attached {
+            ok(&mut harness, &Identity::cluster(), put_leased(key, 1));
+        }
+        ok(&mut harness, &client, delete("/a/own", ""));
+        let reader = harness.reader();
+        let left = reader.range(&read("/a/", "/a0")).unwrap().kvs.len();
+        assert_eq!(
+            (reader.has_lease(LeaseId::new(1)), left),
+            (stays, if stays { attached.len() } else { 0 }),
+            "{attached:?}"
+        );
+    }
+}
+
 #[test]
 fn root_is_not_told_that_a_foreign_lease_does_not_exist() {
     let mut harness = secured();

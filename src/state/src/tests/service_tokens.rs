@@ -72,3 +72,34 @@ fn the_log_refuses_the_writes_of_a_revoked_token_also_after_a_restart() {
         harness.restart();
     }
 }
+
+#[test]
+fn a_token_with_the_id_of_another_does_not_replace_it() {
+    let mut harness = Harness::in_memory();
+    change(&mut harness, initialize("hash")).unwrap();
+    let (token, identity) = add_token(&mut harness, 1);
+    let mut other = token.clone();
+    other.digest.0[31] = 2;
+    other.namespace = None;
+    assert_eq!(
+        change(&mut harness, AuthCommand::ServiceTokenAdd(other.into())),
+        Err(Rejection::InvalidAuthManagement)
+    );
+    assert!(harness.reader().auth().service_tokens().eq([&token]));
+    harness.reply_to(identity, put("a", "1")).result.unwrap();
+}
+
+/// Two members can propose the same revocation at once.
+#[test]
+fn a_repeated_revocation_succeeds_and_leaves_other_tokens_valid() {
+    let mut harness = Harness::in_memory();
+    change(&mut harness, initialize("hash")).unwrap();
+    let (old, with_old) = add_token(&mut harness, 1);
+    let (_, with_new) = add_token(&mut harness, 2);
+    for _ in 0..2 {
+        change(&mut harness, AuthCommand::ServiceTokenRevoke(old.id())).unwrap();
+    }
+    let refused = harness.reply_to(with_old, put("a", "1"));
+    assert_eq!(refused.result, Err(Rejection::InvalidAuthToken));
+    harness.reply_to(with_new, put("a", "1")).result.unwrap();
+}

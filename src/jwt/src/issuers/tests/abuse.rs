@@ -367,6 +367,26 @@ async fn unsigned_text_belongs_to_no_issuer() {
     }
 }
 
+#[tokio::test]
+async fn the_cache_holds_at_most_10_000_tokens() {
+    let directory = tempfile::tempdir().unwrap();
+    let key = Key::new("a", Algorithm::EdDSA);
+    let issuers = verifier(directory.path(), &[&key]);
+    let token = |number: u32| key.sign(&claims_with(&json!({"jti": number})));
+    let first = token(0);
+    verify(&issuers, &first).await.unwrap();
+    for number in 1..10_000 {
+        verify(&issuers, &token(number)).await.unwrap();
+    }
+    assert!(issuers.cached(&first).is_some());
+    verify(&issuers, &token(10_000)).await.unwrap();
+    assert!(issuers.cached(&first).is_none());
+    assert!(
+        verify(&issuers, &first).await.is_ok(),
+        "it is verified again"
+    );
+}
+
 #[test]
 fn access_tokens_fuzzed() {
     let runtime = tokio::runtime::Runtime::new().unwrap();

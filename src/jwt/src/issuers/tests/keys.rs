@@ -267,6 +267,66 @@ async fn a_file_of_keys_is_read_again_when_it_changes() {
     );
 }
 
+/// A document with `key`, and with spaces up to this length.
+fn padded(key: &Key, bytes: usize) -> String {
+    let document = document(&[key]);
+    let spaces = " ".repeat(bytes - document.len());
+    document + &spaces
+}
+
+#[tokio::test]
+async fn a_fetched_document_has_at_most_256_kib() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    for (bytes, expected) in [
+        (256 * 1024, Ok(())),
+        (256 * 1024 + 1, Err(Refusal::UnknownKey)),
+    ] {
+        web.show("/keys", padded(&key, bytes));
+        let issuers = trusting(at(format!("{}/keys", web.url)));
+        let result = verify(&issuers, &key.sign(&claims())).await;
+        assert_eq!(result.map(drop), expected, "{bytes}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_keys_has_at_most_256_kib() {
+    let directory = tempfile::tempdir().unwrap();
+    let key = Key::new("a", Algorithm::ES256);
+    for (bytes, expected) in [
+        (256 * 1024, Ok(())),
+        (256 * 1024 + 1, Err(Refusal::UnknownKey)),
+    ] {
+        let path = directory.path().join(format!("{bytes}.json"));
+        std::fs::write(&path, padded(&key, bytes)).unwrap();
+        let result = verify(&trusting(settings(path)), &key.sign(&claims())).await;
+        assert_eq!(result.map(drop), expected, "{bytes}");
+    }
+}
+
+#[tokio::test]
+async fn es384_needs_a_key_on_its_curve_and_an_issuer_that_lists_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let key = Key::new("a", Algorithm::ES384);
+    let other_curve = Key::new("a", Algorithm::ES256);
+    let token = key.sign(&claims());
+    assert_eq!(
+        verify(&verifier(directory.path(), &[&key]), &token).await,
+        Err(Refusal::Algorithm)
+    );
+    let issuers = trusting(Settings {
+        algorithms: vec![Algorithm::ES256, Algorithm::ES384],
+        ..settings(directory.path().join("jwks.json"))
+    });
+    assert_eq!(verify(&issuers, &token).await.unwrap().subject, "billing");
+    assert_eq!(
+        verify(&issuers, &other_curve.sign(&claims())).await,
+        Err(Refusal::UnknownKey)
+    );
+    let forged = Key::new("a", Algorithm::ES384).sign(&claims());
+    assert_eq!(verify(&issuers, &forged).await, Err(Refusal::Signature));
+}
+
 #[test]
 fn only_public_keys_for_signatures_are_taken() {
     let ec = Key::new("ec", Algorithm::ES256);

@@ -90,3 +90,28 @@ fn unreadable_cas_are_an_error_at_the_start() {
         "{error}"
     );
 }
+
+#[test]
+fn the_name_of_an_issuer_has_at_most_256_bytes() {
+    let named = |bytes| {
+        let name = "a".repeat(bytes);
+        read(&format!(
+            "[{{issuer: {name}, audiences: [b], jwks_file: c}}]"
+        ))
+    };
+    assert_eq!(named(256).unwrap()[0].issuer.len(), 256);
+    let error = named(257).unwrap_err();
+    assert!(
+        error.ends_with("its name has 1 to 256 bytes and no '#'"),
+        "{error}"
+    );
+}
+
+/// Otherwise, its subjects would own the sessions of the services with the same names.
+#[test]
+fn no_issuer_has_the_name_of_the_clusters_own_tokens() {
+    assert_eq!(
+        read("[{issuer: quorate, audiences: [b], jwks_file: c}]").unwrap_err(),
+        "issuer \"quorate\": the cluster issues its service tokens under this name"
+    );
+}
