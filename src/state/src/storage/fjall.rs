@@ -18,6 +18,8 @@
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -31,7 +33,7 @@ use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistM
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::Fault;
-use crate::storage::fjall_internals::{self, Tables, deleted_tables};
+use crate::storage::fjall_internals::{self, RUNS_MAX, Tables, deleted_tables, unmerged_runs};
 use crate::storage::fjall_location::Directory;
 use crate::storage::table_compaction::{MERGE_CAPACITY_BYTES, TableCompactions};
 use crate::storage::write_back::WriteBack;
@@ -71,6 +73,9 @@ const UNUSED_BYTES_MIN: u64 = 256 * 1024;
 
 /// fjall's minimum. The journal is never used.
 const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
+
+/// Interval of the checks whether a merge has ended, during a write stall.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A store in a directory of its own.
 pub(crate) struct FjallStorage {
@@ -271,6 +276,9 @@ impl Storage for FjallStorage {
         if let Err(error) = self.database.persist(PersistMode::Buffer) {
             drop(self.directory.failed(error));
         }
+        for partition in &self.partitions {
+            self.stall_until_merged(partition)?;
+        }
         self.write(group)
             .map_err(|error| self.directory.failed(error))
     }
@@ -390,6 +398,23 @@ impl FjallStorage {
             Some((start, end)) => self.discard(&start, &end),
             None => Ok(()),
         }
+    }
+
+    /// Returns when level 0 of a partition can take another run.
+    ///
+    /// fjall has such a write stall only for its memtables, not for ingestions. Runs pile up during
+    /// a long merge, while merges wait for free space, and when restarts abort each merge.
+    fn stall_until_merged(&self, partition: &Keyspace) -> Result<(), Fault> {
+        if unmerged_runs(partition) < RUNS_MAX {
+            return Ok(());
+        }
+        tracing::warn!("the store has too many unmerged tables; its flush waits for a merge");
+        while unmerged_runs(partition) >= RUNS_MAX {
+            fjall_internals::merge_next(&self.database, partition)
+                .map_err(|error| self.directory.failed(error))?;
+            thread::sleep(STALL_CHECK_INTERVAL);
+        }
+        Ok(())
     }
 
     fn write(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), fjall::Error> {
@@ -584,6 +609,37 @@ mod tests {
         assert!(storage.view().get(&key).unwrap().is_some());
         storage.compact().unwrap();
         assert!(storage.view().get(&key).unwrap().is_none());
+    }
+
+    /// As in a crash loop, fjall's worker completes no merge. The last group is one run too many.
+    #[test]
+    fn a_store_whose_merges_never_end_can_be_opened_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let open_without_worker = || {
+            let database = Database::builder(folder.path())
+                .worker_threads_unchecked(0)
+                .open()
+                .unwrap();
+            let directory = Directory::new(folder.path().to_owned(), true, None);
+            FjallStorage::over(database, PartitionCompactions::default(), directory).unwrap()
+        };
+        let mut stored = Vec::new();
+        for groups in [0..RUNS_MAX, RUNS_MAX..RUNS_MAX + 1, 0..0] {
+            let storage = open_without_worker();
+            let view = storage.view();
+            let entries = view.range(Bound::Unbounded, Bound::Unbounded);
+            assert_eq!(entries.map(Result::unwrap).collect::<Vec<_>>(), stored);
+            for number in groups {
+                let value = Bytes::from(number.to_string());
+                stored = PARTITION_STARTS
+                    .map(|start| (Bytes::from(vec![start, 1]), value.clone()))
+                    .to_vec();
+                let group = stored.iter().cloned();
+                storage
+                    .ingest(&mut group.map(|(key, value)| (key, Some(value))))
+                    .unwrap();
+            }
+        }
     }
 
     #[test]

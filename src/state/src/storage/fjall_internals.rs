@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::ops::{Bound, Range};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -16,6 +17,10 @@ use lsm_tree::{AbstractTree, InternalValue, SeqNo, Tree};
 
 /// Size of the tables that [`merge_all`] writes. It is fjall's own choice.
 const TABLE_BYTES: u64 = 64_000_000;
+
+/// Maximum number of runs in a level. A manifest has one byte for it, and `lsm-tree` does not check
+/// the limit (`version/mod.rs`). It writes a manifest that it cannot read again.
+pub(super) const RUNS_MAX: usize = u8::MAX as usize;
 
 /// The result of a read.
 type Read<T> = Result<T, lsm_tree::Error>;
@@ -99,10 +104,33 @@ pub(super) fn change_count(database: &Database) -> SeqNo {
 /// The public API cannot start a merge. Without one, the deleted keys keep their 69 MB, and each
 /// scan of their range takes 250 ms.
 pub(super) fn merge_all(database: &Database, keyspace: &Keyspace) -> lsm_tree::Result<()> {
-    // fjall raises its own watermark only after a write, so an idle store would keep the tables of
-    // each earlier merge. The store opens no snapshot, so nothing needs older data.
-    let watermark = change_count(database).saturating_sub(1);
-    keyspace.tree.major_compact(TABLE_BYTES, watermark)
+    keyspace
+        .tree
+        .major_compact(TABLE_BYTES, watermark(database))
+}
+
+/// Runs the merge that fjall's worker would run next. Does nothing if no merge is due, or if
+/// another thread merges its tables. Waits for a running [`merge_all`].
+///
+/// The worker merges only once for each ingestion or opening, and may choose another level. So a
+/// caller that only waited for it could wait for ever.
+pub(super) fn merge_next(database: &Database, keyspace: &Keyspace) -> lsm_tree::Result<()> {
+    let strategy = Arc::clone(&keyspace.config.compaction_strategy);
+    keyspace.tree.compact(strategy, watermark(database))
+}
+
+/// The change before which a merge keeps no overwritten data.
+///
+/// fjall raises its own watermark only after a write, so an idle store would keep the tables of
+/// each earlier merge. The store opens no snapshot, so nothing needs older data.
+fn watermark(database: &Database) -> SeqNo {
+    change_count(database).saturating_sub(1)
+}
+
+/// Number of runs in level 0. The tables of a run do not overlap, and an ingestion adds at most one
+/// run. The public API does not show how near [`RUNS_MAX`] is.
+pub(super) fn unmerged_runs(keyspace: &Keyspace) -> usize {
+    keyspace.tree.l0_run_count()
 }
 
 /// Drops fjall's own handles of merged and dropped tables. It keeps them for snapshots, and the

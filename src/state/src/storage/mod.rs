@@ -50,7 +50,8 @@ pub trait Storage: Send + Sync {
     fn view(&self) -> Arc<dyn View>;
 
     /// Writes a group, in strictly ascending order of keys, each at most [`STORED_KEY_BYTES_MAX`]
-    /// long and none empty. Only one caller at a time may write.
+    /// long and none empty. Only one caller at a time may write. If merges are far behind, it first
+    /// waits for one.
     ///
     /// # Errors
     ///
