@@ -1,15 +1,25 @@
-# What a developer runs. `make help` lists the targets, and CI runs `make test`.
+# What a developer runs. `make help` lists the targets, and CI runs those of `make test-all`.
 
 SHELL := bash
 CARGO ?= cargo
 TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
-# Puts the tools of `make tools` on the PATH.
+# Puts the installed tools on the PATH.
 WITH_TOOLS := . tests/clients/tools.sh &&
+# Lets a recipe continue if a tool is missing. In CI the installer fails with another status.
+OR_SKIP := || [ $$? = 77 ]
+# `make test NEXTEST=` uses `cargo test`, as on a machine without nextest.
+NEXTEST ?= $(shell $(WITH_TOOLS) command -v cargo-nextest)
+# With `-p`, Cargo would select other features, and compile the dependencies again.
+WORKSPACE := --workspace --locked
+# Features that only the campaigns build.
+FEATURES := --features seeded-bugs,next-release
 
-.PHONY: help build test test-long tools lint lint-rust test-build test-rust clients advisories
-.PHONY: docs reference test-portable round-trip sdk-build scenarios restarts
-.PHONY: sim bugs kills overload soak fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench bench-sdk dist dist-check clean
+.PHONY: help build test test-all test-long test-build test-program test-run test-doc test-ignored
+.PHONY: test-extra extra-tests extra-lints tools sdk-build clients advisories
+.PHONY: lint lint-format lint-clippy lint-rustdoc lint-other
+.PHONY: docs reference round-trip scenarios restarts
+.PHONY: sim bugs kills overload soak fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench-build bench bench-summary bench-sdk dist dist-check clean
 
 help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
@@ -17,46 +27,88 @@ help: ## Lists the targets
 build: ## Builds target/release/quorate
 	$(CARGO) build --release
 
-# Downloads mostly wait, so they run beside the build. The two kinds of tests run one after the
-# other: on two cores, the clusters of the Rust tests starve the browser.
-test: ## All that must pass: installs its tools, then lints, the site, Rust tests and real clients
-	$(MAKE) --jobs=2 sdk-build test-build
-	$(MAKE) lint
-	$(MAKE) --keep-going docs test-rust clients
+test: ## The Rust tests, with real processes and the simulation; needs only Rust and a C compiler
+	tests/stages.sh test-build
+	tests/stages.sh test-doc test-run
 
-test-long: ## The long campaigns, and the check for macOS
-	$(MAKE) --keep-going macos upgrade round-trip scenarios restarts kills overload soak fuzz sim bugs SEEDS=2000
+test-all: ## All that must pass: `make test`, lints, the site, SDKs and real clients; installs their tools
+	tests/stages.sh lint-format
+	$(MAKE) test
+	$(MAKE) test-extra
 
-tools: ## Installs what the tests need beyond Rust, into the user's cache
-	tests/clients/install.sh
-
-lint: tools lint-rust ## Checks Rust, its dependencies, the console, scripts, the chart and workflows
-	tests/deny.sh bans licenses sources
-	tests/lint-web.sh
-	tests/lint-shell.sh
-	tests/lint-deploy.sh
-
-lint-rust: ## Runs rustfmt, clippy and rustdoc
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps
+# .github/workflows/nightly.yml has a job for each of these.
+test-long: CAMPAIGNS = macos upgrade round-trip scenarios restarts kills overload soak fuzz sim bugs
+test-long: ## The long campaigns, and the check for macOS: all, or CAMPAIGNS="kills sim"
+	SEEDS=2000 tests/stages.sh $(CAMPAIGNS)
 
 test-build:
-	$(CARGO) test --workspace --locked --no-run
+	$(CARGO) test $(WORKSPACE) --no-run
+
+# With the examples, Cargo selects the features of the tests, so both share one build.
+test-program:
+	$(CARGO) build $(WORKSPACE) --bin quorate --examples
+
+test-run:
+ifneq ($(NEXTEST),)
+	"$(NEXTEST)" nextest run $(WORKSPACE)
+else
+	$(CARGO) test $(WORKSPACE) --tests --no-fail-fast -- --test-threads 6
+endif
+
+test-doc:
+	$(CARGO) test $(WORKSPACE) --doc
+
+# A test that this machine cannot run says so in its output, which nextest would hide.
+test-ignored: ## The Rust tests that need etcd and other tools
+	tests/clients/install.sh curl strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6 $(OR_SKIP)
+ifneq ($(NEXTEST),)
+	$(WITH_TOOLS) "$(NEXTEST)" nextest run $(WORKSPACE) --run-ignored only --success-output immediate
+else
+	$(WITH_TOOLS) $(CARGO) test $(WORKSPACE) --tests --no-fail-fast -- --ignored --test-threads 6
+endif
+
+# What `test-all` adds to `test`. Its tests often wait, so builds and lints use the idle time.
+test-extra: test-program
+	$(MAKE) --jobs=2 --keep-going extra-tests extra-lints
+
+# These run in turn: on two cores, the clusters of the Rust tests starve the browser.
+extra-tests:
+	QUORATE_PROGRAM="$(TARGET_DIR)/debug/quorate" tests/stages.sh test-ignored clients
+
+extra-lints:
+	nice -n 19 tests/stages.sh tools sdk-build lint-clippy lint-rustdoc lint-other docs
+
+tools: ## Installs the tools of all client suites, or of SUITES="go tooz", into the user's cache
+	tests/clients/run.sh --install $(SUITES)
 
 # With empty caches these take many minutes, which would count towards the time limit of a suite.
-sdk-build: tools
+sdk-build:
 	$(WITH_TOOLS) if has npm; then tests/clients/typescript_build.sh; fi
 	$(WITH_TOOLS) if has mvn; then tests/clients/java_build.sh; fi
 
-test-portable: ## The Rust tests that need no other tools
-	$(CARGO) test --workspace --locked --no-fail-fast
-
-test-rust: tools ## All Rust tests, also those that need etcd and other tools
-	$(WITH_TOOLS) $(CARGO) test --workspace --no-fail-fast -- --include-ignored --test-threads 6
-
-clients: tools ## Real clients against real members: all, or SUITES="go tooz"
+clients: ## Real clients against real members: all, or SUITES="go tooz"
 	tests/clients/run.sh $(SUITES)
+
+lint: ## Runs the next four targets
+	tests/stages.sh lint-format lint-clippy lint-rustdoc lint-other
+
+lint-format: ## Checks the format of the Rust code
+	$(CARGO) fmt --all --check
+
+lint-clippy: ## Runs clippy on the default build
+	$(CARGO) clippy $(WORKSPACE) --all-targets -- -D warnings
+
+# rustdoc needs a check of our crates without clippy anyway, so that check has the features. With
+# the examples, rustdoc shares its dependencies with both checks.
+lint-rustdoc: ## Type-checks the features of the campaigns, and runs rustdoc
+	$(CARGO) check $(WORKSPACE) $(FEATURES) --test it
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(WORKSPACE) $(FEATURES) --no-deps --lib --bins --examples
+
+lint-other: ## Checks the dependencies, the console, scripts, the chart and the workflows
+	tests/deny.sh bans licenses sources
+	tests/lint-web.sh
+	tests/lint-shell.sh $(OR_SKIP)
+	tests/lint-deploy.sh $(OR_SKIP)
 
 advisories: ## Known vulnerabilities of dependencies; needs the network
 	tests/deny.sh advisories
@@ -71,11 +123,11 @@ bugs: ## Checks that the simulation finds each seeded bug
 
 kills: CYCLES ?= 1000
 kills: ## Kills a member under load, CYCLES=n times
-	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test --workspace --test it kill_ -- --nocapture
+	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test $(WORKSPACE) --test it kill_ -- --nocapture
 
 overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, and ONLY="s1 h2"
 	QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
-		$(CARGO) test --workspace --test it -- --nocapture --test-threads 1 \
+		$(CARGO) test $(WORKSPACE) --test it -- --nocapture --test-threads 1 \
 		$(or $(foreach name,$(ONLY),bursts::$(name) honest::$(name)),cluster::overload)
 
 soak: QUOTA_MIB ?= 64
@@ -85,51 +137,62 @@ soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots t
 
 fuzz: FUZZ_SECONDS ?= 20
 fuzz: ## Fuzzes each decoder for FUZZ_SECONDS=n
-	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_SECONDS)000 $(CARGO) test --workspace _fuzzed
+	BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_SECONDS)000 $(CARGO) test $(WORKSPACE) --tests _fuzzed
 
-upgrade: ## A rolling upgrade of three members under load, a rollback, and the upgrade again
-	$(CARGO) test --workspace --test it --no-run
+upgrade: test-program ## A rolling upgrade of three members under load, a rollback, and the upgrade again
 	cp "$(TARGET_DIR)/debug/quorate" "$(TARGET_DIR)/previous-release"
 	QUORATE_PREVIOUS="$(TARGET_DIR)/previous-release" \
-		$(CARGO) test --workspace --features next-release --test it cluster::upgrade -- --nocapture
+		$(CARGO) test $(WORKSPACE) --features next-release --test it cluster::upgrade -- --nocapture
 
-scenarios: tools test-build ## Each scenario of sdk/tests with each SDK
+scenarios: test-program ## Each scenario of sdk/tests with each SDK
+	tests/clients/run.sh --install sdk
 	tests/clients/sdk.sh each "$(TARGET_DIR)/debug/quorate"
 
 restarts: ROUNDS ?= 10
-restarts: tools test-build ## Restarts three replicas of each example service under load, ROUNDS=n times
+restarts: test-program ## Restarts three replicas of each example service under load, ROUNDS=n times
+	tests/clients/run.sh --install services
 	ROUNDS=$(ROUNDS) tests/clients/sdk.sh services "$(TARGET_DIR)/debug/quorate"
 
 macos: ## Checks that the program compiles for macOS
 	tests/macos.sh
 
-kubernetes: tools $(if $(PROGRAM),,build) ## The chart in a Kubernetes whose store is Quorate; needs root; takes PROGRAM
+kubernetes: $(if $(PROGRAM),,build) ## The chart in a Kubernetes whose store is Quorate; needs root; takes PROGRAM
 	tests/kubernetes/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
 
-round-trip: tools $(if $(PROGRAM),,test-build) ## Moves kube-apiserver from etcd to Quorate and back; takes PROGRAM
+round-trip: $(if $(PROGRAM),,test-program) ## Moves kube-apiserver from etcd to Quorate and back; takes PROGRAM
 	tests/kubernetes/round-trip.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 proto: ## Writes proto/src/generated after a change of the .proto files
-	QUORATE_WRITE_PROTO=1 $(CARGO) test -p quorate-proto --test generated
+	QUORATE_WRITE_PROTO=1 $(CARGO) test $(WORKSPACE) --test generated
 
 docs: ## Builds the documentation site in target/site, and checks its links
 	tests/site/build.sh "$(TARGET_DIR)/site"
 
-reference: $(if $(PROGRAM),,test-build) ## Writes docs/reference from the program; takes PROGRAM
+reference: $(if $(PROGRAM),,test-program) ## Writes docs/reference from the program; takes PROGRAM
 	tests/site/reference.py "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 limits: ## Writes the table in docs/limits.md
-	QUORATE_WRITE_LIMITS=1 $(CARGO) test -p admission page_of_limits
+	QUORATE_WRITE_LIMITS=1 $(CARGO) test $(WORKSPACE) --lib page_of_limits
 
 openapi: ## Writes openapi/openapi.json and the table in docs/recipes.md
-	QUORATE_WRITE_OPENAPI=1 $(CARGO) test -p rest --lib openapi
+	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --lib openapi
 
 cluster-version-log: ## Records the log that later releases must replay, until this release is published
-	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test -p rest --test http every_operation_is_for
+	QUORATE_WRITE_CLUSTER_VERSION_LOG=1 $(CARGO) test $(WORKSPACE) --test http every_operation_is_for
 
-bench: ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes PROGRAM and ARGS
+# One command for both, so that they share their dependencies.
+bench-build:
+	$(CARGO) build --release -p quorate -p bench
+
+bench: bench-build ## Measures the distributed program beside etcd, and writes bench/REPORT.md; takes PROGRAM and ARGS
 	$(if $(PROGRAM),,$(CARGO) build --profile dist)
-	$(CARGO) run --release -p bench -- --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
+	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
+
+bench-summary: PROFILES = release
+bench-summary: bench-build ## Repeats the README's figures and chart, in bench/summary; takes PROFILES (release, dist) and ARGS
+	$(if $(filter dist,$(PROFILES)),$(CARGO) build --profile dist)
+	"$(TARGET_DIR)/release/bench" --summary --servers etcd,quorate \
+		$(PROFILES:%=--quorate "$(TARGET_DIR)/%/quorate") $(ARGS)
 
 bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside Curator and redis-py; takes PROGRAM and ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)

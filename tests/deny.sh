@@ -4,5 +4,5 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/clients/tools.sh
 
-tests/clients/install.sh cargo-deny
+need cargo-deny
 exec cargo-deny --locked check --hide-inclusion-graph "$@"

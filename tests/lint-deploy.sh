@@ -4,12 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/clients/tools.sh
 
-# In CI, the installer fails if a tool stays missing.
-tests/clients/install.sh deploy
-if ! has helm || ! has actionlint; then
-    echo "SKIPPED the check of the chart and the workflows: install helm and actionlint"
-    exit
-fi
+need helm actionlint openssl
 
 fail() {
     echo "deploy/chart: $*" >&2

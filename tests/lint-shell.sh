@@ -4,11 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/clients/tools.sh
 
-# In CI, the installer fails if the tool stays missing.
-tests/clients/install.sh shellcheck
-if ! has shellcheck; then
-    echo "SKIPPED the check of shell scripts: install shellcheck"
-    exit
-fi
+need shellcheck
 git ls-files -z --cached --others --exclude-standard '*.sh' .ci/run |
     xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR

@@ -12,6 +12,9 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   dist:
     runs-on: ubuntu-24.04
     # The image of a release gets the C library of this Debian.
@@ -34,7 +37,7 @@ jobs:
         with: { name: dist, path: dist }
 
   draft:
-    needs: [test, dist]
+    needs: [test, nightly, dist]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -1,3 +1,4 @@
+# The parts of `make test-all`, in parallel.
 name: Test
 
 on:
@@ -14,21 +15,31 @@ env:
 
 jobs:
   linux:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: lint, make: lint docs }
+          - { name: rust, make: test }
+          - { name: rust-ignored, make: test-ignored }
+          - { name: clients, make: clients SUITES=server }
+          - { name: sdks, make: sdk-build clients SUITES=sdks }
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
-        with: { go-version: "1.26", cache: false }
-      - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
-      - name: Allow the user namespaces that some tests need
-        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make test
+      - uses: ./.github/actions/setup
+        with:
+          cache: ${{ matrix.name }}
+      - run: make --keep-going ${{ matrix.make }}
 
   macos:
     runs-on: macos-15
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
-      - run: make test-portable
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+      # Without nextest, so that one job covers `cargo test`.
+      - run: make test

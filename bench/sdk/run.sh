@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
 
 {
-    tests/clients/install.sh bench
+    need redis python-bench maven node go
     # This also downloads ZooKeeper, whose jar has the server.
     mvn --batch-mode --quiet --file sdk/java --activate-profiles bench \
         --projects :quorate-bench --also-make package

@@ -3,7 +3,7 @@
 # $1. The tests also stop and start the members.
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
-CHROMIUM=$(browser) || skip "needs Chromium: install it, or set CHROMIUM to its path"
+CHROMIUM=$(browser)
 export CHROMIUM
 work=$(mktemp -d)
 port=$(free_ports 6)

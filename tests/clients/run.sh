@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
-# Runs real clients with real members: run.sh [SUITE...]. Each suite has its own member, and a few
-# run at once. Prints one line for each suite with its duration, the output of failed ones, and the
-# totals. QUORATE_CLIENTS_OF=etcd runs the suites on etcd 3.5.1 instead. That shows whether a
-# failure is ours. It skips suites for features that only Quorate has.
+# Runs real clients with real members: run.sh [--install] [SUITE...]. `sdks` stands for the suites
+# of the SDKs, and `server` for all others. The script first installs the tools of these suites;
+# with --install it does no more. Each suite has its own member, and a few run at once. Prints one
+# line for each suite with its duration, the output of failed ones, and the totals.
+#
+# QUORATE_CLIENTS_OF=etcd runs the suites on etcd 3.5.1 instead. That shows whether a failure is
+# ours. It skips suites for features that only Quorate has.
 #
 # QUORATE_PROGRAM names the program to test; without it, the script builds one. A suite that cannot
 # run is reported with its remedy, and fails the run if CI is set.
@@ -10,49 +13,49 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
 
-# name | command | programs that it needs | title. The command gets the URL of a member. After "!"
+# The tools of sdk/tests, with all SDKs.
+drivers='python-scenarios python-sdk node go-sdk maven'
+# name | command | its tools of install.sh | title. The command gets the URL of a member. After "!"
 # it gets the program instead, and starts its own members. Suites with "@" need Quorate. Long suites
 # come first, but those of the SDKs follow all others.
-suites='
-console      | !console.sh        | node             | the console in Chromium
-aetcd        | aetcd.sh           | python3          | aetcd (Python), its own tests
-etcd3-python | etcd3_python.sh    | python3          | etcd3 (Python), its own tests
-tooz         | tooz.sh            | python3          | tooz (Python) on etcd3gw, its own tests
-cluster      | !cluster.sh        | etcdctl          | etcdctl and a cluster, as in the README
-docs         | !docs.sh           | node ip etcd-3.5 | the commands of the README and the guides
-production   | !production.sh     | minio node go java | a secure cluster, from init to a restore
-schemathesis | @schemathesis.sh   | python3          | schemathesis over /openapi.json
-etcd-client  | etcd_client.sh     | etcdctl protoc   | etcd-client (Rust), its own tests
-etcd3gw      | etcd3gw.sh         | python3          | etcd3gw (Python), its own tests
-go           | go.sh              | go               | client v3 and concurrency (Go)
-generated    | @generated.sh      | python3 npm      | generated clients (TypeScript, Python)
-flags        | @flags.sh          | node             | feature flags, compared with flagd
-etcd3-node   | etcd3_node.sh      | npm              | etcd3 (npm)
-tls          | !tls.sh            | etcdctl          | etcdctl and curl over TLS
-etcdctl      | etcdctl.sh         | etcdctl          | etcdctl 3.4
-auth         | auth.sh            | etcdctl          | etcdctl 3.4, users and roles
-etcdctl-3.5  | etcdctl_35.sh      | python3          | etcdctl 3.5
-examples     | @examples.sh       | python3 node     | examples/
-reference    | !reference.sh      | python3          | the generated pages in docs/reference
-sdk          | !sdk.sh all        | npm go mvn ruff  | the shared scenarios, with mixed SDKs
-services     | !sdk.sh services   | npm go mvn nginx | rolling restarts of the example services
-guides       | !sdk.sh guides     | npm go mvn       | the code of the guides, with each SDK
-sdk-java     | !sdk.sh java       | mvn              | the SDK for Java, its own tests
-sdk-go       | !sdk.sh go         | go               | the SDK for Go, its own tests
-sdk-node     | !sdk.sh typescript | npm              | the SDK for TypeScript, its own tests
-sdk-python   | !sdk.sh python     | mypy ruff        | the SDK for Python, its own tests
-'
+suites="
+console      | !console.sh        | node-packages chromium               | the console in Chromium
+aetcd        | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
+etcd3-python | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
+tooz         | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
+cluster      | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the README
+docs         | !docs.sh           | python-sdk node-packages ip etcd-3.5 | the commands of the README and the guides
+production   | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
+schemathesis | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
+etcd-client  | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
+etcd3gw      | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
+go           | go.sh              | go-client                            | client v3 and concurrency (Go)
+generated    | @generated.sh      | python-openapi ruff node-packages    | generated clients (TypeScript, Python)
+flags        | @flags.sh          | node-packages                        | feature flags, compared with flagd
+etcd3-node   | etcd3_node.sh      | node-packages                        | etcd3 (npm)
+tls          | !tls.sh            | etcd-3.4                             | etcdctl and curl over TLS
+etcdctl      | etcdctl.sh         | etcd-3.4                             | etcdctl 3.4
+auth         | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
+etcdctl-3.5  | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
+examples     | @examples.sh       | python node                          | examples/
+reference    | !reference.sh      | python                               | the generated pages in docs/reference
+sdk          | !sdk.sh all        | $drivers ruff                        | the shared scenarios, with mixed SDKs
+services     | !sdk.sh services   | $drivers nginx                       | rolling restarts of the example services
+guides       | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
+sdk-java     | !sdk.sh java       | maven google-java-format             | the SDK for Java, its own tests
+sdk-go       | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
+sdk-node     | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests
+sdk-python   | !sdk.sh python     | python-sdk mypy ruff                 | the SDK for Python, its own tests
+"
 at_once=3
 # Time limit in seconds, for suites that hang. It is high because some compile their client first,
 # and a browser is slow on a busy machine.
 seconds_max=1800
 of=${QUORATE_CLIENTS_OF:-quorate}
+common_tools=(curl openssl)
+[ "$of" != etcd ] || common_tools+=(etcd-3.5)
 work=$(mktemp -d)
 trap 'wait; rm -rf "$work"' EXIT
-
-# These are the options of the other tests, so that nothing is compiled twice.
-[ -n "${QUORATE_PROGRAM:-}" ] || cargo test --workspace --no-run --quiet
-binary=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
 
 # Starts a member of "$of" with an empty directory. Sets $server and $url.
 start() { # directory flags...
@@ -81,16 +84,17 @@ start() { # directory flags...
 
 # Runs one suite. Writes its output and its verdict (ok, FAILED, SKIPPED) to files. Exit status 77
 # skips a suite; its last line has the reason.
-suite() { # name command programs
+suite() { # name command tools
     local name=$1 command=$2 server='' url='' verdict=ok status=0 began=$SECONDS
-    local own=$work/$name flags=() words programs
+    local own=$work/$name flags=() words needed
     read -ra words <<<"tests/clients/${command#[@!]}"
-    read -ra programs <<<"curl openssl $3"
+    read -ra needed <<<"$3"
     mkdir "$own"
     # The tests of etcd-client wait until a token has expired.
     [ "$name" != etcd-client ] || flags=(--auth-token-ttl 6)
-    if ! (need "${programs[@]}"); then
-        status=77
+    (need "${common_tools[@]}" "${needed[@]}") >"$own/output" 2>&1 || status=$?
+    if [ "$status" != 0 ]; then
+        : # The output names the tool.
     elif [[ $command == '!'* ]]; then
         timeout "$seconds_max" "${words[@]}" "$binary" || status=$?
     elif [[ $of == etcd && $command == @* ]]; then
@@ -103,7 +107,7 @@ suite() { # name command programs
             echo "the member did not end cleanly"
             status=1
         fi
-    fi >"$own/output" 2>&1
+    fi >>"$own/output" 2>&1
     case $status in 0) ;; 77) verdict=SKIPPED ;; *) verdict=FAILED ;; esac
     echo $((SECONDS - began)) >"$own/seconds"
     echo "$verdict" >"$own/verdict"
@@ -119,20 +123,37 @@ report() { # name title
     esac
 }
 
-asked=" $* "
-names=() titles=()
-while IFS='|' read -r name command programs title; do
+only_install=false
+[ "${1:-}" != --install ] || { only_install=true && shift; }
+group=server known=' server sdks '
+names=() commands=() tool_lists=() titles=()
+while IFS='|' read -r name command tool_list title; do
     read -r name command <<<"$name $command"
     [ -n "$name" ] || continue
-    [ $# = 0 ] || case $asked in *" $name "*) ;; *) continue ;; esac
+    known+="$name "
+    [ "$name" != sdk ] || group=sdks
+    [[ $# == 0 || " $* " == *" $name "* || " $* " == *" $group "* ]] || continue
+    names+=("$name") commands+=("$command") tool_lists+=("$tool_list") titles+=("${title# }")
+done <<<"$suites"
+for name; do
+    [[ $known == *" $name "* ]] || { echo "no such suite: $name" >&2 && exit 2; }
+done
+
+# The tools come first, so that no installation slows a suite down. A suite reports a missing one.
+mapfile -t all_tools < <(xargs -n 1 <<<"${tool_lists[*]}" | sort -u)
+"$here/install.sh" "${common_tools[@]}" "${all_tools[@]}" || [ $? = 77 ]
+! $only_install || exit 0
+
+[ -n "${QUORATE_PROGRAM:-}" ] || make --silent test-program
+binary=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
+
+for i in "${!names[@]}"; do
     # The compilers and the twelve members of the SDKs' suites would starve the browser, and the
     # clients with fixed timeouts.
-    [ "$name" != sdk ] || wait
+    [ "${names[$i]}" != sdk ] || wait
     while [ "$(jobs -rp | wc -l)" -ge "$at_once" ]; do wait -n || true; done
-    suite "$name" "$command" "$programs" &
-    names+=("$name") titles+=("${title# }")
-done <<<"$suites"
-[ "${#names[@]}" -gt 0 ] || { echo "no such suite: $*" >&2; exit 2; }
+    suite "${names[$i]}" "${commands[$i]}" "${tool_lists[$i]}" </dev/null &
+done
 wait
 
 for i in "${!names[@]}"; do report "${names[$i]}" "${titles[$i]}"; done

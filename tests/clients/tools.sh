@@ -5,7 +5,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 tools=${QUORATE_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate-tools}
 [[ :$PATH: == *":$tools/bin:"* ]] || export PATH=$tools/bin:$PATH
 # etcd 3.5.1 and its etcdctl. Those on the PATH are 3.4.
-etcd35=$tools/python-clients/bin
+etcd35=$tools/etcd-3.5
 
 # Retries for slow registries.
 export PIP_RETRIES=10 PIP_TIMEOUT=60 npm_config_fetch_retries=5 CARGO_NET_RETRY=10
@@ -28,12 +28,9 @@ skip() { # REASON AND REMEDY
     exit 77
 }
 
-# Skips the rest of a suite unless these programs are installed.
-need() { # PROGRAM...
-    local program
-    for program; do
-        has "$program" || skip "needs $program: install it, then run \`make tools\`"
-    done
+# Installs these tools of install.sh. Ends the script if one stays missing.
+need() { # TOOL...
+    "$here/install.sh" "$@" >&2 || exit
 }
 
 # Prints arguments for pytest that leave out the tests in FILE. Each line has a test and, after "#",

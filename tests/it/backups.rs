@@ -105,6 +105,7 @@ async fn retention_deletes_only_old_scheduled_backups() {
 }
 
 #[tokio::test]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn a_full_target_is_reported_until_it_has_space() {
     if !SmallDisk::is_supported() {
         return;
@@ -171,7 +172,7 @@ async fn a_snapshot_passes_through_a_pipe_and_replaces_no_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs minio; `make test` runs it"]
+#[ignore = "needs minio; `make test-all` runs it"]
 async fn only_a_restored_cluster_continues_a_bucket() {
     let s3 = S3::start().await;
     let (folder, _) = fresh();
@@ -232,7 +233,7 @@ async fn only_a_restored_cluster_continues_a_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs minio; `make test` runs it"]
+#[ignore = "needs minio; `make test-all` runs it"]
 async fn a_new_leader_makes_the_backup_whose_upload_broke() {
     let flags = [
         "--backup-to=s3://backups",

@@ -16,6 +16,7 @@ const OF_OTHERS: &[&str] = &[
     "--package",
     "--path",
     "--release",
+    "--workspace",
     // curl
     "--data-binary",
     "--json",

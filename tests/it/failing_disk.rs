@@ -19,7 +19,7 @@ fn put(key: &str) -> PutRequest {
 /// K26: after a failed sync, the content of the disk is unknown, and the next sync may report
 /// success. So the member ends without an acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test` runs it"]
+#[ignore = "needs strace; `make test-all` runs it"]
 async fn k26_a_member_whose_disk_fails_to_sync_ends_and_acknowledges_nothing() {
     if !is_available(&["strace", "true"], "install strace, and allow ptrace") {
         return;

@@ -50,7 +50,7 @@ async fn put_until(kv: &mut KvClient<Channel>, is_refused: bool) {
 /// K28: on a full disk, a member refuses only requests that need space, and only as long as the
 /// disk is full.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
     if !SmallDisk::is_supported() {
         return;
@@ -139,7 +139,7 @@ async fn k28_on_a_full_disk_a_member_reads_deletes_and_waits_for_capacity() {
 /// for its log at its first start does the same. When there is space again, the member has all
 /// acknowledged writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs user namespaces; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn k28_a_full_log_ends_the_member_and_loses_nothing() {
     if !SmallDisk::is_supported() {
         return;

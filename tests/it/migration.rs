@@ -49,7 +49,7 @@ fn migrate(folder: &Path, etcd: &Etcd) -> Child {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd; `make test` runs it"]
+#[ignore = "needs etcd; `make test-all` runs it"]
 async fn there_is_no_data_directory_while_a_holder_can_renew_at_etcd() {
     for release in Release::installed() {
         let (folder, data) = fresh();
@@ -95,7 +95,7 @@ async fn there_is_no_data_directory_while_a_holder_can_renew_at_etcd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd; `make test` runs it"]
+#[ignore = "needs etcd; `make test-all` runs it"]
 async fn a_migration_that_does_not_finish_leaves_etcd_writable() {
     let (folder, data) = fresh();
     let etcd = Etcd::start_release(Release::V3_5, &data.with_extension("etcd"));
@@ -152,7 +152,7 @@ async fn events(client: &Client, first: i64, last: i64) -> Vec<Event> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcd and etcdutl; `make test` runs it"]
+#[ignore = "needs etcd and etcdutl; `make test-all` runs it"]
 async fn etcd_serves_an_export_with_its_history_leases_and_users() {
     let (folder, data) = fresh();
     let run = |line: &str| quorate(folder.path(), line);

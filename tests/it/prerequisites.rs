@@ -1,4 +1,4 @@
-//! Tools and kernel features that `make test` cannot provide on every machine.
+//! Tools and kernel features that `make test-all` cannot provide on every machine.
 
 use std::io::Write;
 use std::process::Command;

@@ -37,7 +37,7 @@ impl S3 {
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .expect("`make test` puts minio on the PATH"),
+                .expect("`make test-all` puts minio on the PATH"),
             proxy_url: format!("http://{}", proxy.local_addr().expect("an address")),
             is_broken: Arc::default(),
             _folder: folder,

@@ -51,7 +51,7 @@ async fn metric(url: &str, series: &str) -> f64 {
 
 /// The simulation checks the times, with sessions of 10 seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test` runs it"]
+#[ignore = "needs strace; `make test-all` runs it"]
 async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
     if !StalledDisk::is_supported() {
         return;
@@ -114,7 +114,7 @@ async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs strace; `make test` runs it"]
+#[ignore = "needs strace; `make test-all` runs it"]
 async fn k34_a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
     if !StalledDisk::is_supported() {
         return;

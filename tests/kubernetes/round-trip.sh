@@ -5,7 +5,7 @@
 set -euo pipefail
 binary=$(realpath "${1:?usage: round-trip.sh PROGRAM}")
 cd "$(dirname "$0")/../.."
-tests/clients/install.sh kubernetes
+tests/clients/install.sh curl openssl kubernetes etcd-3.5 etcd-3.6
 work=$(mktemp -d)
 . tests/kubernetes/common.sh
 
@@ -22,7 +22,6 @@ peer_url=http://127.0.0.1:$((port + 2))
 member=(--name store --initial-cluster "store=$peer_url" --initial-advertise-peer-urls "$peer_url")
 
 main() {
-    need kube-apiserver kubectl etcd-3.6 etcdutl
     create_credentials "$port"
     start etcd-3.6 "$work/etcd"
     write_objects first

@@ -2,7 +2,7 @@
 # Tests deploy/chart in a Kubernetes with five nodes on this machine: run.sh PROGRAM [COMMAND...]
 #
 # Quorate is also the store of that Kubernetes. The script runs checks.sh in the cluster, or
-# COMMAND, for example a shell with kubectl and helm. It needs Debian, `make tools`, and root,
+# COMMAND, for example a shell with kubectl and helm. It needs Debian, micromamba, and root,
 # because the cluster has its own namespaces for processes, mounts and the network.
 # QUORATE_KUBERNETES_STORE=PROGRAM selects another store for Kubernetes. With etcd, it shows whether
 # Quorate causes a warning.
@@ -12,7 +12,7 @@ binary=$(realpath "${1:?usage: run.sh PROGRAM [COMMAND...]}")
 shift
 [ $# -gt 0 ] || set -- tests/kubernetes/checks.sh
 cd "$(dirname "$0")/../.."
-for group in deploy kubernetes containers; do tests/clients/install.sh "$group"; done
+tests/clients/install.sh curl openssl ip go helm kubernetes coredns containerd minio
 work=$(mktemp -d)
 . tests/kubernetes/common.sh
 
@@ -32,7 +32,6 @@ finish() {
     remove_work "$status"
 }
 trap finish EXIT
-need kubelet helm coredns containerd minio go
 
 version=$(sed -n 's/^appVersion: "\(.*\)"/\1/p' deploy/chart/Chart.yaml)
 architecture=$(dpkg --print-architecture)

@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
 
-tests/clients/install.sh mdbook
+need mdbook python
 # mdBook only warns about text that it drops, such as an unclosed HTML tag.
 if ! warnings=$(MDBOOK_LOG=warn mdbook build --dest-dir "$1" 2>&1) || [ -n "$warnings" ]; then
     echo "$warnings" >&2

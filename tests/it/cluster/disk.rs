@@ -13,7 +13,7 @@ use super::run::Run;
 /// K28: a member with a full disk gives up leadership, and the others accept writes. If a second
 /// disk is full too, the cluster refuses only requests that need space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn k28_writes_go_on_while_most_members_have_capacity() {
     if !SmallDisk::is_supported() {
         return;
@@ -74,7 +74,7 @@ async fn k28_writes_go_on_while_most_members_have_capacity() {
 /// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The
 /// others continue. When there is space again, the member returns with all its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     if !SmallDisk::is_supported() {
         return;
@@ -111,7 +111,7 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
 /// K28: a member that cannot flush its state stops accepting entries when its queues are full. The
 /// others continue. When there is space again, the member catches up without a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs user namespaces; `make test` runs it"]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
 async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
     if !SmallDisk::is_supported() {
         return;

@@ -116,7 +116,7 @@ impl MemberProcess {
             .stdout(output.try_clone().expect("one file can be written by two"))
             .stderr(output)
             .spawn()
-            .expect("the program starts; `make test` puts etcd on the PATH");
+            .expect("the program starts; `make test-all` puts etcd on the PATH");
         let pid = process.id();
         self.process = Some(process);
         pid

@@ -28,7 +28,8 @@ pub(crate) const LONG_ELECTION_TIMEOUT: &str = "--election-timeout=9000";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Number of clusters that run at the same time. Clusters mostly wait for timers, so four of them
-/// leave two cores idle now and then.
+/// leave two cores idle now and then. Under nextest each test is a process, and the test group
+/// `clusters` in `.config/nextest.toml` is this limit.
 static CLUSTER_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// Members, the network between them, and the folder with their data.

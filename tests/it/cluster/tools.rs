@@ -29,7 +29,7 @@ async fn try_etcdctl(endpoints: &[String], arguments: &[&str]) -> Result<String,
     let run = move || {
         command
             .output()
-            .expect("`make test` puts etcdctl on the PATH")
+            .expect("`make test-all` puts etcdctl on the PATH")
     };
     let output = tokio::task::spawn_blocking(run)
         .await
@@ -64,7 +64,7 @@ async fn id_of(cluster: &Cluster, member: &MemberProcess) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcdctl; `make test` runs it"]
+#[ignore = "needs etcdctl; `make test-all` runs it"]
 async fn etcdctl_administers_a_cluster() {
     let mut cluster = Cluster::start(3, 1, &[LONG_ELECTION_TIMEOUT]).await;
     let all = cluster.client_urls()[..3].to_vec();

@@ -48,7 +48,7 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
 async fn responses_are_etcds() {
     for release in Release::installed() {
         responses_are_etcds_of(release).await;
@@ -129,7 +129,7 @@ async fn unexpected(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
 async fn who_may_do_what_is_etcds() {
     let mut wrong = Vec::new();
     for release in Release::installed() {
@@ -162,7 +162,7 @@ async fn who_may_do_what_is_etcds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
 async fn progress_of_watches_is_etcds() {
     let often = "--experimental-watch-progress-notify-interval=100ms";
     let mut wrong = Vec::new();
@@ -210,7 +210,7 @@ async fn progress_of_watches_is_etcds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
 async fn locks_and_elections_are_etcds() {
     for release in Release::installed() {
         locks_and_elections_are_etcds_of(release).await;
@@ -228,7 +228,7 @@ async fn locks_and_elections_are_etcds_of(release: Release) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test` runs it"]
+#[ignore = "needs etcd 3.4, 3.5 and 3.6; `make test-all` runs it"]
 async fn the_json_of_both_gateways_is_the_same() {
     for release in Release::installed() {
         the_json_of_both_gateways_is_the_same_of(release).await;

@@ -132,7 +132,7 @@ impl Etcd {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("`make test` puts etcd on the PATH");
+            .expect("`make test-all` puts etcd on the PATH");
         Self {
             process,
             url: client,

@@ -102,7 +102,7 @@ impl Contest {
 
 /// K03: a lock has only one holder at a time, with all sorts of clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs etcdctl and Go; `make test` runs it"]
+#[ignore = "needs etcdctl and Go; `make test-all` runs it"]
 async fn k03_one_lock_has_one_holder_whoever_asks_and_whatever_fails() {
     let programs = Programs::find();
     let mut cluster = Cluster::start(3, 0, &[]).await;

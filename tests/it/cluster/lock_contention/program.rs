@@ -33,7 +33,7 @@ impl Programs {
         if Program::chosen() == Program::Quorate {
             sorts.push(ClientKind::Rest);
         }
-        if is_available(&["etcdctl", "version"], "run `make tools`") {
+        if is_available(&["etcdctl", "version"], "install etcd 3.4") {
             sorts.push(ClientKind::Etcdctl);
         }
         if is_available(&["go", "version"], "install Go") {

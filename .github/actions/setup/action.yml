@@ -1,0 +1,34 @@
+name: Set up
+description: Prepares a Linux runner for the tests, and restores its caches.
+
+inputs:
+  cache:
+    description: The name of the caches. Jobs that build or install other things need another name.
+    required: true
+
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v6
+      with: { go-version: "1.26", cache: false }
+    - uses: actions/setup-python@v6
+      with: { python-version: "3.11" }
+    - run: rustup toolchain install
+      shell: bash
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+    - uses: taiki-e/install-action@v2
+      with: { tool: cargo-nextest }
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/quorate-tools
+          ~/.cache/go-build
+          ~/go/pkg/mod
+          ~/.m2/repository
+          ~/.npm
+        key: tools-${{ inputs.cache }}-${{ hashFiles('tests/clients/*.sh', 'tests/clients/python/*.txt', '**/package-lock.json', '**/go.sum', '**/pom.xml') }}
+    - name: Allow the user namespaces and the tracing that some tests need
+      run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
+      shell: bash

@@ -1,0 +1,38 @@
+# The parts of `make test-long` in parallel, and the advisories. A release runs them too.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+env:
+  CARGO_INCREMENTAL: 0
+
+jobs:
+  test-long:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        campaign:
+          [macos, upgrade, round-trip, scenarios, restarts, kills, overload, soak, fuzz, sim, bugs]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/setup
+        with:
+          cache: ${{ matrix.campaign }}
+      - run: make test-long CAMPAIGNS=${{ matrix.campaign }}
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install
+      - run: make advisories

@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# Compiles the tests of the Rust crate etcd-client into the cache of tools, for install.sh. They
+# share no dependency with our build, so they are compiled only once. The script replaces their
+# fixed address by the variable MEMBER_ADDRESS.
+set -euo pipefail
+. "$(dirname "$0")/tools.sh"
+version=0.21.1
+into=$tools/etcd-client-tests
+# This also selects the toolchain of the clone.
+cd "$here"
+! cmp -s etcd_client_build.sh "$into/installed.sh" || exit 0
+need protoc
+echo "compiling the tests of etcd-client $version into $into"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# With a package that depends on the crate, cargo downloads the source and prints its path.
+mkdir -p "$work/fetch/src"
+echo 'fn main() {}' >"$work/fetch/src/main.rs"
+cat >"$work/fetch/Cargo.toml" <<TOML
+[package]
+name = "fetch"
+version = "0.0.0"
+edition = "2021"
+[dependencies]
+etcd-client = "=$version"
+[workspace]
+TOML
+manifest=$(cargo metadata --quiet --format-version 1 --manifest-path "$work/fetch/Cargo.toml" |
+    grep -o '"manifest_path":"[^"]*/etcd-client-'"$version"'/Cargo.toml"' | head -1 | cut -d'"' -f4)
+cp -r "$(dirname "$manifest")" "$work/crate"
+chmod -R u+w "$work/crate"
+printf '\n[workspace]\n' >>"$work/crate/Cargo.toml"
+# Tokens are valid for six seconds here, because three are too short on a busy machine.
+sed -i -e '/TOKEN_TTL: Duration/s/from_secs(4)/from_secs(7)/' \
+    -e 's/const DEFAULT_TEST_ENDPOINT.*/fn member_address() -> String { std::env::var("MEMBER_ADDRESS").unwrap() }/' \
+    -e '/^use /s/DEFAULT_TEST_ENDPOINT/member_address/' \
+    -e 's/DEFAULT_TEST_ENDPOINT/member_address()/' "$work/crate/tests/"*.rs
+
+CARGO_PROFILE_DEV_DEBUG=0 cargo test --quiet --no-run --test client --test namespace \
+    --manifest-path "$work/crate/Cargo.toml" --target-dir "$work/target"
+mkdir -p "$into"
+for name in client namespace; do
+    mv "$(find "$work/target/debug/deps" -name "$name-*" ! -name '*.*')" "$into/$name"
+done
+cp etcd_client_build.sh "$into/installed.sh"
