@@ -16,7 +16,7 @@ from quorate_client import AsyncHeld, AsyncQuorate, LockHeld, Message
 PORT = int(os.environ.get("PORT", "8080"))
 SESSION_TTL = float(os.environ.get("SESSION_TTL", "10"))
 
-q = AsyncQuorate(ttl=SESSION_TTL, disconnect_grace=SESSION_TTL)
+q = AsyncQuorate(ttl=SESSION_TTL)
 
 
 @dataclass

@@ -9,7 +9,7 @@ const port = Number(process.env.PORT ?? 8080);
 const ttlMs = Number(process.env.SESSION_TTL ?? 10) * 1000;
 
 // The end of this module finishes open orders, resigns, and closes the session.
-await using q = new Quorate({ ttlMs, disconnectGraceMs: ttlMs });
+await using q = new Quorate({ ttlMs });
 
 record("waiting");
 await q.barrier("migration").wait();

@@ -11,6 +11,6 @@ from quorate_client.testing import Member
 @pytest.fixture
 def q(quorate_member: Member) -> Iterator[Quorate]:
     """A client whose session survives the stalls of a busy machine."""
-    client = Quorate(ttl=120, disconnect_grace=120)
+    client = Quorate(ttl=120)
     yield client
     client.close(drain=0)

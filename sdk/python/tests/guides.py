@@ -139,7 +139,7 @@ def values(q: Quorate) -> None:
     # end
 
 
-with Quorate(ttl=LONG, disconnect_grace=LONG, timeout=LONG) as client:
+with Quorate(ttl=LONG, timeout=LONG) as client:
     locks(client)
     workers(client)
     coordination(client)

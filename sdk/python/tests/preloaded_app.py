@@ -5,7 +5,7 @@ from typing import Any
 
 from quorate_client import Quorate
 
-q = Quorate(ttl=120, disconnect_grace=120)
+q = Quorate(ttl=120)
 inherited = q.lock("master")
 # Last, so that the fork comes while its background tasks start.
 settings = q.config("shop/prod")

@@ -10,7 +10,7 @@ from quorate_client.testing import Member
 
 @pytest.fixture
 def q(quorate_member: Member) -> AsyncQuorate:
-    return AsyncQuorate(ttl=120, disconnect_grace=120)
+    return AsyncQuorate(ttl=120)
 
 
 def test_a_loss_cancels_the_block(q: AsyncQuorate, quorate_member: Member) -> None:
@@ -31,7 +31,7 @@ def test_a_cancellation_at_any_step_leaves_no_claim(q: AsyncQuorate) -> None:
 
     async def main() -> None:
         names = [f"x{number}" for number in range(30)]
-        other = AsyncQuorate(ttl=120, disconnect_grace=120)
+        other = AsyncQuorate(ttl=120)
         async with q, other, q.lock("keeps-the-session"):
             for number, name in enumerate(names):
                 task = asyncio.create_task(cycle(name))

@@ -39,6 +39,7 @@ export interface Held extends AsyncDisposable {
     /**
      * Lets the next client have the lock. A second call does nothing. If no member
      * confirms within a second, the client retries in the background.
+     * Call it after a loss too: others may wait for it until the TTL is over.
      * @throws LockLost if it was lost, so the work was not protected to its end.
      */
     release(): Promise<void>;
@@ -120,11 +121,11 @@ export class Hold implements Held {
     }
 
     async run<T>(work: (held: Held) => T | Promise<T>): Promise<T> {
-        this.check();
         const { service, claims = [] } = scope.getStore() ?? {};
         const outer = claims.filter((claim) => claim.session);
         let result: T;
         try {
+            this.check();
             result = await scope.run(
                 { service, claims: [...outer, this.#claim] },
                 work,

@@ -18,13 +18,17 @@ export interface Logger {
 
 /** Options of a client. */
 export interface ClientOptions {
-    /** All members. Default: `QUORATE`, else `http://127.0.0.1:2379`. */
+    /**
+     * All members. Default: `QUORATE`, else `127.0.0.1:2379`. An endpoint without
+     * a scheme uses `http`. With a CA file or `tls`, it uses `https`, and
+     * `http://` is a `TypeError`.
+     */
     endpoints?: string | readonly string[];
     /** Default: `QUORATE_NAMESPACE`, else that of the token, else `default`. */
     namespace?: string;
     /**
      * An access token, or a function that the client calls again when a member
-     * refuses the token. Default: `QUORATE_TOKEN`.
+     * refuses the token. Default: `QUORATE_TOKEN`. An empty one is a `TypeError`.
      */
     token?: string | (() => string | Promise<string>);
     /** A user of the cluster, in place of a token. */
@@ -37,12 +41,17 @@ export interface ClientOptions {
     tls?: SecureContextOptions;
     /** What others see as the holder of locks. Default: the host name. */
     name?: string;
-    /** How long locks stay after this machine or its network fails: 10,000. */
+    /**
+     * How long a session lives without a keepalive: 10,000. The client counts its
+     * locks as lost after two thirds of it. A crashed process keeps its locks for
+     * between two thirds of it and all of it.
+     */
     ttlMs?: number;
     /**
-     * How long locks stay after this process dies: 5,000. To keep locks through
-     * an outage or a blocked event loop, raise it together with `ttlMs`. With 0,
-     * another client can hold a lock a second before this one notices.
+     * Frees the locks this long after the client's connection closes, as in a
+     * crash. Default: none, so only `ttlMs` frees them. A grace needs more
+     * keepalives, and one below 5,000 may not outlast a frozen leader. With 0, the
+     * next holder can start before this client notices.
      */
     disconnectGraceMs?: number;
     /** The deadline of calls that do not wait for other clients: 30,000. */

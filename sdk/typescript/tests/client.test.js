@@ -11,7 +11,6 @@ const { Member } = require("../dist/testing.js");
 // These sessions survive the stalls of a busy machine.
 const OPTIONS = {
   ttlMs: 120_000,
-  disconnectGraceMs: 120_000,
   logger: { warn() {} },
 };
 

@@ -144,7 +144,6 @@ async function values(q) {
 
 const client = new Quorate({
   ttlMs: LONG_MS,
-  disconnectGraceMs: LONG_MS,
   timeoutMs: LONG_MS,
 });
 await locks(client);

@@ -31,7 +31,7 @@ class BaseClient(ABC):
         tls: ssl.SSLContext | None = None,
         name: str | None = None,
         ttl: float = 10,
-        disconnect_grace: float = 5,
+        disconnect_grace: float | None = None,
         timeout: float = 30,
         on_state: OnState | None = None,
         on_error: OnError | None = None,
@@ -40,7 +40,8 @@ class BaseClient(ABC):
 
         Args:
             endpoints: All members, as a list or with commas. Default: the variable
-                `QUORATE`, else `http://127.0.0.1:2379`.
+                `QUORATE`, else `127.0.0.1:2379`. With a CA file or `tls`, an endpoint
+                without a scheme uses `https`. Otherwise it uses `http`.
             namespace: Default: `QUORATE_NAMESPACE`, else that of the access token,
                 else `default`.
             token: An access token, or a function that returns one. The client calls
@@ -51,38 +52,47 @@ class BaseClient(ABC):
                 those of the system.
             tls: In place of `ca_file`, for mTLS.
             name: What others see as the holder of locks. Default: the host name.
-            ttl: How long locks stay taken after this machine or its network fails.
-            disconnect_grace: How long locks stay taken after this process dies. To
-                keep locks through an outage, raise it together with `ttl`. With 0,
-                another client can hold a lock a second before this one notices.
+            ttl: How long a session lives without a keepalive. The client counts its
+                locks as lost after two thirds of it. A crashed process keeps its
+                locks for between two thirds of it and all of it.
+            disconnect_grace: Frees the locks this long after the client's connection
+                closes, as in a crash. Default: none, so only `ttl` frees them. A
+                grace needs more keepalives, and one below 5 may not outlast a frozen
+                leader. With 0, the next holder can start before this client notices.
             timeout: The deadline of calls that do not wait for other clients.
             on_state: Gets `connected`, `suspended` (a request failed, and locks are
                 still held) and `lost` (a session ended with its locks).
             on_error: Gets the errors of background work, which the client also logs.
 
         Raises:
-            ValueError: An option is invalid.
+            ValueError: An option is invalid, the token is empty, or an endpoint has
+                `http://` despite a CA file or `tls`.
             OSError: `ca_file` cannot be read.
         """
         check_seconds(ttl=ttl, disconnect_grace=disconnect_grace, timeout=timeout)
         if (tls and ca_file) or (token and user):
             raise ValueError("give only one of tls and ca_file, and of token and user")
+        if token is None and not user:
+            token = os.environ.get("QUORATE_TOKEN")
+        if isinstance(token, str) and not token.strip():
+            raise ValueError("token or QUORATE_TOKEN is empty; fill it in, or unset it")
         if endpoints is None:
-            endpoints = os.environ.get("QUORATE") or "http://127.0.0.1:2379"
-        members = parse_endpoints(endpoints)
-        if not tls and (ca_file or any(member.scheme == "https" for member in members)):
-            tls = ssl.create_default_context(
-                cafile=ca_file or os.environ.get("QUORATE_CA_FILE")
-            )
+            endpoints = os.environ.get("QUORATE") or "127.0.0.1:2379"
+        ca_file = ca_file or os.environ.get("QUORATE_CA_FILE")
+        members = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
+        if not tls and any(member.scheme == "https" for member in members):
+            tls = ssl.create_default_context(cafile=ca_file)
+        if disconnect_grace is not None:
+            disconnect_grace = min(disconnect_grace, ttl)
         options = Options(
             endpoints=members,
             namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
-            token=None if user else token or os.environ.get("QUORATE_TOKEN", ""),
+            token=token,
             user=user,
             password=password,
             name=name or socket.gethostname(),
             ttl=ttl,
-            disconnect_grace=min(disconnect_grace, ttl),
+            disconnect_grace=disconnect_grace,
             timeout=timeout,
             on_state=on_state,
             on_error=on_error,

@@ -83,6 +83,7 @@ class Held(Fence):
         """Lets the next client have the lock. Any thread may call it, also twice.
 
         If no member confirms within a second, the client retries in the background.
+        Call it after a loss too: others may wait for it until the TTL is over.
 
         Raises:
             LockLost: It was lost before, so the work was not protected to its end.

@@ -22,6 +22,7 @@ def quorate_member(_quorate_process: Member, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setenv("QUORATE", _quorate_process.url)
     monkeypatch.setenv("QUORATE_NAMESPACE", _quorate_process.namespace)
     monkeypatch.delenv("QUORATE_TOKEN", raising=False)
+    monkeypatch.delenv("QUORATE_CA_FILE", raising=False)
     return _quorate_process
 
 

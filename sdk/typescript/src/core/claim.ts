@@ -134,24 +134,24 @@ export class Claim extends Use {
     check(): void {
         if (!this.session?.isAlive())
             this.lose("its session passed its deadline");
-        if (this.#ending.isSet) {
-            throw (
-                this.loss.signal.reason ??
-                new LockLost(`${this.name} was released`)
-            );
-        }
+        this.loss.signal.throwIfAborted();
+        if (this.#ending.isSet) throw new LockLost(`${this.name} was released`);
     }
 
     /** Gives up one hold. Throws LockLost if the claim was lost before. */
     async release(): Promise<void> {
-        this.check();
-        if (--this.#count === 0) await this.end();
+        try {
+            this.check();
+        } finally {
+            if (--this.#count === 0) await this.end();
+        }
     }
 
     /** Releases or withdraws. A slow release continues in the background. */
     async end(): Promise<void> {
         if (this.#ending.isSet) return;
         this.#ending.set();
+        this.session?.holders.delete(this);
         this.context.held.delete(this);
         this.context.released.notify();
         void this.#sendEnd().then(() => {
@@ -163,12 +163,18 @@ export class Claim extends Use {
     }
 
     lose(reason: string): void {
-        if (!this.token || this.#ending.isSet) return;
+        if (!this.token || this.loss.signal.aborted || this.#ending.isSet)
+            return;
         const error = new LockLost(`${this.name} is lost: ${reason}`);
         this.context.diagnostics.warn(error.message);
-        // The release leaves in a later tick, so the holder hears first.
-        void this.end();
+        // After a missed deadline, the claim stays until its holder has stopped.
+        // Otherwise the release leaves in a later tick, so the holder hears first.
+        if (!this.session?.isOverdue()) void this.end();
         this.loss.abort(error);
+    }
+
+    override evict(): void {
+        void this.end();
     }
 
     onReleaseRequest(hook: (reason: string) => unknown): void {
@@ -273,6 +279,7 @@ export class Claim extends Use {
 
     #grant(token: number): void {
         this.token = token;
+        this.session?.holders.add(this);
         this.context.held.add(this);
         if (this.hasManyHolders) this.#leaveGates();
         const { holdAtMostMs } = this.options;

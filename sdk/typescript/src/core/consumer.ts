@@ -140,6 +140,7 @@ class Delivery extends Use {
             return session.confirm(returnUnhandled(this.key));
         }
         this.bind(session);
+        session.holders.add(this);
         const {
             handler,
             options: { timeoutMs = Infinity },
@@ -161,6 +162,7 @@ class Delivery extends Use {
         this.detach();
         consumer.changed.notify();
         await handling;
+        session.holders.delete(this);
     }
 
     cancel(error: unknown): void {

@@ -36,8 +36,8 @@ export class Context {
     readonly held = new Set<Claim>();
     readonly released = new Condition();
     isDraining = false;
+    isClosed = false;
     readonly #shutDown = new AbortController();
-    #isClosed = false;
     #closing?: Promise<void>;
 
     constructor(readonly options: Options) {
@@ -64,14 +64,14 @@ export class Context {
     /** During a drain, only the work for which it waits may wait itself. */
     mayWait(): boolean {
         if (!this.isDraining) return true;
-        if (this.#isClosed) return false;
+        if (this.isClosed) return false;
         return (
             Boolean(scope.getStore()?.service) || this.ownClaims().length > 0
         );
     }
 
     readonly checkOpen = (): void => {
-        if (this.#isClosed) throw new Closed();
+        if (this.isClosed) throw new Closed();
     };
 
     readonly checkMayWait = (): void => {
@@ -130,7 +130,7 @@ export class Context {
             drain,
         );
 
-        this.#isClosed = true;
+        this.isClosed = true;
         this.#wakeWaiters();
         for (const session of this.sessions)
             session.end("the client was closed");

@@ -12,7 +12,6 @@ export interface Options extends ClientOptions {
     base: string;
     name: string;
     ttlMs: number;
-    disconnectGraceMs: number;
     timeoutMs: number;
     logger: Logger;
 }
@@ -24,26 +23,33 @@ export function withDefaults(options: ClientOptions): Options {
     if (options.token && options.user) {
         throw new TypeError("give only one of token and user");
     }
-    const {
-        ttlMs = 10_000,
-        disconnectGraceMs = 5000,
-        timeoutMs = 30_000,
-    } = options;
+    const { ttlMs = 10_000, disconnectGraceMs, timeoutMs = 30_000 } = options;
     checkDurations({ ttlMs, disconnectGraceMs, timeoutMs });
     const { env } = process;
     const namespace = options.namespace || env.QUORATE_NAMESPACE;
     const caFile = options.caFile || env.QUORATE_CA_FILE;
+    const token =
+        options.token ?? (options.user ? undefined : env.QUORATE_TOKEN);
+    if (typeof token === "string" && !token.trim()) {
+        throw new TypeError(
+            "token or QUORATE_TOKEN is empty; fill it in, or unset it",
+        );
+    }
     return {
         ...options,
         urls: parseEndpoints(
             options.endpoints ?? (env.QUORATE || "127.0.0.1:2379"),
+            Boolean(caFile || options.tls),
         ),
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
-        token: options.token || env.QUORATE_TOKEN,
+        token,
         tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },
         name: options.name || hostname(),
         ttlMs,
-        disconnectGraceMs: Math.min(disconnectGraceMs, ttlMs),
+        disconnectGraceMs:
+            disconnectGraceMs === undefined
+                ? undefined
+                : Math.min(disconnectGraceMs, ttlMs),
         timeoutMs,
         logger: options.logger ?? console,
     };

@@ -3,22 +3,34 @@
 const OUTSIDE_NAMESPACES =
     /^(ns|kv|watch|cluster|me|namespaces|tokens|stream-tickets)([/?]|$)/;
 
-export function parseEndpoints(endpoints: string | readonly string[]): URL[] {
+/** With a TLS setting, no endpoint may get requests in clear text. */
+export function parseEndpoints(
+    endpoints: string | readonly string[],
+    hasTls: boolean,
+): URL[] {
     const texts =
         typeof endpoints === "string" ? endpoints.split(",") : endpoints;
     if (texts.length === 0)
         throw new TypeError("the list of endpoints is empty");
-    return texts.map((text) => parseEndpoint(text.trim()));
+    return texts.map((text) => parseEndpoint(text.trim(), hasTls));
 }
 
-function parseEndpoint(text: string): URL {
-    const url = text.includes("://") ? text : `http://${text}`;
+function parseEndpoint(text: string, hasTls: boolean): URL {
+    const scheme = hasTls ? "https" : "http";
+    const url = text.includes("://") ? text : `${scheme}://${text}`;
     if (!/^https?:\/\/[^@]+$/i.test(url) || !URL.canParse(url)) {
         throw new TypeError(
             `"${text}" is not an endpoint, such as http://n1:2379`,
         );
     }
-    return new URL(url);
+    const endpoint = new URL(url);
+    if (hasTls && endpoint.protocol === "http:") {
+        throw new TypeError(
+            `"${text}" is not encrypted, but the client has a TLS setting; ` +
+                "write https://, or remove caFile, tls and QUORATE_CA_FILE",
+        );
+    }
+    return endpoint;
 }
 
 /** Encodes a name as one segment of a path. */

@@ -1,13 +1,13 @@
 // Sessions. The client counts one as lost before any member can end it.
 //
-// A member ends a session when the TTL has passed since the last keepalive, or
-// when the disconnect grace has passed since its event stream broke. The client
-// may not notice that, so it counts the grace from the stream's last line.
+// After a missed deadline, holders need time to stop. So the client signals the
+// loss at once, but frees nothing until they have stopped, or the TTL is over.
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { Unavailable } from "../errors.js";
 import type { RawResponse, StreamEvent } from "../raw.js";
 import type { Context } from "./context.js";
+import { Deadline, TTL_FRACTION } from "./deadline.js";
 import { type ClaimUpdate, Reconciler } from "./reconcile.js";
 import { AttemptFailed, Request } from "./request.js";
 import {
@@ -29,11 +29,10 @@ import {
     parseDuration,
 } from "./values.js";
 
-/** The rest of the grace is for a line that was long on its way. */
-const GRACE_SAFETY_FACTOR = 5 / 6;
 const IDLE_MS = 1000;
+const LONGEST_SILENCE_MS = 20_000;
+/** Timers stand still while the machine sleeps, so a session reads the clock. */
 const TICK_MS = 200;
-const SHORTEST_PAUSE_MS = 500;
 
 /** A dedicated session has one use, and ends with it. */
 type Sharing = "shared" | "dedicated";
@@ -86,6 +85,9 @@ export class Use {
         this.changed.notify();
     }
 
+    /** Tells a holder that its ended session waits for it no longer. */
+    evict(): void {}
+
     /** Gets the session's events about the resource `key`. */
     onEvent(_event: string, _update: ClaimUpdate): void {}
 
@@ -106,6 +108,8 @@ export class Session {
     readonly id = `4${randomBytes(8).toString("hex").slice(1)}`;
     readonly path = `sessions/${this.id}`;
     readonly uses = new Map<string, Use>();
+    /** The claims and deliveries with which the program still works. */
+    readonly holders = new Set<Use>();
     /** Resources for which a late request may still be on its way. */
     readonly retiredKeys = new Set<string>();
     readonly opened = new Flag();
@@ -115,13 +119,9 @@ export class Session {
     usedAt = clock();
     refusal?: unknown;
     readonly #background = new AbortController();
-    #safeTtl = Infinity;
-    #grace = Infinity;
-    #lastKeepalive = 0;
-    #lastHeartbeat = 0;
-    #lastDisconnect = 0;
-    #lastRunning = clock();
-    #lastPause = 0;
+    readonly #stream = new AbortController();
+    /** A session has no deadline until it is open. */
+    #deadline = new Deadline(clock(), Infinity);
     #isRenewing = false;
 
     constructor(
@@ -134,7 +134,11 @@ export class Session {
 
     /** Reads the clock, so it is right just after a pause of the process. */
     isAlive(): boolean {
-        return !this.ended.isSet && clock() < this.#deadline();
+        return !this.ended.isSet && !this.isOverdue();
+    }
+
+    isOverdue(): boolean {
+        return this.#deadline.hasPassed();
     }
 
     accepts(key: string): boolean {
@@ -202,26 +206,20 @@ export class Session {
         this.#background.abort();
     }
 
-    /** The time until which no member can end the session, or a part of it. */
-    #deadline(fraction = 1): number {
-        const byTtl = this.#lastKeepalive + fraction * this.#safeTtl;
-        const lastContact = Math.max(this.#lastKeepalive, this.#lastHeartbeat);
-        const byDisconnect =
-            lastContact + fraction * this.#grace * GRACE_SAFETY_FACTOR;
-        return Math.min(byTtl, byDisconnect);
-    }
-
     async #run(): Promise<void> {
         const request = this.openRequest();
         let mayExist = true;
         try {
             await this.#open(request);
             await this.#supervise();
+            // The stream stays open meanwhile, since its end starts the grace.
+            await this.#waitForHolders();
         } catch (error) {
             if (!(error instanceof SessionEnded)) this.refusal = error;
             this.end(messageOf(error));
             mayExist = request.outcomeUnknown;
         }
+        this.#stream.abort();
         if (mayExist) await this.#delete();
         this.context.sessions.delete(this);
         this.deleted.set();
@@ -242,14 +240,15 @@ export class Session {
             renewal = new Request("POST", `${this.path}/keepalive`);
             await this.send(renewal, FOREVER);
         }
-        const lifetime = response.json<{
-            client_deadline: string;
-            disconnect_grace: string;
+        const { ttl, disconnect_grace: grace } = response.json<{
+            ttl: string;
+            disconnect_grace?: string;
         }>();
-        this.#lastKeepalive = renewal.sentAt;
-        this.#safeTtl = parseDuration(lifetime.client_deadline);
-        // With a grace below a second, members send no more heartbeats.
-        this.#grace = Math.max(parseDuration(lifetime.disconnect_grace), 1000);
+        this.#deadline = new Deadline(
+            renewal.sentAt,
+            parseDuration(ttl),
+            grace === undefined ? undefined : parseDuration(grace),
+        );
         this.opened.set();
     }
 
@@ -258,19 +257,30 @@ export class Session {
         const { diagnostics } = this.context;
         diagnostics.spawn(() => this.#follow());
         while (this.isAlive()) {
-            this.#noteRunning();
-            const isDue =
-                clock() >= this.#deadline(0.5) ||
-                this.#lastDisconnect > this.#lastKeepalive;
+            const isDue = this.#deadline.isKeepaliveDue();
             if (isDue && !this.#isRenewing)
                 diagnostics.spawn(() => this.#keepAlive());
             this.reconciler.startIfDue();
+            const { lostAt, keepaliveAt } = this.#deadline;
+            const wakeAt = isDue ? lostAt : keepaliveAt;
             await this.ended.wait({
-                deadline: Math.min(clock() + TICK_MS, this.#deadline()),
+                deadline: Math.min(clock() + TICK_MS, wakeAt),
             });
             this.#endIfIdle();
         }
         this.lose("no member confirmed it before its deadline");
+    }
+
+    async #waitForHolders(): Promise<void> {
+        while (
+            this.holders.size > 0 &&
+            this.isOverdue() &&
+            clock() < this.#deadline.expiresAt &&
+            !this.context.isClosed
+        ) {
+            await sleep(TICK_MS);
+        }
+        for (const holder of this.holders) holder.evict();
     }
 
     #endIfIdle(): void {
@@ -301,7 +311,7 @@ export class Session {
             const request = new Request("POST", `${this.path}/keepalive`);
             try {
                 const timeoutMs = Math.max(
-                    (this.#deadline() - clock()) / 2,
+                    (this.#deadline.lostAt - clock()) / 2,
                     50,
                 );
                 await this.context.transport.attempt(
@@ -309,7 +319,7 @@ export class Session {
                     timeoutMs,
                     signal,
                 );
-                if (this.isAlive()) this.#lastKeepalive = request.sentAt;
+                this.#deadline.confirm(request.sentAt);
                 break;
             } catch (error) {
                 this.#handleError(error);
@@ -320,17 +330,19 @@ export class Session {
     }
 
     async #follow(): Promise<void> {
-        const { signal } = this.#background;
-        const pollMs = Math.min(this.#safeTtl, this.#grace / 2, 20_000);
+        const { signal } = this.#stream;
+        const pollMs = Math.min(
+            TTL_FRACTION * this.#deadline.ttlMs,
+            LONGEST_SILENCE_MS,
+        );
+        // A stream that followed a failover would start the grace.
+        const pinned = this.context.options.disconnectGraceMs !== undefined;
         const backoff = new Backoff(1000);
         while (this.isAlive()) {
             const request = new Request("GET", `${this.path}/events`, {
                 pollMs,
-                pinned: true,
+                pinned,
             });
-            // From now on a member may open the stream, and so start the grace again.
-            const previous = this.#lastHeartbeat;
-            this.#lastHeartbeat = Math.min(previous, clock());
             try {
                 for await (const line of this.context.transport.stream(
                     request,
@@ -340,35 +352,16 @@ export class Session {
                     backoff.reset();
                 }
             } catch (error) {
-                if (!request.outcomeUnknown && this.isAlive())
-                    this.#lastHeartbeat = previous;
                 this.#handleError(error);
             }
-            this.#lastDisconnect = clock();
             await sleep(backoff.next(), signal);
         }
     }
 
-    /** Notices a pause of the process, during which lines age in a buffer. */
-    #noteRunning(): void {
-        const now = clock();
-        const margin = this.#grace * (1 - GRACE_SAFETY_FACTOR);
-        if (now - this.#lastRunning > Math.max(margin, SHORTEST_PAUSE_MS))
-            this.#lastPause = now;
-        this.#lastRunning = now;
-    }
-
     #handleLine(line: StreamEvent | undefined): void {
-        if (!this.isAlive()) return;
-        this.#noteRunning();
-        // A member that ends the stream itself does not start the grace.
-        const isWaived =
-            line?.event === "goaway" || line?.event === "auth-expired";
-        if (isWaived) this.#lastHeartbeat = Infinity;
-        else if (this.#lastKeepalive >= this.#lastPause)
-            this.#lastHeartbeat = this.#lastRunning;
-        if (line?.event === "ended") this.lose("a member ended it");
-        else if (line) this.reconciler.onEvent(line);
+        if (!line || !this.isAlive()) return;
+        if (line.event === "ended") this.lose("a member ended it");
+        else this.reconciler.onEvent(line);
     }
 
     #handleError(error: unknown): void {

@@ -61,6 +61,7 @@ async def acquire(
         overlaps = any(gate in own.target.gates for gate in target.gates)
         if (
             overlaps
+            and not own.loss
             and target.wait != 0
             and not (target.is_shared and own.target.is_shared)
         ):
@@ -121,7 +122,7 @@ class Claim(Use):
     def check(self) -> None:
         """Changes nothing, so any thread may call it without the runtime."""
         session = self.session
-        if self._is_ending or not session:
+        if self.loss or self._is_ending or not session:
             raise LockLost(f"{self.name} is lost: {self.loss or 'it was released'}")
         if not session.is_alive():
             raise LockLost(f"{self.name} is lost: its session has passed its deadline")
@@ -130,10 +131,12 @@ class Claim(Use):
         """Gives up one hold. Raises LockLost if the claim was lost before."""
         if self.session and not self.session.is_alive():
             self.lose("its session has passed its deadline")
-        self.check()
-        self.count -= 1
-        if not self.count:
-            await self.end()
+        try:
+            self.check()
+        finally:
+            self.count -= 1
+            if not self.count:
+                await self.end()
 
     async def end(self) -> None:
         """Releases or withdraws the claim. A slow release moves to the background."""
@@ -153,12 +156,17 @@ class Claim(Use):
             self._finish()
 
     def lose(self, reason: str) -> None:
-        if self.token and not self._is_ending:
+        if self.token and not self.loss and not self._is_ending:
             log.warning("%s is lost: %s", self.name, reason)
             self.loss = reason
-            self._end_in_background()
+            # After a missed deadline, the claim stays until its holder has stopped.
+            if not (self.session and self.session.is_overdue()):
+                self._end_in_background()
             for signal in self.on_loss:
                 signal()
+
+    def evict(self) -> None:
+        self._end_in_background()
 
     def leave_to_parent(self) -> None:
         self.loss = "the parent of this forked process holds it"
@@ -262,6 +270,7 @@ class Claim(Use):
         session.check()
         if token > self._lost_up_to:
             self.token = token
+            session.holders.add(self)
 
     async def _put(self, session: Session, deadline: float) -> Any:
         body = dict(self.target.body)
@@ -341,5 +350,7 @@ class Claim(Use):
             self._finish()
 
     def _finish(self) -> None:
+        if self.session:
+            self.session.holders.discard(self)
         self.detach()
         self._leave_gates()

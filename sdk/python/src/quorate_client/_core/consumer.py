@@ -127,6 +127,7 @@ class Delivery(Use):
             else:
                 await session.confirm(return_unhandled(self.key))
         finally:
+            session.holders.discard(self)
             self.detach()
             self._consumer.deliveries.discard(self)
             self._consumer.changed.notify()
@@ -141,6 +142,7 @@ class Delivery(Use):
 
     async def _handle(self, session: Session) -> None:
         timeout = self._consumer.work.timeout
+        session.holders.add(self)
         handler = self.context.runtime.spawn(self._call_handler())
         if not await self._decided.wait(inf if timeout is None else clock() + timeout):
             self.cancel(

@@ -26,18 +26,25 @@ class Endpoint(NamedTuple):
         return f"{self.scheme}://{self.address}{self.prefix}"
 
 
-def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
+def parse_endpoints(endpoints: str | Sequence[str], *, has_tls: bool) -> list[Endpoint]:
+    """With a TLS setting, no endpoint may get requests in clear text."""
     texts = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     if not texts:
         raise ValueError("the list of endpoints is empty")
-    return [parse_endpoint(text.strip()) for text in texts]
+    return [parse_endpoint(text.strip(), has_tls=has_tls) for text in texts]
 
 
-def parse_endpoint(text: str) -> Endpoint:
-    url = urlsplit(text if "://" in text else f"http://{text}")
+def parse_endpoint(text: str, *, has_tls: bool) -> Endpoint:
+    scheme = "https" if has_tls else "http"
+    url = urlsplit(text if "://" in text else f"{scheme}://{text}")
     has_address = url.hostname and url.port != 0 and " " not in text
     if url.scheme not in ("http", "https") or not has_address or url.username:
         raise ValueError(f"{text!r} is not an endpoint, such as http://n1:2379")
+    if has_tls and url.scheme == "http":
+        raise ValueError(
+            f"{text!r} is not encrypted, but the client has a TLS setting; "
+            "write https://, or remove ca_file, tls and QUORATE_CA_FILE"
+        )
     return Endpoint(url.scheme, url.netloc, url.path.rstrip("/"))
 
 

@@ -17,7 +17,7 @@ class Options:
     password: str | None
     name: str
     ttl: float
-    disconnect_grace: float
+    disconnect_grace: float | None
     timeout: float
     on_state: OnState | None
     on_error: OnError | None

@@ -24,9 +24,12 @@ is_background = ContextVar("is_background", default=False)
 
 
 def clock() -> float:
-    """Monotonic seconds. On Linux they include the time in which the machine sleeps."""
+    """Monotonic seconds, which include the time in which the machine sleeps."""
     if sys.platform == "linux":
         return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        # Unlike time.monotonic, this clock of macOS continues during sleep.
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
     return time.monotonic()
 
 

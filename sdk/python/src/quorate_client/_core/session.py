@@ -1,8 +1,7 @@
 """Sessions. The client counts one as lost before any member can end it.
 
-A member ends a session when the TTL has passed since the last keepalive, or when the
-disconnect grace has passed since its event stream broke. The client may not notice
-that the stream broke, so it counts the grace from the stream's last line.
+After a missed deadline, holders need time to stop. So the client signals the loss at
+once, but frees nothing until they have stopped, or the TTL is over.
 """
 
 import secrets
@@ -12,22 +11,22 @@ from typing import TYPE_CHECKING, Any
 
 from ..errors import Problem, QuorateError, Unavailable
 from ..raw import Response, StreamEvent
+from .deadline import TTL_FRACTION, Deadline
 from .diagnostics import log
 from .reconcile import Reconciler
 from .retry import RESPONSE_SECONDS, Backoff
 from .runtime import Event, Task, clock, sleep
 from .transport import AttemptFailed, Request
-from .values import format_duration, parse_duration
+from .values import fields, format_duration, parse_duration
 
 if TYPE_CHECKING:
     from .context import Context
 
-GRACE_SAFETY_FACTOR = 5 / 6
-"""The rest of the grace is for a line that was long on its way."""
-
 IDLE_SECONDS = 1.0
+LONGEST_SILENCE_SECONDS = 20.0
+
 TICK_SECONDS = 0.2
-SHORTEST_PAUSE_SECONDS = 0.5
+"""Timers stand still while the machine sleeps, so a session reads the clock often."""
 
 
 class SessionEnded(Unavailable):
@@ -74,6 +73,9 @@ class Use:
     def on_session_end(self, reason: str) -> None:
         self.changed.notify()
 
+    def evict(self) -> None:
+        """Tells a holder that its ended session waits for it no longer."""
+
     def on_event(self, event: str, data: dict[str, Any]) -> None:
         """Gets the session's events about the resource `key`."""
 
@@ -95,26 +97,26 @@ class Session:
         self.path = f"sessions/{self.id}"
         self.is_dedicated = dedicated
         self.uses: dict[str, Use] = {}
+        # The claims and deliveries with which the program still works.
+        self.holders: set[Use] = set()
         self.retired_keys: set[str] = set()
         self.used_at = clock()
         self.opened = Event(context.runtime)
         self.ended = Event(context.runtime)
         self.refusal: Exception | None = None
         self.reconciler = Reconciler(self)
-        self._safe_ttl = inf
-        self._grace = inf
-        self._last_keepalive = 0.0
-        self._last_heartbeat = 0.0
-        self._last_disconnect = 0.0
-        self._last_running = clock()
-        self._last_pause = 0.0
+        # A session has no deadline until it is open.
+        self._deadline = Deadline(clock(), ttl=inf, grace=None)
         self._keepalive: Task | None = None
         context.sessions.append(self)
         self.task = context.runtime.spawn(self._run())
 
     def is_alive(self) -> bool:
         """Reads the clock, so it is right just after a pause of the process."""
-        return not self.ended.is_set and clock() < self._deadline()
+        return not self.ended.is_set and not self.is_overdue()
+
+    def is_overdue(self) -> bool:
+        return self._deadline.has_passed()
 
     def accepts(self, key: str) -> bool:
         is_taken = self.is_dedicated or key in self.uses or key in self.retired_keys
@@ -150,11 +152,11 @@ class Session:
 
     def open_request(self) -> Request:
         options = self.context.options
-        body = {
-            "name": options.name,
-            "ttl": format_duration(options.ttl),
-            "disconnect_grace": format_duration(options.disconnect_grace),
-        }
+        body = fields(
+            name=options.name,
+            ttl=format_duration(options.ttl),
+            disconnect_grace=format_duration(options.disconnect_grace),
+        )
         return Request("PUT", self.path, body)
 
     def lose(self, reason: str) -> None:
@@ -170,18 +172,15 @@ class Session:
             for use in list(self.uses.values()):
                 use.on_session_end(reason)
 
-    def _deadline(self, fraction: float = 1.0) -> float:
-        """The time until which no member can end the session, or a fraction of it."""
-        by_ttl = self._last_keepalive + fraction * self._safe_ttl
-        last_contact = max(self._last_keepalive, self._last_heartbeat)
-        by_disconnect = last_contact + fraction * self._grace * GRACE_SAFETY_FACTOR
-        return min(by_ttl, by_disconnect)
-
     async def _run(self) -> None:
         request = self.open_request()
         try:
             if await self._open(request):
+                stream = self.context.runtime.spawn(self._follow())
                 await self._supervise()
+                # The stream stays open meanwhile, since its end starts the grace.
+                await self._wait_for_holders()
+                stream.cancel()
             elif not request.outcome_unknown:
                 return
             await self._delete()
@@ -202,10 +201,12 @@ class Session:
                 request = Request("POST", f"{self.path}/keepalive")
                 await self.send(request, inf)
             lifetime = response.json()
-            self._last_keepalive = request.sent_at
-            self._safe_ttl = parse_duration(lifetime["client_deadline"])
-            # With a grace below a second, members send no more heartbeats.
-            self._grace = max(parse_duration(lifetime["disconnect_grace"]), 1.0)
+            grace = lifetime.get("disconnect_grace")
+            self._deadline = Deadline(
+                request.sent_at,
+                parse_duration(lifetime["ttl"]),
+                None if grace is None else parse_duration(grace),
+            )
         except SessionEnded:
             return False
         except Exception as error:
@@ -217,22 +218,29 @@ class Session:
 
     async def _supervise(self) -> None:
         """Watches the clock. Requests run in other tasks, since they can hang."""
-        stream = self.context.runtime.spawn(self._follow())
+        deadline = self._deadline
         while self.is_alive():
-            self._note_running()
             if not self.uses and clock() > self.used_at + IDLE_SECONDS:
                 self.end("it is no longer needed")
                 break
-            is_due = (
-                clock() >= self._deadline(0.5)
-                or self._last_disconnect > self._last_keepalive
-            )
+            is_due = deadline.is_keepalive_due()
             if is_due and (not self._keepalive or self._keepalive.done.is_set):
                 self._keepalive = self.context.runtime.spawn(self._keep_alive())
             self.reconciler.start_if_due()
-            await self.ended.wait(min(clock() + TICK_SECONDS, self._deadline()))
+            wake_at = deadline.lost_at if is_due else deadline.keepalive_at
+            await self.ended.wait(min(clock() + TICK_SECONDS, wake_at))
         self.lose("no member confirmed it before its deadline")
-        stream.cancel()
+
+    async def _wait_for_holders(self) -> None:
+        while (
+            self.holders
+            and self.is_overdue()
+            and clock() < self._deadline.expires_at
+            and not self.context.is_closed
+        ):
+            await sleep(self.context.runtime, TICK_SECONDS)
+        for holder in list(self.holders):
+            holder.evict()
 
     async def _delete(self) -> None:
         """Spares other clients the wait for the TTL."""
@@ -250,55 +258,36 @@ class Session:
         while self.is_alive():
             request = Request("POST", f"{self.path}/keepalive")
             try:
-                timeout = max((self._deadline() - clock()) / 2, 0.05)
+                timeout = max((self._deadline.lost_at - clock()) / 2, 0.05)
                 await self.context.transport.attempt(request, timeout)
-                if self.is_alive():
-                    self._last_keepalive = request.sent_at
+                self._deadline.confirm(request.sent_at)
                 return
             except Exception as error:
                 self._handle_error(error)
             await self.ended.wait(clock() + backoff.next())
 
     async def _follow(self) -> None:
-        silence = min(self._safe_ttl, self._grace / 2, 20.0)
+        silence = min(TTL_FRACTION * self._deadline.ttl, LONGEST_SILENCE_SECONDS)
+        # A stream that followed a failover would start the grace.
+        pinned = self.context.options.disconnect_grace is not None
         backoff = Backoff(longest=1.0)
         while self.is_alive():
-            request = Request("GET", f"{self.path}/events", poll=silence, pinned=True)
-            # From now on a member may open the stream, and so start the grace again.
-            previous = self._last_heartbeat
-            self._last_heartbeat = min(previous, clock())
+            request = Request("GET", f"{self.path}/events", poll=silence, pinned=pinned)
             try:
                 async with aclosing(self.context.transport.stream(request)) as events:
                     async for event in events:
                         self._handle_line(event)
                         backoff.reset()
             except Exception as error:
-                if not request.outcome_unknown and self.is_alive():
-                    self._last_heartbeat = previous
                 self._handle_error(error)
-            self._last_disconnect = clock()
             await sleep(self.context.runtime, backoff.next())
 
-    def _note_running(self) -> None:
-        """Notices a pause of the process, during which lines age in a buffer."""
-        now = clock()
-        margin = self._grace * (1 - GRACE_SAFETY_FACTOR)
-        if now - self._last_running > max(margin, SHORTEST_PAUSE_SECONDS):
-            self._last_pause = now
-        self._last_running = now
-
     def _handle_line(self, line: StreamEvent | None) -> None:
-        if not self.is_alive():
+        if not line or not self.is_alive():
             return
-        self._note_running()
-        if line and line.event in ("goaway", "auth-expired"):
-            # A member that ends the stream itself does not start the grace.
-            self._last_heartbeat = inf
-        elif self._last_keepalive >= self._last_pause:
-            self._last_heartbeat = self._last_running
-        if line and line.event == "ended":
+        if line.event == "ended":
             self.lose("a member ended it")
-        elif line:
+        else:
             self.reconciler.on_event(line.event, line.data)
 
     def _handle_error(self, error: Exception) -> None:

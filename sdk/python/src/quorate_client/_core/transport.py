@@ -267,7 +267,7 @@ class Transport:
             return str(response.json()["token"])
         if not callable(options.token):
             return options.token or ""
-        token = str(await self._runtime.call(options.token)).strip()
+        token = str(await self._runtime.call(options.token) or "").strip()
         if not token:
             raise ValueError("the token function returned an empty token")
         return token

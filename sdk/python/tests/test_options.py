@@ -1,0 +1,28 @@
+"""Options of security that the drivers of sdk/tests cannot pass."""
+
+import ssl
+
+import pytest
+
+from quorate_client import Quorate
+
+
+def test_an_empty_token_does_not_select_the_variable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("QUORATE_TOKEN", "of-root")
+    with pytest.raises(ValueError, match="empty"):
+        Quorate(token="")
+
+
+def test_a_tls_context_refuses_http() -> None:
+    with pytest.raises(ValueError, match="http://n1:2379"):
+        Quorate("http://n1:2379", tls=ssl.create_default_context())
+
+
+def test_a_tls_context_applies_to_the_default_endpoint(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.delenv("QUORATE", raising=False)
+    with Quorate(tls=ssl.create_default_context()) as q:
+        assert q._context.options.endpoints[0].url == "https://127.0.0.1:2379"

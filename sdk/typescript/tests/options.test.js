@@ -1,0 +1,25 @@
+// Options of security that the drivers of sdk/tests cannot pass.
+
+const { Quorate } = require("..");
+const { withDefaults } = require("../dist/core/defaults.js");
+
+const tls = { minVersion: "TLSv1.3" };
+
+beforeEach(() => {
+  jest.replaceProperty(process, "env", { QUORATE_TOKEN: "of-root" });
+});
+
+afterEach(() => jest.restoreAllMocks());
+
+test("an empty token does not select the variable", () => {
+  expect(() => new Quorate({ token: "" })).toThrow("empty");
+});
+
+test("TLS options refuse http", () => {
+  const endpoints = "http://n1:2379";
+  expect(() => new Quorate({ endpoints, tls })).toThrow(endpoints);
+});
+
+test("TLS options apply to the default endpoint", () => {
+  expect(withDefaults({ tls }).urls[0].origin).toBe("https://127.0.0.1:2379");
+});
