@@ -47,7 +47,7 @@ def pytest_sessionstart(session):
     work = tempfile.mkdtemp(prefix="quorate-sdk-")
     os.environ["QUORATE_SDK_WORK"] = work
     config.add_cleanup(lambda: shutil.rmtree(work))
-    for name in sorted({name for mix in options.sdk for name in mix.split("+")}):
+    for name in driver_names(options):
         Program("drivers", name).build()
     for name in options.service:
         Program("services", name).build()
@@ -56,9 +56,17 @@ def pytest_sessionstart(session):
 
 
 def pytest_generate_tests(metafunc):
+    if "program" in metafunc.fixturenames:
+        # Such a scenario runs with each driver, also in a mixed run.
+        metafunc.parametrize("sdk", driver_names(metafunc.config.option))
+        return
     for option in ("sdk", "service", "guide"):
         if option in metafunc.fixturenames:
             metafunc.parametrize(option, metafunc.config.getoption(option))
+
+
+def driver_names(options):
+    return sorted({name for mix in options.sdk for name in mix.split("+")})
 
 
 @pytest.fixture(scope="session")

@@ -22,10 +22,12 @@ def data(value):
 class Driver:
     """A driver process. It has one client at a time."""
 
-    def __init__(self, program, directory):
+    def __init__(self, program, directory, env):
         log = directory / f"{program.name}-{next(_ids)}.log"
         self.sdk = program.name
-        self.process = program.start(log, stdin=PIPE, stdout=PIPE, encoding="utf-8")
+        self.process = program.start(
+            log, env, stdin=PIPE, stdout=PIPE, encoding="utf-8"
+        )
         self.events = defaultdict(list)
         threading.Thread(target=self._read, daemon=True).start()
 
@@ -162,8 +164,8 @@ class DriverPool:
         idle = self._idle[program.name]
         return idle.pop() if idle else self.start(program)
 
-    def start(self, program):
-        self._started.append(Driver(program, self._directory))
+    def start(self, program, env=None):
+        self._started.append(Driver(program, self._directory, env))
         return self._started[-1]
 
     def give_back(self, client):

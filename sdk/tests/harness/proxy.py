@@ -8,13 +8,17 @@ import json
 import re
 import socket
 import threading
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
 
 from .cluster import Member
 from .waiting import TIMEOUT, eventually
+
+SESSION_STREAM = "sessions/.*/events"
+_HEARTBEAT_CHUNK = b"1\r\n\n\r\n"
+_HEARTBEAT_SECONDS = 0.25
 
 
 class Action(Enum):
@@ -144,7 +148,7 @@ class Proxy:
 
     def session_member(self):
         """Returns the member that streams the events of the client's session."""
-        return self.await_success("sessions/.*/events").member
+        return self.await_success(SESSION_STREAM).member
 
     def disconnect(self):
         """Closes all connections."""
@@ -153,6 +157,21 @@ class Proxy:
     def sever(self):
         """Closes the members' side of all connections. Clients do not notice."""
         self._for_each_connection(_Connection.sever)
+
+    @contextmanager
+    def isolated_member(self):
+        """Acts as a member without peers, to which a load balancer has moved the client.
+
+        The quorum sees the client's connections close. The client still gets heartbeats
+        on its session's stream, but no response to a request.
+        """
+        outage = self.outage(Action.HANG)
+        self._for_each_connection(_Connection.isolate)
+        try:
+            yield
+        finally:
+            outage.end()
+            self.disconnect()
 
     def close(self):
         self._loop.call_soon_threadsafe(self._closed.set)
@@ -246,11 +265,27 @@ class _Connection:
         if self._upstream:
             self._upstream.close()
 
+    def isolate(self):
+        self.sever()
+        request = self._request
+        if (
+            request
+            and request.status == 200
+            and re.search(SESSION_STREAM, request.line)
+        ):
+            self._heartbeats = asyncio.create_task(self._send_heartbeats())
+
     def close(self):
         self.sever()
         self._writer.close()
         if self._request:
             self._request.is_open = False
+
+    async def _send_heartbeats(self):
+        await self._copying
+        while not self._writer.is_closing():
+            self._writer.write(_HEARTBEAT_CHUNK)
+            await asyncio.sleep(_HEARTBEAT_SECONDS)
 
     async def _copy(self, responses):
         with suppress(OSError):

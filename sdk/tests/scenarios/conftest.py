@@ -2,6 +2,7 @@
 
 import itertools
 import zlib
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
@@ -11,7 +12,7 @@ from harness.processes import Program
 from harness.proxy import Proxy
 
 # No stall of the machine ends such a session. Nor does it expire while a test waits.
-LONG_TIMEOUTS = {"ttl": 300, "disconnect_grace": 60, "timeout": 60}
+LONG_TIMEOUTS = {"ttl": 300, "timeout": 60}
 
 
 @pytest.fixture(scope="session")
@@ -33,14 +34,25 @@ def programs(request, sdk):
 
 
 @pytest.fixture
-def proxy(cluster):
-    with closing(Proxy(cluster)) as proxy:
-        yield proxy
+def program(sdk):
+    """One driver. A scenario with this fixture runs once for each driver of a mix."""
+    return Program("drivers", sdk)
 
 
 @pytest.fixture
-def connect(programs, pool, cluster, api, proxy):
-    """Opens clients, each with the next SDK. It closes them before the proxy.
+def new_proxy(cluster):
+    with ExitStack() as proxies:
+        yield lambda: proxies.enter_context(closing(Proxy(cluster)))
+
+
+@pytest.fixture
+def proxy(new_proxy):
+    return new_proxy()
+
+
+@pytest.fixture
+def connect(programs, pool, cluster, api, new_proxy):
+    """Opens clients, each with the next SDK. It closes them before the proxies.
 
     `via` is the proxy or the cluster, `program` a certain driver, and `fresh` asks for
     a new process. Other options are those of `open`; None selects the SDK's default.
@@ -63,6 +75,27 @@ def connect(programs, pool, cluster, api, proxy):
 
     with ExitStack() as clients:
         yield connect
+
+
+@pytest.fixture
+def each_sdk(programs, connect, new_proxy):
+    """Runs `scenario(client, proxy)` with all drivers at once, so their waits overlap.
+
+    Each client has its own proxy. The options are those of `connect`.
+    """
+
+    def run(scenario, **options):
+        runs = {}
+        for program in programs:
+            proxy = new_proxy()
+            runs[program.name] = connect(program.name, proxy, program, **options), proxy
+        with ThreadPoolExecutor(len(runs)) as threads:
+            futures = {name: threads.submit(scenario, *runs[name]) for name in runs}
+        if failed := [name for name in runs if futures[name].exception()]:
+            errors = [futures[name].exception() for name in failed]
+            raise ExceptionGroup(f"failed with {', '.join(failed)}", errors)
+
+    return run
 
 
 @pytest.fixture(params=["two-clients", "one-client"])

@@ -37,7 +37,7 @@ def test_clients_of_one_name_are_both_listed(connect, api):
     api.publish({"size": 1})
     connect("web").config().expect("ready")
     api.expect(CLIENTS, {"items.count": 1})
-    connect("web", ttl=5, disconnect_grace=5).config().expect("ready")
+    connect("web", ttl=5).config().expect("ready")
     api.expect(CLIENTS, {"items.count": 2})
 
 

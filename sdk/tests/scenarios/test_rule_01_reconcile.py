@@ -145,7 +145,7 @@ def test_late_release_spares_the_next_claim(connect, api, proxy):
 
 
 def test_unknown_claims_and_deliveries_are_returned(connect, api):
-    held = connect("a", ttl=30, disconnect_grace=30).hold("mine")
+    held = connect("a", ttl=30).hold("mine")
     session = api.get("locks/mine")["holder"]["session"]
     api.send("jobs", "one")
     api.request("POST", "queues/jobs/claims", {"session": session})

@@ -9,7 +9,7 @@ def test_all_waits_leave_a_paused_member(connect, api, proxy):
     api.publish({"size": 1})
     api.request("PUT", "barriers/gate")
     rival = api.request("POST", "locks/x/claims", {"ttl": "300s"})
-    a = connect(via=proxy, ttl=None, disconnect_grace=None)
+    a = connect(via=proxy, ttl=None)
     config = a.config()
     config.expect("ready")
     worker = a.work("jobs")

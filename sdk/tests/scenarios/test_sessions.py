@@ -8,28 +8,18 @@ import signal
 
 import pytest
 
+from harness.holding import hold_with_stream
 from harness.proxy import Action
-from harness.waiting import eventually
-
-# Keepalives come every ten seconds, and a stall of another ten loses no lock.
-RENEWING = {"ttl": 30, "disconnect_grace": 30}
 
 
-def hold_with_stream(client, proxy):
-    """Holds x in a session whose stream is open. A stall can end a short grace first."""
-
-    def attempt():
-        held = client.hold("x")
-        claim = proxy.matching("PUT .*/locks/x/claims/")[-1]
-        stream = f"sessions/{claim.line.rsplit('/', 1)[1]}/events"
-
-        def is_streaming():
-            return any(each.status == 200 for each in proxy.matching(stream))
-
-        eventually(lambda: is_streaming() or held.unread("lost"), "the stream")
-        return not held.unread("lost") and held
-
-    return eventually(attempt, "a holder with a stream")
+def hold_at(member, cluster, client, proxy, name):
+    """Holds a lock in a session whose stream is open at this member."""
+    others = [each for each in cluster.members if each is not member]
+    outages = [proxy.outage(Action.FAIL, member=each) for each in others]
+    held = hold_with_stream(client, proxy, name)
+    for outage in outages:
+        outage.end()
+    return held
 
 
 def test_killed_holder_is_replaced_before_its_ttl(connect, proxy):
@@ -40,7 +30,7 @@ def test_killed_holder_is_replaced_before_its_ttl(connect, proxy):
 
 
 def test_paused_holder_knows_its_loss_at_once(connect, api):
-    a = connect("a", ttl=5, disconnect_grace=5)
+    a = connect("a", ttl=5)
     checked = a.hold("x")
     released = a.hold("y")
     a.signal(signal.SIGSTOP)
@@ -68,13 +58,19 @@ def test_short_pause_keeps_the_lock(connect):
 
 
 @pytest.mark.parametrize("failure", ["kill", "terminate", "leader", "restart-all"])
-def test_lock_survives_member_failure(connect, api, cluster, proxy, failure):
-    options = {"ttl": 90} if failure == "restart-all" else RENEWING
-    held = connect("a", via=proxy, **options).hold("x")
-    waiter = connect("b").do("lock", name="x")
-    api.expect("locks/x", {"waiting": 1})
-    member = proxy.session_member()
-    since = len(proxy.requests)
+def test_lock_survives_member_failure(connect, api, cluster, new_proxy, failure):
+    # A keepalive comes after a third of the TTL, and a stall as long loses no lock.
+    ttl = 60 if failure == "restart-all" else 30
+    member = cluster.members[0]
+    rival = connect("rival")
+    locks = []
+    for name, grace in [("default", None), ("grace", ttl)]:
+        proxy = new_proxy()
+        client = connect(name, via=proxy, ttl=ttl, disconnect_grace=grace)
+        held = hold_at(member, cluster, client, proxy, name)
+        locks.append((name, proxy, held, rival.do("lock", name=name)))
+        api.expect(f"locks/{name}", {"waiting": 1})
+    since = {name: len(proxy.requests) for name, proxy, _, _ in locks}
     if failure == "restart-all":
         cluster.close()
         cluster.start()
@@ -82,16 +78,17 @@ def test_lock_survives_member_failure(connect, api, cluster, proxy, failure):
         cluster.leader().kill()
     else:
         getattr(member, failure)()
-    proxy.await_success("keepalive", since)
-    assert api.get("locks/x")["holder"]["token"] == held.token
-    held.check()
-    assert not waiter.unread("held")
-    held.release()
-    waiter.held()
+    for name, proxy, held, waiter in locks:
+        proxy.await_success("keepalive", since[name])
+        assert api.get(f"locks/{name}")["holder"]["token"] == held.token
+        held.check()
+        assert not waiter.unread("held")
+        held.release()
+        waiter.held()
 
 
 def test_holder_gives_up_without_a_quorum(connect, cluster):
-    held = connect("a", ttl=5, disconnect_grace=5).hold("x")
+    held = connect("a", ttl=5).hold("x")
     waiter = connect("b").do("lock", name="x")
     cluster.leader().pause()
     cluster.running()[0].pause()
@@ -131,7 +128,7 @@ def test_cut_off_holder_knows_before_its_successor_holds(connect, proxy):
     outage.end()
 
 
-def test_without_a_grace_the_lock_ends_with_the_connection(connect, proxy):
+def test_with_a_grace_of_zero_the_lock_ends_with_the_connection(connect, proxy):
     held = hold_with_stream(connect("a", via=proxy, ttl=60, disconnect_grace=0), proxy)
     outage = proxy.outage(Action.HANG)
     proxy.sever()

@@ -1,0 +1,23 @@
+"""Takes a lock for a scenario that then attacks the session's stream."""
+
+from .waiting import eventually
+
+
+def hold_with_stream(client, proxy, name="x"):
+    """Holds a lock in a session whose stream is open, also after a stall."""
+
+    def attempt():
+        held = client.hold(name)
+        claim = proxy.matching(f"PUT .*/locks/{name}/claims/")[-1]
+        stream = f"sessions/{claim.line.rsplit('/', 1)[1]}/events"
+
+        def is_streaming():
+            return any(each.status == 200 for each in proxy.matching(stream))
+
+        eventually(lambda: is_streaming() or held.unread("lost"), "the stream")
+        if held.unread("lost"):
+            held.do("release").fails("LockLost")
+            return None
+        return held
+
+    return eventually(attempt, "a holder with a stream")

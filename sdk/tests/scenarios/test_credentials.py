@@ -1,0 +1,102 @@
+"""No SDK ignores a CA or an empty token. Each scenario runs with every SDK."""
+
+from contextlib import closing
+
+import pytest
+
+from harness.cluster import Cluster
+from harness.driver import Client
+from harness.eavesdropper import Eavesdropper
+from harness.waiting import eventually
+
+TOKEN = "secret-access-token"
+TLS_HANDSHAKE = b"\x16\x03"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("member")
+    with closing(Cluster(directory, size=1, scheme="https")) as cluster:
+        cluster.start()
+        yield cluster
+
+
+@pytest.fixture
+def eavesdropper():
+    with closing(Eavesdropper()) as eavesdropper:
+        yield eavesdropper
+
+
+@pytest.fixture
+def start_driver(request, pool, program):
+    """Starts a driver with these environment variables, and without a client."""
+
+    def start(**variables):
+        driver = pool.start(program, variables)
+        request.addfinalizer(driver.process.end)
+        return driver
+
+    return start
+
+
+def assert_sends_only_tls(client, eavesdropper):
+    def attempt():
+        client.do("counter_get", name="x").expect("error")
+        return eavesdropper.received
+
+    for data in eventually(attempt, "a connection"):
+        assert TOKEN.encode() not in data
+        assert data.startswith(TLS_HANDSHAKE)
+
+
+def refusal(driver, **options):
+    """Returns the message with which the SDK refuses to create a client."""
+    opening = Client(driver, options).opening
+    eventually(lambda: opening.unread("open", "error"), "the result of open")
+    assert not opening.unread("open"), f"{driver.sdk} accepts {options}"
+    return opening.fails("Invalid")["message"]
+
+
+def test_ca_option_keeps_the_token_secret(
+    connect, program, cluster, eavesdropper, tmp_path
+):
+    token_file = tmp_path / "token"
+    token_file.write_text(TOKEN)
+    options = {"ca": cluster.ca, "token_file": str(token_file), "timeout": 0.3}
+    client = connect(program=program, endpoints=[eavesdropper.address], **options)
+    assert_sends_only_tls(client, eavesdropper)
+
+
+def test_ca_variable_keeps_the_token_secret(start_driver, cluster, eavesdropper):
+    driver = start_driver(QUORATE_CA_FILE=cluster.ca, QUORATE_TOKEN=TOKEN)
+    client = Client(driver, {"endpoints": [eavesdropper.address], "timeout": 0.3})
+    client.opening.expect("open")
+    assert_sends_only_tls(client, eavesdropper)
+    client.close()
+    assert "http://n1:2379" in refusal(driver, endpoints=["http://n1:2379"])
+
+
+def test_ca_selects_tls_for_an_endpoint_without_a_scheme(connect, program, cluster):
+    address = cluster.urls[0].removeprefix("https://")
+    client = connect(program=program, endpoints=[address], ca=cluster.ca)
+    client.do("counter_add", name="x", by=1).expect("counter", value=1)
+
+
+def test_ca_with_an_http_endpoint_is_refused(start_driver, cluster):
+    endpoints = ["https://n1:2379", "http://n2:2379"]
+    message = refusal(start_driver(), endpoints=endpoints, ca=cluster.ca)
+    assert "http://n2:2379" in message
+    assert "https" in message
+
+
+def test_empty_token_variable_is_refused(start_driver):
+    message = refusal(start_driver(QUORATE_TOKEN=""), endpoints=["n1:2379"])
+    assert "token" in message.lower()
+
+
+def test_empty_token_of_a_function_is_refused(connect, program, cluster, tmp_path):
+    token_file = tmp_path / "token"
+    token_file.touch()
+    client = connect(program=program, ca=cluster.ca, token_file=str(token_file))
+    error = client.do("counter_get", name="x").fails("Invalid")
+    assert "token" in error["message"].lower()
