@@ -69,5 +69,5 @@ func connect() (*quorate.Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SESSION_TTL: %w", err)
 	}
-	return quorate.New(quorate.WithTTL(ttl), quorate.WithDisconnectGrace(ttl))
+	return quorate.New(quorate.WithTTL(ttl))
 }

@@ -34,10 +34,15 @@ type Client struct {
 // New returns a client, which connects with its first call. It fails if an option is wrong.
 func New(options ...Option) (*Client, error) {
 	o := applyOptions(defaultOptions(), options)
-	if o.ttl <= 0 || o.timeout <= 0 || o.grace < 0 {
+	if o.ttl <= 0 || o.timeout <= 0 || o.grace != nil && *o.grace < 0 {
 		return nil, invalid("the TTL and the timeout must be positive, and the grace not negative")
 	}
-	o.grace = min(o.grace, o.ttl)
+	if o.grace != nil && *o.grace > o.ttl {
+		o.grace = &o.ttl
+	}
+	if o.isTokenEmpty && o.user == "" {
+		return nil, invalid("QUORATE_TOKEN is empty: set it to an access token, or unset it")
+	}
 	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError}
 	transport, err := newTransport(o, observer)
 	if err != nil {

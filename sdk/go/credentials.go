@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 )
 
@@ -10,7 +11,7 @@ const loginPath = "/v3/auth/authenticate"
 
 // credentials keep the access token until a member refuses it.
 type credentials struct {
-	source   func(context.Context) (string, error)
+	source   func(context.Context) (string, error) // nil without credentials
 	token    atomic.Pointer[string]
 	renewing permits // one, so that a burst of requests logs in once
 }
@@ -29,6 +30,9 @@ func (c *credentials) get(ctx context.Context) (*string, error) {
 	token, err := c.source(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("get an access token: %w", err)
+	}
+	if token = strings.TrimSpace(token); token == "" {
+		return nil, invalid("the access token is empty")
 	}
 	c.token.Store(&token)
 	return &token, nil

@@ -25,16 +25,24 @@ type route struct {
 	end   context.CancelCauseFunc
 }
 
-func parseEndpoints(list []string) (*endpoints, error) {
+func parseEndpoints(o clientOptions) (*endpoints, error) {
+	defaultScheme := "http://"
+	// A transport that wraps another one hides its TLS settings.
+	if o.hasTLSSetting() || o.roundTripper != nil {
+		defaultScheme = "https://"
+	}
 	e := &endpoints{}
-	for text := range strings.SplitSeq(strings.Join(list, ","), ",") {
+	for text := range strings.SplitSeq(strings.Join(o.endpoints, ","), ",") {
 		text = strings.TrimSpace(text)
 		if !strings.Contains(text, "://") {
-			text = "http://" + text
+			text = defaultScheme + text
 		}
 		parsed, err := url.Parse(text)
 		if err != nil || parsed.Host == "" || parsed.Scheme != "http" && parsed.Scheme != "https" {
 			return nil, invalid("the endpoint %q is not like http://host:2379", text)
+		}
+		if parsed.Scheme == "http" && o.hasTLSSetting() {
+			return nil, invalid("the endpoint %q is clear text: use https://, or remove the TLS settings", text)
 		}
 		e.urls = append(e.urls, strings.TrimRight(text, "/"))
 	}

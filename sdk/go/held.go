@@ -35,13 +35,15 @@ type Held interface {
 
 	// Release lets the next caller in. It returns [ErrLost] if the lock was lost before. It waits
 	// up to a second for a member, and then continues in the background. Further calls do nothing.
+	// Call it after a loss too, or the next holder may wait until the TTL is over.
 	Release() error
 }
 
 // A grant is a claim that holds. Reentrant calls share it.
 type grant struct {
 	*claim
-	holds atomic.Int32
+	holds  atomic.Int32
+	unused chan struct{} // receives at the last release
 }
 
 // grantKey finds the caller's own grant in its context.
@@ -61,7 +63,7 @@ type held struct {
 
 func newHeld(caller context.Context, claim *claim, o lockOptions) *held {
 	client := claim.session.client
-	g := &grant{claim: claim}
+	g := &grant{claim: claim, unused: make(chan struct{}, 1)}
 	g.holds.Store(1)
 	for _, r := range claim.resources() {
 		caller = context.WithValue(caller, grantKey{client, r}, g)
@@ -73,6 +75,13 @@ func newHeld(caller context.Context, claim *claim, o lockOptions) *held {
 		h.cancel(loss)
 		if loss != nil {
 			client.observer.logger.Warn("quorate: lock lost", "resource", claim.resource.String(), "reason", loss)
+		}
+		if claim.session.hasMissedDeadline() {
+			// The holder may still be at work, so it keeps its gates and its use of the session.
+			select {
+			case <-g.unused:
+			case <-claim.session.inUse.Done():
+			}
 		}
 		claim.release(caller)
 	})
@@ -164,6 +173,7 @@ func (h *held) Release() error {
 		h.cancel(h.outcome)
 		if h.grant.holds.Add(-1) == 0 {
 			h.grant.end(nil)
+			notify(h.grant.unused)
 			sleep(context.Background(), releaseWait, h.grant.released)
 		}
 	})

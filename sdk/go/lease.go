@@ -3,168 +3,154 @@ package quorate
 import (
 	"context"
 	"errors"
-	"net/http/httptrace"
 	"time"
 )
 
 const (
 	maxSessionSilence   = 20 * time.Second
 	maxReconnectBackoff = 500 * time.Millisecond
-	leaseTick           = 200 * time.Millisecond
-	minPause            = 500 * time.Millisecond
+	// leaseTick limits each sleep, because timers stop while the machine is suspended.
+	leaseTick = 500 * time.Millisecond
 )
 
 var (
 	errSessionEnded   = lost("the members have ended the session")
-	errSessionExpired = lost("no member renewed the session in time")
+	errDeadlineMissed = lost("no member renewed the session in time")
 )
 
-// A lease knows until when no member can end a session.
+// A lease knows until when no member can end a session. Its cases are in sdk/tests/deadlines.json.
 //
-// Members end it one TTL after its last keepalive, or one disconnect grace after its stream has
-// broken. The client may not notice that break, so it counts the grace from the stream's last line.
+// Members end a session one TTL after its last keepalive, or one disconnect grace after a stream
+// has broken. That can happen unnoticed, right after a keepalive. Heartbeats of the stream prove
+// nothing, because a member without a quorum sends them too.
 type lease struct {
-	safeTTL       time.Duration
-	safeGrace     time.Duration
-	safePause     time.Duration
-	silence       time.Duration // Members send at least two lines in this time.
-	lastKeepalive time.Time     // when the last successful one was sent
-	lastHeartbeat time.Time
-	lastRunning   time.Time
-	lastPause     time.Time
-	isDetached    bool // A member has ended the stream in order, which starts no grace.
+	ttl  time.Duration
+	span time.Duration // from sent to the deadline
+	sent moment        // of the newest confirmed keepalive, or of the opening
 }
 
-// newLease leaves a part of both spans for messages that were long on their way.
-func newLease(ttl, grace time.Duration, now time.Time) lease {
-	grace = max(grace, time.Second) // Members send no more lines for a shorter one.
-	safeTTL := ttl * 2 / 3
-	return lease{
-		safeTTL:       safeTTL,
-		safeGrace:     grace * 5 / 6,
-		silence:       min(safeTTL, grace/2, maxSessionSilence),
-		safePause:     max(grace/6, minPause),
-		lastKeepalive: now,
-		lastRunning:   now,
+// newLease leaves a part of the TTL and of the grace, which may be nil, for holders to stop.
+func newLease(ttl time.Duration, grace *time.Duration, sent moment) lease {
+	span := ttl * 2 / 3
+	if grace != nil {
+		span = min(span, max(*grace, time.Second)*5/6)
+	}
+	return lease{ttl: ttl, span: span, sent: sent}
+}
+
+// confirm counts a keepalive from its sending, if its response has come before the deadline.
+func (l *lease) confirm(sent, now moment) {
+	if l.untilDeadline(now) > 0 && sent.monotonic >= l.sent.monotonic {
+		l.sent = sent
 	}
 }
 
-// noteRunning notices a pause of the process, during which lines age in a buffer.
-func (l *lease) noteRunning(now time.Time) {
-	if now.Sub(l.lastRunning) > l.safePause {
-		l.lastPause = now
-	}
-	l.lastRunning = now
-}
+func (l lease) untilKeepalive(now moment) time.Duration { return l.span/2 - now.since(l.sent) }
 
-// noteLine counts a line of the stream. After a pause, a keepalive must succeed first.
-func (l *lease) noteLine(now time.Time) {
-	l.noteRunning(now)
-	if !l.lastKeepalive.Before(l.lastPause) {
-		l.lastHeartbeat = now
-	}
-}
+func (l lease) untilDeadline(now moment) time.Duration { return l.span - now.since(l.sent) }
 
-func (l lease) deadline() time.Time { return l.firstEnd(l.safeTTL, l.safeGrace) }
-
-func (l lease) renewalTime() time.Time { return l.firstEnd(l.safeTTL/2, l.safeGrace/2) }
-
-func (l lease) firstEnd(ttl, grace time.Duration) time.Time {
-	byTTL := l.lastKeepalive.Add(ttl)
-	lastContact := l.lastKeepalive
-	if l.lastHeartbeat.After(lastContact) {
-		lastContact = l.lastHeartbeat
-	}
-	byDisconnect := lastContact.Add(grace)
-	if l.isDetached || byTTL.Before(byDisconnect) {
-		return byTTL
-	}
-	return byDisconnect
-}
+func (l lease) untilExpiry(now moment) time.Duration { return l.ttl - now.since(l.sent) }
 
 func (s *session) currentLease() (current lease) {
 	s.locked(func() { current = s.lease })
 	return current
 }
 
-// check returns why an opened session has ended. It reads the clock itself, because timers are
+// check returns why an opened session has ended. It reads the clocks itself, because timers are
 // late after a pause of the process.
 func (s *session) check() error {
-	if !time.Now().Before(s.currentLease().deadline()) {
-		s.end(errSessionExpired)
+	if s.currentLease().untilDeadline(readClocks()) <= 0 {
+		s.end(errDeadlineMissed)
 	}
 	return context.Cause(s.ctx)
 }
 
+func (s *session) hasMissedDeadline() bool { return s.check() == errDeadlineMissed }
+
 func (s *session) watchDeadline() {
 	for s.check() == nil {
-		s.locked(func() { s.lease.noteRunning(time.Now()) })
-		sleep(s.ctx, min(time.Until(s.currentLease().deadline()), leaseTick), nil)
+		sleep(s.ctx, min(s.currentLease().untilDeadline(readClocks()), leaseTick), nil)
+	}
+}
+
+// awaitUsers returns when all holders have released and all handlers have returned, when the TTL
+// is over, or when the client closes.
+func (s *session) awaitUsers() {
+	for s.client.life.Err() == nil {
+		var users int
+		s.locked(func() { users = s.users })
+		remaining := s.currentLease().untilExpiry(readClocks())
+		if users == 0 || remaining <= 0 {
+			return
+		}
+		sleep(s.client.life, min(remaining, leaseTick), s.userLeft)
 	}
 }
 
 func (s *session) renewWhenDue() error {
 	lease := s.currentLease()
-	if wait := time.Until(lease.renewalTime()); wait > 0 {
-		if !sleep(s.ctx, min(wait, lease.safeGrace/2), s.renewNow) {
-			return nil // Heartbeats may have moved the time.
-		}
+	now := readClocks()
+	if wait := lease.untilKeepalive(now); wait > 0 {
+		sleep(s.ctx, min(wait, leaseTick), nil)
+		return nil
+	}
+	if err := s.check(); err != nil {
+		return err
 	}
 	// The other half of the time is for another member.
-	return s.renew(min(time.Until(s.currentLease().deadline())/2, firstAttemptTimeout))
+	sent, err := s.keepAlive(min(lease.untilDeadline(now)/2, firstAttemptTimeout))
+	if err == nil {
+		s.locked(func() { s.lease.confirm(sent, readClocks()) })
+	}
+	return err
 }
 
-func (s *session) renew(attemptTimeout time.Duration) error {
+// keepAlive returns when it sent the attempt that a member has confirmed.
+func (s *session) keepAlive(attemptTimeout time.Duration) (sent moment, err error) {
 	r := s.request("POST", "/keepalive", nil)
 	r.attemptTimeout = attemptTimeout
 	response, err := s.client.transport.do(s.ctx, r)
 	if err != nil {
-		return s.noteEnd(err)
+		return moment{}, s.noteEnd(err)
 	}
-	s.locked(func() { s.lease.lastKeepalive = response.sentAt })
-	return nil
+	return response.sentAt, nil
 }
 
-// followEvents keeps the session's stream open. A failover does not abort it, because that would
-// start the disconnect grace.
+// followEvents keeps the session's stream open.
 func (s *session) followEvents() {
-	transport := s.client.transport
-	ctx := httptrace.WithClientTrace(s.ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { s.attach() },
-	})
-	source := stream{path: "sessions/" + s.id + "/events", silence: s.currentLease().silence}
 	delays := backoff{limit: maxReconnectBackoff}
 	for s.check() == nil {
-		source.route = transport.endpoints.current.Load()
-		err := transport.read(ctx, source, func(event Event) bool {
-			// After a pause of the process, the line may be old.
-			if s.check() != nil {
-				return false
-			}
-			delays.reset()
-			s.locked(func() {
-				s.lease.noteLine(time.Now())
-				s.lease.isDetached = event.isFarewell()
-			})
-			if err := s.handleEvent(event); err != nil {
-				s.report(err)
-			}
-			return true
-		})
+		err := s.readEvents(delays.reset)
 		if s.noteEnd(err) != nil && s.ctx.Err() == nil && !errors.As(err, new(*transientError)) {
 			s.report(err)
 		}
-		notify(s.renewNow) // The grace may have begun some time ago.
 		sleep(s.ctx, delays.next(), nil)
 	}
 }
 
-// attach lets the grace count again, since a member may now open a stream that breaks unnoticed.
-func (s *session) attach() {
-	s.locked(func() {
-		if s.lease.isDetached {
-			s.lease.isDetached = false
-			s.lease.lastHeartbeat = time.Now()
+// readEvents reads one stream. Its end starts the disconnect grace, if the session has one. So
+// neither a failover nor a missed deadline aborts such a stream.
+func (s *session) readEvents(onLine func()) error {
+	options := s.client.options
+	source := stream{
+		route: s.client.transport.endpoints.current.Load(),
+		path:  "sessions/" + s.id + "/events",
+		// Members send at least two lines in this time.
+		silence: min(options.ttl*2/3, maxSessionSilence),
+	}
+	ctx := s.inUse
+	if options.grace == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = bind(s.ctx, source.route.ctx)
+		defer cancel()
+	}
+	return s.client.transport.read(ctx, source, func(event Event) bool {
+		onLine()
+		if s.check() == nil {
+			if err := s.handleEvent(event); err != nil {
+				s.report(err)
+			}
 		}
+		return true
 	})
 }

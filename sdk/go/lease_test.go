@@ -1,43 +1,65 @@
 package quorate
 
 import (
+	"encoding/json"
+	"os"
 	"testing"
 	"time"
 )
 
-func TestDeadlineIsBeforeBothTheTTLAndTheGrace(t *testing.T) {
-	start := time.Now()
-	for _, test := range []struct {
-		heartbeat  time.Duration
-		isDetached bool
-		want       time.Duration
-	}{
-		{heartbeat: -time.Second, want: 5 * time.Second},
-		{heartbeat: 3 * time.Second, want: 8 * time.Second},
-		{heartbeat: 19 * time.Second, want: 20 * time.Second},
-		{isDetached: true, want: 20 * time.Second},
-	} {
-		l := newLease(30*time.Second, 6*time.Second, start)
-		l.lastHeartbeat = start.Add(test.heartbeat)
-		l.isDetached = test.isDetached
-		if got := l.deadline().Sub(start); got != test.want {
-			t.Errorf("%+v: got %v", test, got)
-		}
+type milliseconds int64
+
+func (m milliseconds) duration() time.Duration { return time.Duration(m) * time.Millisecond }
+
+type deadlineCase struct {
+	Name  string
+	TTL   milliseconds  `json:"ttl_ms"`
+	Grace *milliseconds `json:"disconnect_grace_ms"`
+	Steps []struct {
+		Run, Suspend  milliseconds
+		SetBack       milliseconds `json:"set_back"`
+		Send, Confirm int
+		Holds, Due    *bool
 	}
 }
 
-func TestLineAfterAPauseCountsOnlyAfterAKeepalive(t *testing.T) {
-	start := time.Now()
-	l := newLease(time.Minute, 6*time.Second, start)
-	resumed := start.Add(4 * time.Second)
-	l.noteLine(resumed)
-	l.noteLine(resumed)
-	if got := l.deadline().Sub(start); got != 5*time.Second {
-		t.Errorf("after buffered lines, the deadline is at %v", got)
+func TestSharedDeadlineCases(t *testing.T) {
+	file, err := os.Open("../tests/deadlines.json")
+	if err != nil {
+		t.Fatal(err)
 	}
-	l.lastKeepalive = resumed
-	l.noteLine(resumed.Add(time.Second))
-	if got := l.deadline().Sub(start); got != 10*time.Second {
-		t.Errorf("after a new line, the deadline is at %v", got)
+	defer file.Close()
+	decoder := json.NewDecoder(file)
+	decoder.DisallowUnknownFields()
+	var cases []deadlineCase
+	if err := decoder.Decode(&cases); err != nil || len(cases) == 0 {
+		t.Fatalf("got %d cases, and the error %v", len(cases), err)
+	}
+	for _, c := range cases {
+		t.Run(c.Name, c.run)
+	}
+}
+
+func (c deadlineCase) run(t *testing.T) {
+	options := defaultOptions()
+	if c.Grace != nil {
+		WithDisconnectGrace(c.Grace.duration())(&options)
+	}
+	now := readClocks()
+	l := newLease(c.TTL.duration(), options.grace, now)
+	sent := map[int]moment{}
+	for index, step := range c.Steps {
+		now.monotonic += step.Run.duration()
+		now.wall += (step.Run + step.Suspend - step.SetBack).duration()
+		switch {
+		case step.Send != 0:
+			sent[step.Send] = now
+		case step.Confirm != 0:
+			l.confirm(sent[step.Confirm], now)
+		case step.Holds != nil && *step.Holds != (l.untilDeadline(now) > 0):
+			t.Errorf("step %d: the deadline is in %v", index, l.untilDeadline(now))
+		case step.Due != nil && *step.Due != (l.untilKeepalive(now) <= 0):
+			t.Errorf("step %d: the keepalive is due in %v", index, l.untilKeepalive(now))
+		}
 	}
 }

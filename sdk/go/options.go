@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -17,12 +18,13 @@ type clientOptions struct {
 	namespace    string
 	name         string
 	token        func(context.Context) (string, error)
+	isTokenEmpty bool // The source is QUORATE_TOKEN, which has no value.
 	user         string
 	password     string
 	caFile       string
 	roundTripper http.RoundTripper
 	ttl          time.Duration
-	grace        time.Duration
+	grace        *time.Duration // nil for none
 	timeout      time.Duration
 	logger       *slog.Logger
 	onState      func(State)
@@ -31,21 +33,41 @@ type clientOptions struct {
 
 func defaultOptions() clientOptions {
 	host, _ := os.Hostname() // The name is only for display.
-	return clientOptions{
-		endpoints: []string{cmp.Or(os.Getenv("QUORATE"), "http://127.0.0.1:2379")},
+	o := clientOptions{
+		endpoints: []string{cmp.Or(os.Getenv("QUORATE"), "127.0.0.1:2379")},
 		namespace: os.Getenv("QUORATE_NAMESPACE"),
 		name:      cmp.Or(host, "go"),
-		token:     func(context.Context) (string, error) { return os.Getenv("QUORATE_TOKEN"), nil },
 		caFile:    os.Getenv("QUORATE_CA_FILE"),
 		ttl:       10 * time.Second,
-		grace:     5 * time.Second,
 		timeout:   30 * time.Second,
 		logger:    slog.Default(),
 	}
+	if token, isSet := os.LookupEnv("QUORATE_TOKEN"); isSet {
+		o.token = func(context.Context) (string, error) { return os.Getenv("QUORATE_TOKEN"), nil }
+		o.isTokenEmpty = strings.TrimSpace(token) == ""
+	}
+	return o
+}
+
+func (o clientOptions) hasTLSSetting() bool {
+	if o.caFile != "" {
+		return true
+	}
+	transport, _ := o.roundTripper.(*http.Transport)
+	if transport == nil || transport.TLSClientConfig == nil {
+		return false
+	}
+	// A configuration alone shows no intent, because net/http adds one for HTTP/2.
+	config := transport.TLSClientConfig
+	return config.RootCAs != nil || len(config.Certificates) > 0 || config.GetClientCertificate != nil
 }
 
 // WithEndpoints names the members, as "host:port" or as URLs, which may have a path. The default
-// is QUORATE, with commas between them, or else http://127.0.0.1:2379.
+// is QUORATE, with commas between them, or else 127.0.0.1:2379.
+//
+// An endpoint without a scheme means https with a CA file or [WithTransport], and else http. [New]
+// refuses an http:// endpoint with [ErrInvalid] if the client has a CA file, or an [http.Transport]
+// with CAs or a client certificate.
 func WithEndpoints(endpoints ...string) Option {
 	return func(o *clientOptions) { o.endpoints = endpoints }
 }
@@ -62,9 +84,13 @@ func WithName(name string) Option {
 }
 
 // WithToken sets the source of the access token. The client calls it again after a member has
-// refused the token. The default reads QUORATE_TOKEN.
+// refused the token. The default reads QUORATE_TOKEN, if that is set. An empty token is
+// [ErrInvalid]. With a nil source, the client sends no token.
 func WithToken(token func(context.Context) (string, error)) Option {
-	return func(o *clientOptions) { o.token = token }
+	return func(o *clientOptions) {
+		o.token = token
+		o.isTokenEmpty = false
+	}
 }
 
 // WithPassword logs in as a user of the cluster.
@@ -81,21 +107,26 @@ func WithCAFile(path string) Option {
 }
 
 // WithTransport replaces the HTTP transport, for example for mTLS. It overrides [WithCAFile].
+// Endpoints without a scheme then mean https.
 func WithTransport(transport http.RoundTripper) Option {
 	return func(o *clientOptions) { o.roundTripper = transport }
 }
 
-// WithTTL sets how long others wait for a lock after its holder's machine or network has failed.
-// The default is 10 seconds.
+// WithTTL sets how long a session outlives its last keepalive. The default is 10 seconds. A holder
+// loses its locks two thirds of the TTL after it sent the last confirmed keepalive.
 func WithTTL(ttl time.Duration) Option {
 	return func(o *clientOptions) { o.ttl = ttl }
 }
 
-// WithDisconnectGrace sets how long others wait for a lock after its holder's process has died:
-// at most the TTL, and 5 seconds by default. With 0, another client can hold the lock up to a
-// second before this one notices a broken connection.
+// WithDisconnectGrace lets the members end a session this long after its stream has closed, at most
+// the TTL. By default there is no grace, so a crashed process keeps its locks for two thirds of the
+// TTL to one TTL.
+//
+// A grace has risks. A holder loses its locks after five sixths of it without a confirmed
+// keepalive, so the client sends more of them. A grace below 5 seconds may not outlast a frozen
+// leader. With 0, the next holder can start up to a second before this client notices its loss.
 func WithDisconnectGrace(grace time.Duration) Option {
-	return func(o *clientOptions) { o.grace = grace }
+	return func(o *clientOptions) { o.grace = &grace }
 }
 
 // WithTimeout sets the deadline of calls that do not wait for others. The default is 30 seconds.

@@ -18,8 +18,8 @@ type Response struct {
 	Header http.Header
 	Body   []byte
 
-	sentAt    time.Time // of the attempt that succeeded
-	isRetried bool      // An earlier attempt may still reach a member.
+	sentAt    moment // of the attempt that succeeded
+	isRetried bool   // An earlier attempt may still reach a member.
 }
 
 // Decode reads the body as JSON.

@@ -25,9 +25,14 @@ type session struct {
 	end    context.CancelCauseFunc
 	report func(error)
 
+	// inUse ends when the client may free the session's claims and deliveries. After a missed
+	// deadline, that is later than ctx, because holders and handlers need time to stop.
+	inUse  context.Context
+	vacate context.CancelFunc
+
 	opened        chan struct{}
 	closed        chan struct{}
-	renewNow      chan struct{}
+	userLeft      chan struct{}
 	reconcileSoon chan struct{}
 
 	// The client's mutex guards the rest.
@@ -49,15 +54,15 @@ func (c *Client) newSession() *session {
 		report:        c.observer.reporter("session"),
 		opened:        make(chan struct{}),
 		closed:        make(chan struct{}),
-		renewNow:      make(chan struct{}, 1),
+		userLeft:      make(chan struct{}, 1),
 		reconcileSoon: make(chan struct{}, 1),
-		lease:         newLease(c.options.ttl, c.options.grace, time.Now()),
 		claims:        map[resource]*claim{},
 		retired:       map[resource]bool{},
 		deliveries:    map[deliveryID]bool{},
 		takes:         map[chan struct{}]resource{},
 	}
 	s.ctx, s.end = context.WithCancelCause(c.life)
+	s.inUse, s.vacate = context.WithCancel(c.life)
 	c.openSessions.begin()
 	go s.run()
 	return s
@@ -95,6 +100,7 @@ func (s *session) unuse() {
 		}
 		s.idle.Reset(sessionLinger)
 	})
+	notify(s.userLeft)
 }
 
 func (s *session) endIfUnused() {
@@ -181,6 +187,7 @@ func (s *session) request(method, suffix string, body any) request {
 func (s *session) run() {
 	defer s.client.openSessions.end()
 	defer close(s.closed)
+	defer s.vacate()
 	if err := s.open(); err != nil {
 		s.end(err)
 		return
@@ -188,26 +195,30 @@ func (s *session) run() {
 	close(s.opened)
 
 	var tasks sync.WaitGroup
-	tasks.Go(s.watchDeadline)
 	tasks.Go(func() { repeat(s.ctx, s.report, s.renewWhenDue) })
 	tasks.Go(func() { repeat(s.ctx, s.report, s.reconcileWhenDue) })
 	tasks.Go(s.followEvents)
-	tasks.Wait()
+	s.watchDeadline()
 
 	if cause := context.Cause(s.ctx); errors.Is(cause, ErrLost) {
 		s.client.observer.logger.Warn("quorate: session lost", "session", s.id, "reason", cause)
 		s.client.observer.setState(Lost)
 	}
+	if s.hasMissedDeadline() {
+		s.awaitUsers()
+	}
+	s.vacate()
+	tasks.Wait()
 	s.close()
 }
 
 func (s *session) open() error {
 	options := s.client.options
-	body := object{
-		"name":             options.name,
-		"ttl":              formatDuration(options.ttl),
-		"disconnect_grace": formatDuration(options.grace),
+	body := object{"name": options.name, "ttl": formatDuration(options.ttl)}
+	if options.grace != nil {
+		body["disconnect_grace"] = formatDuration(*options.grace)
 	}
+	lease := newLease(options.ttl, options.grace, readClocks())
 	var opened struct{ ID string }
 	if err := s.client.transport.fetch(s.ctx, s.request("PUT", "", body), &opened); err != nil {
 		return err
@@ -216,9 +227,14 @@ func (s *session) open() error {
 		return invalid("the endpoint is not a member of Quorate")
 	}
 	// The lease counts from the first attempt, so a slow opening has used it up.
-	if time.Now().After(s.currentLease().renewalTime()) {
-		return s.renew(firstAttemptTimeout)
+	if lease.untilKeepalive(readClocks()) <= 0 {
+		sent, err := s.keepAlive(firstAttemptTimeout)
+		if err != nil {
+			return err
+		}
+		lease.sent = sent
 	}
+	s.locked(func() { s.lease = lease })
 	return nil
 }
 

@@ -46,16 +46,13 @@ func repeat(ctx context.Context, report func(error), step func() error) {
 	}
 }
 
-// sleep returns after the duration, or earlier if ctx ends or wake receives. It reports whether
-// wake has received.
-func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) bool {
+// sleep returns after the duration, or earlier if ctx ends or wake receives.
+func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) {
 	select {
 	case <-wake:
-		return true
 	case <-ctx.Done():
 	case <-time.After(duration):
 	}
-	return false
 }
 
 // await waits until done receives, or returns the cause of ctx.

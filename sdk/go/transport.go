@@ -45,7 +45,7 @@ type transientError struct {
 }
 
 func newTransport(o clientOptions, observer *observer) (*transport, error) {
-	endpoints, err := parseEndpoints(o.endpoints)
+	endpoints, err := parseEndpoints(o)
 	if err != nil {
 		return nil, err
 	}
@@ -156,10 +156,10 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 		ctx, cancel = bind(ctx, route.ctx)
 		defer cancel()
 	}
-	sentAt := time.Now()
+	sentAt := readClocks()
 	defer func() {
 		// Otherwise callers with short deadlines would stay at a paused member.
-		if ctx.Err() == context.DeadlineExceeded && time.Since(sentAt) > r.poll+slowAttempt {
+		if ctx.Err() == context.DeadlineExceeded && readClocks().since(sentAt) > r.poll+slowAttempt {
 			t.leave(route, errSilent)
 		}
 	}()
@@ -184,15 +184,13 @@ func (t *transport) open(ctx context.Context, route *route, r request, body []by
 	}
 	outgoing.Header = r.header.Clone()
 	var token *string
-	if r.path != loginPath {
+	if r.path != loginPath && t.credentials.source != nil {
 		if token, err = t.credentials.get(ctx); ctx.Err() != nil {
 			return nil, t.fail(ctx, route, err)
 		} else if err != nil {
 			return nil, err
 		}
-		if *token != "" {
-			outgoing.Header.Set("Authorization", "Bearer "+strings.TrimSpace(*token))
-		}
+		outgoing.Header.Set("Authorization", "Bearer "+*token)
 	}
 
 	response, err := t.http.Do(outgoing)

@@ -11,10 +11,11 @@ if has flock; then
 fi
 
 stamp=sdk/java/target/built
-sources=$(find sdk/java examples/java -name target -prune -o -type f -exec cksum {} + | sort)
+sources=$(find sdk/java examples/java sdk/tests/deadlines.json \
+    -name target -prune -o -type f -exec cksum {} + | sort)
 [ "$sources" != "$(cat "$stamp" 2>/dev/null)" ] || exit 0
 rm -f "$stamp"
-# A short run gains nothing from the optimising compiler.
-export JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} -XX:TieredStopAtLevel=1"
+# A short run gains nothing from the optimising compiler or a concurrent collector.
+export JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 maven --no-transfer-progress --file sdk/java --activate-profiles check,release -DskipTests package
 echo "$sources" >"$stamp"

@@ -67,9 +67,9 @@ func (m *Member) Client(options ...quorate.Option) *quorate.Client {
 	client, err := quorate.New(append([]quorate.Option{
 		quorate.WithEndpoints(m.URL),
 		quorate.WithNamespace(""),
-		quorate.WithToken(func(context.Context) (string, error) { return "", nil }),
+		quorate.WithToken(nil),
+		quorate.WithCAFile(""),
 		quorate.WithTTL(timeout),
-		quorate.WithDisconnectGrace(timeout),
 		quorate.WithTimeout(timeout),
 	}, options...)...)
 	m.check(err)

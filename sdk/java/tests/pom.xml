@@ -74,6 +74,14 @@
   </dependencies>
 
   <build>
+    <testResources>
+      <testResource>
+        <directory>../../tests</directory>
+        <includes>
+          <include>deadlines.json</include>
+        </includes>
+      </testResource>
+    </testResources>
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>

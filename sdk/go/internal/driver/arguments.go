@@ -15,12 +15,14 @@ func (c *call) open() (err error) {
 	options := []quorate.Option{
 		quorate.WithEndpoints(c.Endpoints...),
 		quorate.WithNamespace(c.Namespace),
-		quorate.WithCAFile(c.CA),
 		quorate.WithPassword(c.User, c.Password),
 		quorate.WithStateHook(func(state quorate.State) { c.emit("state", fields{"state": state}) }),
 	}
 	if c.Name != "" {
 		options = append(options, quorate.WithName(c.Name))
+	}
+	if c.CA != "" {
+		options = append(options, quorate.WithCAFile(c.CA))
 	}
 	if c.TTL != 0 {
 		options = append(options, quorate.WithTTL(c.TTL.duration()))

@@ -16,7 +16,7 @@ const long = 5 * time.Minute
 var handled = make(chan struct{}, 1)
 
 func main() {
-	q, err := quorate.New(quorate.WithTTL(long), quorate.WithDisconnectGrace(long), quorate.WithTimeout(long))
+	q, err := quorate.New(quorate.WithTTL(long), quorate.WithTimeout(long))
 	if err != nil {
 		log.Fatal(err)
 	}

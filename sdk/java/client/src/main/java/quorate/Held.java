@@ -21,7 +21,8 @@ public interface Held extends Ownership, AutoCloseable {
 
   /**
    * Releases this. It waits for a member for a second at most, and then continues in the
-   * background. A second call does nothing.
+   * background. A second call does nothing. Call it after a loss too, or the next holder may wait
+   * until the TTL is over.
    *
    * @throws LockLostException if this was lost before, so the work may have overlapped with another
    *     holder's

@@ -269,7 +269,10 @@ public interface Quorate extends AutoCloseable {
   interface Builder {
     /**
      * Sets the members: URLs or {@code host:port}, also separated by commas. A path is a prefix of
-     * all requests. Default: the variable {@code QUORATE}, else {@code http://127.0.0.1:2379}.
+     * all requests. Default: the variable {@code QUORATE}, else {@code 127.0.0.1:2379}.
+     *
+     * <p>With a CA file or a TLS context, an endpoint without a scheme means HTTPS, and {@link
+     * #build} refuses {@code http://}. Otherwise it means HTTP.
      */
     Builder endpoints(String... endpoints);
 
@@ -281,7 +284,8 @@ public interface Quorate extends AutoCloseable {
 
     /**
      * Sets the source of access tokens. The client asks it again after a 401. Default: {@code
-     * QUORATE_TOKEN}.
+     * QUORATE_TOKEN}, if that is set. If the source returns null or an empty token, the call throws
+     * an {@link IllegalArgumentException}.
      */
     Builder token(Supplier<String> token);
 
@@ -289,8 +293,8 @@ public interface Quorate extends AutoCloseable {
     Builder password(String user, String password);
 
     /**
-     * Trusts only the CAs of a PEM file. Default: {@code QUORATE_CA_FILE}, else the JVM's trust
-     * store.
+     * Trusts only the CAs of a PEM file. Null means no file. Default: {@code QUORATE_CA_FILE}, else
+     * the JVM's trust store.
      */
     Builder caFile(Path file);
 
@@ -300,12 +304,20 @@ public interface Quorate extends AutoCloseable {
     /** Names this client as a holder and in rollouts. Default: the host name. */
     Builder name(String name);
 
-    /** Sets how long claims outlive a client whose machine or network fails. Default: 10 s. */
+    /**
+     * Sets how long a session outlives its last keepalive. Default: 10 s. A holder loses its locks
+     * two thirds of the TTL after it sent the last confirmed keepalive.
+     */
     Builder ttl(Duration ttl);
 
     /**
-     * Sets how long claims outlive a client whose process dies, up to the TTL. Default: 5 s. With
-     * zero, the next holder can begin up to a second before this client notices its loss.
+     * Lets the members end a session this long after its stream has closed, up to the TTL. Default:
+     * no grace, so a crashed process keeps its locks for two thirds of the TTL to one TTL.
+     *
+     * <p>A grace has risks. A holder loses its locks after five sixths of it without a confirmed
+     * keepalive, so the client sends more of them. A grace below 5 s may not outlast a frozen
+     * leader. With zero, the next holder can start up to a second before this client notices its
+     * loss.
      */
     Builder disconnectGrace(Duration grace);
 
@@ -324,7 +336,8 @@ public interface Quorate extends AutoCloseable {
     /**
      * Creates the client, which connects on first use.
      *
-     * @throws IllegalArgumentException if an endpoint or the CA file is invalid
+     * @throws IllegalArgumentException if an endpoint or the CA file is invalid, or the client
+     *     would use an empty {@code QUORATE_TOKEN}
      */
     Quorate build();
   }

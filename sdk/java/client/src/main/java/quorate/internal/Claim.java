@@ -25,13 +25,17 @@ final class Claim {
   final List<Resource> gates;
   final CompletableFuture<String> lost = new CompletableFuture<>();
 
-  /** Completes when the claim is gone at the cluster, or its session has ended. */
+  /**
+   * Completes when the claim is gone at the cluster, or its session has ended. See {@link
+   * Session#settleLoss} for a missed deadline.
+   */
   final CompletableFuture<Void> settled = new CompletableFuture<>();
 
   private final Core core;
   private final Session session;
   private final String hold = Long.toHexString(ThreadLocalRandom.current().nextLong());
   private final List<Consumer<String>> releaseListeners = new ArrayList<>();
+  private final CompletableFuture<Void> released = new CompletableFuture<>();
   private CompletableFuture<Void> update = new CompletableFuture<>();
   private long newestGrant;
   private long goneUpTo;
@@ -93,6 +97,7 @@ final class Claim {
    * hand-over.
    */
   void release() {
+    released.complete(null);
     if (!end("it was released")) {
       return;
     }
@@ -105,7 +110,7 @@ final class Claim {
       onSettled(request);
     } catch (RuntimeException e) {
       LOG.debug("The release of {} continues in the background", resource, e);
-      settleInBackground(request);
+      core.background.execute(() -> settle(request));
     } finally {
       if (wasInterrupted) {
         Thread.currentThread().interrupt();
@@ -118,7 +123,7 @@ final class Claim {
     if (end(reason)) {
       LOG.warn("{} with token {} is lost: {}", resource, token, reason);
       lost.completeAsync(() -> reason, core.background);
-      settleInBackground(releaseRequest());
+      session.settleLoss(released, () -> settle(releaseRequest()));
     }
   }
 
@@ -231,12 +236,9 @@ final class Claim {
     return resource.isElection() ? request : request.query("hold", hold);
   }
 
-  private void settleInBackground(Request request) {
-    core.background.execute(
-        () -> {
-          session.settle(request);
-          onSettled(request);
-        });
+  private void settle(Request request) {
+    session.settle(request);
+    onSettled(request);
   }
 
   private void onSettled(Request request) {

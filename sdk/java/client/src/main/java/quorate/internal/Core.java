@@ -8,10 +8,11 @@ import quorate.ClosedException;
 
 /** What all recipes of a client share, and the order of its shutdown. */
 final class Core {
-  /** The options that matter after the client is built. */
+  /** The options that matter after the client is built. The grace is null for none. */
   record Options(String name, Duration ttl, Duration disconnectGrace, Duration timeout) {
     Json sessionBody() {
-      Duration grace = disconnectGrace.compareTo(ttl) < 0 ? disconnectGrace : ttl;
+      Duration grace =
+          disconnectGrace == null || disconnectGrace.compareTo(ttl) < 0 ? disconnectGrace : ttl;
       return new Json()
           .put("name", name)
           .put("ttl", Clock.format(ttl))

@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 import quorate.UnavailableException;
 
 /** The access token. One thread fetches a new one for all. */
@@ -22,6 +23,22 @@ final class Credentials {
 
   Credentials(Source source) {
     this.source = source;
+  }
+
+  static Source supplied(Supplier<String> tokens) {
+    return (transport, call) -> {
+      String token = tokens.get();
+      Arguments.require(token != null && !token.isBlank(), "the access token is empty");
+      return token;
+    };
+  }
+
+  static Source fromEnvironment() {
+    String token = System.getenv("QUORATE_TOKEN");
+    Arguments.require(
+        token == null || !token.isBlank(),
+        "QUORATE_TOKEN is empty: set it to an access token, or unset it");
+    return (transport, call) -> token;
   }
 
   static Source login(String user, String password) {

@@ -15,14 +15,14 @@ import quorate.Quorate;
 
 /** Collects the options of a client. Programs get it from {@link Quorate#builder()}. */
 public final class DefaultBuilder implements Quorate.Builder {
-  private String endpoints = variable("QUORATE").orElse("http://127.0.0.1:2379");
+  private String endpoints = variable("QUORATE").orElse("127.0.0.1:2379");
   private String namespace = variable("QUORATE_NAMESPACE").orElse(null);
-  private Credentials.Source tokens = (transport, call) -> variable("QUORATE_TOKEN").orElse(null);
+  private Credentials.Source tokens;
   private Path caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
   private SSLContext sslContext;
   private String name;
   private Duration ttl = Duration.ofSeconds(10);
-  private Duration disconnectGrace = Duration.ofSeconds(5);
+  private Duration disconnectGrace;
   private Duration timeout = Duration.ofSeconds(30);
   private Consumer<ConnectionState> onState = state -> {};
   private Consumer<Throwable> onError = error -> {};
@@ -41,8 +41,7 @@ public final class DefaultBuilder implements Quorate.Builder {
 
   @Override
   public Quorate.Builder token(Supplier<String> token) {
-    Objects.requireNonNull(token);
-    tokens = (transport, call) -> token.get();
+    tokens = Credentials.supplied(Objects.requireNonNull(token));
     return this;
   }
 
@@ -113,9 +112,9 @@ public final class DefaultBuilder implements Quorate.Builder {
     return new DefaultQuorate(
         new Core(
             options,
-            new Endpoints(endpoints, namespace),
+            new Endpoints(endpoints, namespace, sslContext != null || caFile != null),
             tls(),
-            new Credentials(tokens),
+            new Credentials(Objects.requireNonNullElseGet(tokens, Credentials::fromEnvironment)),
             new Background(onState, onError)));
   }
 

@@ -13,6 +13,9 @@ final class Delivery implements Message {
 
   final Signal cancelled = new Signal();
 
+  /** The worker completes this when the handler has returned. */
+  final CompletableFuture<Void> handled = new CompletableFuture<>();
+
   /** Completes when a member has confirmed the outcome, or the session has ended. */
   final CompletableFuture<Void> settled = new CompletableFuture<>();
 
@@ -61,7 +64,7 @@ final class Delivery implements Message {
     if (endReason.compareAndSet(null, reason)) {
       lost.completeAsync(() -> reason, background);
       cancelled.fire();
-      background.execute(() -> settle(rejection()));
+      session.settleLoss(handled, () -> settle(rejection()));
     }
   }
 

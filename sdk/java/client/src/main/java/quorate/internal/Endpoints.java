@@ -18,12 +18,13 @@ final class Endpoints {
   private final String base;
   private final AtomicInteger current;
 
-  Endpoints(String list, String namespace) {
+  /** Parses the list. With a TLS setting, all endpoints must use TLS. */
+  Endpoints(String list, String namespace, boolean hasTlsSetting) {
     urls =
         Stream.of(list.split(","))
             .map(String::strip)
             .filter(text -> !text.isEmpty())
-            .map(Endpoints::parse)
+            .map(text -> parse(text, hasTlsSetting))
             .toList();
     Arguments.require(!urls.isEmpty(), "the client needs an endpoint");
     base = namespace == null ? "/v1/" : "/v1/" + new Resource("ns", namespace).path() + "/";
@@ -52,12 +53,17 @@ final class Endpoints {
     return GLOBAL.matcher(path).lookingAt() ? path : base + path.substring("/v1/".length());
   }
 
-  private static URI parse(String text) {
-    URI url = URI.create((text.contains("://") ? text : "http://" + text).replaceFirst("/+$", ""));
+  private static URI parse(String text, boolean hasTlsSetting) {
+    String defaultScheme = hasTlsSetting ? "https://" : "http://";
+    URI url =
+        URI.create((text.contains("://") ? text : defaultScheme + text).replaceFirst("/+$", ""));
     boolean isHttp = "http".equals(url.getScheme()) || "https".equals(url.getScheme());
     Arguments.require(
         isHttp && url.getAuthority() != null && url.getQuery() == null,
         "invalid endpoint: " + text);
+    Arguments.require(
+        !hasTlsSetting || url.getScheme().equals("https"),
+        "the endpoint " + text + " is clear text: use https://, or remove the TLS settings");
     return url;
   }
 }

@@ -26,7 +26,7 @@ final class Exchange implements Response, AutoCloseable {
 
   final Request request;
   final int endpoint;
-  final long sentAt = Clock.now();
+  final Moment sentAt = Moment.now();
 
   private final Connections connections;
   private final Call call;
@@ -56,7 +56,7 @@ final class Exchange implements Response, AutoCloseable {
    * Sends the request, and reads the response. An accepted stream stays open until {@link #close}.
    */
   void execute(long timeoutMs) throws IOException {
-    deadline = Math.min(sentAt + timeoutMs, call.deadline());
+    deadline = Math.min(sentAt.monotonicMs() + timeoutMs, call.deadline());
     // This limits each read, and so the silence of a stream.
     message.setConfig(
         RequestConfig.custom().setResponseTimeout(timeoutMs, TimeUnit.MILLISECONDS).build());
@@ -77,7 +77,8 @@ final class Exchange implements Response, AutoCloseable {
       // The library throws the latter if an abort comes between two of its steps.
       close();
       if (Clock.now() >= deadline) {
-        throw new SocketTimeoutException("no response within " + (deadline - sentAt) + " ms");
+        throw new SocketTimeoutException(
+            "no response within " + (deadline - sentAt.monotonicMs()) + " ms");
       }
       throw e instanceof IOException failure ? failure : new IOException(e);
     }

@@ -1,83 +1,65 @@
 package quorate.internal;
 
+import java.util.function.Supplier;
+
 /**
- * The time until which no member can end a session.
+ * The time until which no member can end a session. Its cases are in sdk/tests/deadlines.json.
  *
- * <p>A member ends it one TTL after the last keepalive, or one disconnect grace after its stream
- * broke. The client may not notice that break, so it counts the grace from the stream's last line.
+ * <p>A member ends it one TTL after the last keepalive, or one disconnect grace after a stream
+ * broke. That can happen unnoticed, right after a keepalive. Heartbeats of the stream prove
+ * nothing, because a member without a quorum sends them too.
  */
 final class Lifetime {
-  /** The rest of the grace is for a line that was long on its way. */
-  private static final double GRACE_SAFETY_FACTOR = 5.0 / 6;
-
-  /** With a shorter grace, members send heartbeats no more often. */
   private static final long GRACE_MIN_MS = 1000;
-
   private static final long SILENCE_MAX_MS = 20_000;
-  private static final long PAUSE_MIN_MS = 500;
 
-  private final long safeTtlMs;
-  private final long graceMs;
-  private final long safeGraceMs;
-  private volatile long lastKeepalive;
-  private volatile long lastHeartbeat;
-  private long lastRunning = Clock.now();
-  private long lastPause;
+  private final Supplier<Moment> clocks;
+  private final long ttlMs;
 
-  Lifetime(long safeTtlMs, long graceMs, long openedAt) {
-    this.safeTtlMs = safeTtlMs;
-    this.graceMs = Math.max(graceMs, GRACE_MIN_MS);
-    this.safeGraceMs = (long) (this.graceMs * GRACE_SAFETY_FACTOR);
-    this.lastKeepalive = openedAt;
+  /** From the sending to the deadline. The rest of the TTL or the grace is for holders to stop. */
+  private final long spanMs;
+
+  /** When the client sent the newest confirmed keepalive, or the opening. */
+  private volatile Moment sent;
+
+  /** Begins at the sending of a confirmed request. The grace is null if the session has none. */
+  Lifetime(long ttlMs, Long graceMs, Moment sent, Supplier<Moment> clocks) {
+    this.clocks = clocks;
+    this.ttlMs = ttlMs;
+    this.sent = sent;
+    long byGrace = graceMs == null ? Clock.NEVER : Math.max(graceMs, GRACE_MIN_MS) * 5 / 6;
+    spanMs = Math.min(ttlMs * 2 / 3, byGrace);
   }
 
-  long deadline() {
-    long byTtl = lastKeepalive + safeTtlMs;
-    long byDisconnect = lastContact() + safeGraceMs;
-    return Math.min(byTtl, byDisconnect);
+  /** Counts a keepalive from its sending, if its response has come before the deadline. */
+  synchronized void confirm(Moment sentAt) {
+    if (holds() && sentAt.monotonicMs() >= sent.monotonicMs()) {
+      sent = sentAt;
+    }
   }
 
-  long keepaliveDue() {
-    return Math.min(lastKeepalive + safeTtlMs / 2, lastContact() + safeGraceMs / 2);
+  boolean holds() {
+    return untilDeadlineMs() > 0;
   }
 
-  /** Returns how long the stream may be silent. Members send a line twice as often. */
+  long untilDeadlineMs() {
+    return spanMs - elapsedMs();
+  }
+
+  boolean isKeepaliveDue() {
+    return elapsedMs() >= spanMs / 2;
+  }
+
+  boolean isTtlOver() {
+    return elapsedMs() >= ttlMs;
+  }
+
+  /** Returns how long the stream may be silent. Members send at least two lines in this time. */
   long silenceMaxMs() {
-    return Math.min(Math.min(safeTtlMs, graceMs / 2), SILENCE_MAX_MS);
+    return Math.min(ttlMs * 2 / 3, SILENCE_MAX_MS);
   }
 
-  /** Notes a successful keepalive, by the time at which it was sent. */
-  synchronized void onKeepalive(long sentAt) {
-    lastKeepalive = Math.max(lastKeepalive, sentAt);
-  }
-
-  /** Notices a pause of the process, during which lines age in a buffer. */
-  synchronized void noteRunning() {
-    long now = Clock.now();
-    if (now - lastRunning > Math.max(graceMs - safeGraceMs, PAUSE_MIN_MS)) {
-      lastPause = now;
-    }
-    lastRunning = now;
-  }
-
-  /** Counts a line of the stream. After a pause, a keepalive must succeed first. */
-  synchronized void onLine() {
-    noteRunning();
-    if (lastKeepalive >= lastPause) {
-      lastHeartbeat = lastRunning;
-    }
-  }
-
-  long lastHeartbeat() {
-    return lastHeartbeat;
-  }
-
-  /** Sets the time of the last line, or {@code Clock.NEVER} while the grace cannot begin. */
-  void setLastHeartbeat(long time) {
-    lastHeartbeat = time;
-  }
-
-  private long lastContact() {
-    return Math.max(lastKeepalive, lastHeartbeat);
+  private long elapsedMs() {
+    return clocks.get().millisSince(sent);
   }
 }

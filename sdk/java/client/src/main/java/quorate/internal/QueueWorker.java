@@ -98,6 +98,7 @@ final class QueueWorker {
     delivery.lost().thenAccept(reason -> reporter.accept(delivery.lossException(reason)));
     delivery.cancelWithSession();
     Optional<Throwable> failure = worker.call(handler, delivery, delivery.cancelled);
+    delivery.handled.complete(null);
     removeListener.run();
     if (failure.isEmpty()) {
       delivery.acknowledge();

@@ -35,6 +35,12 @@ final class Session {
   final String path = "sessions/" + id;
   final Signal ended = new Signal();
 
+  /**
+   * Fires when the client may free the session's claims and deliveries. After a missed deadline,
+   * that is later than {@link #ended}, because holders and handlers need time to stop.
+   */
+  final Signal vacated = new Signal();
+
   /** Completes when a member has deleted the session, or the client has given that up. */
   final CompletableFuture<Void> deleted = new CompletableFuture<>();
 
@@ -67,6 +73,7 @@ final class Session {
   }
 
   void start() {
+    vacated.listen(this::startDeletion);
     core.background.eachTick(ended, this::tick);
     core.background.execute(this::open);
   }
@@ -114,10 +121,31 @@ final class Session {
 
   /** Reads the clock itself, because after a pause no other thread may have noticed the end yet. */
   boolean isAlive() {
-    if (lifetime != null && Clock.now() >= lifetime.deadline()) {
-      lose("no member renewed the session in time");
+    if (lifetime != null
+        && !lifetime.holds()
+        && signalLoss("no member renewed the session in time")) {
+      core.background.eachTick(vacated, this::vacateIfDue);
     }
     return endReason.get() == null;
+  }
+
+  /** Returns whether a claim or a delivery is not settled yet. */
+  boolean isInUse() {
+    return !claims.isEmpty() || !reconciler.deliveries.isEmpty();
+  }
+
+  /**
+   * Settles a lost claim or delivery in the background. After a missed deadline, that waits until
+   * its holder has {@code stopped}, or the session is vacated.
+   */
+  void settleLoss(CompletableFuture<Void> stopped, Runnable settle) {
+    if (endReason.get() == null) {
+      core.background.execute(settle);
+      return;
+    }
+    CompletableFuture<Void> ready = stopped.copy();
+    vacated.listen(() -> ready.complete(null));
+    ready.thenRun(() -> core.background.execute(settle));
   }
 
   String endReason() {
@@ -160,23 +188,23 @@ final class Session {
     boolean isGone =
         error instanceof ProblemException problem && problem.code().equals("session-not-found");
     if (isGone) {
-      lose("the session has ended at the cluster");
+      onEndedAtCluster();
     }
     return isGone;
   }
 
-  void lose(String reason) {
-    if (endReason.compareAndSet(null, reason)) {
-      LOG.warn("Session {} is lost: {}", id, reason);
-      core.background.setState(ConnectionState.LOST);
-      finish();
+  void onEndedAtCluster() {
+    if (signalLoss("the session has ended at the cluster")) {
+      vacated.fire();
     }
   }
 
+  /** Ends and deletes the session, also if it is in use. */
   void end(String reason) {
     if (endReason.compareAndSet(null, reason)) {
-      finish();
+      signalEnd();
     }
+    vacated.fire();
   }
 
   /** Ends the session, and waits briefly for its deletion. */
@@ -186,7 +214,7 @@ final class Session {
   }
 
   /** Sends a keepalive, unless one is on its way. */
-  void renew() {
+  private void renew() {
     if (isRenewing.compareAndSet(false, true)) {
       core.background.start(this::keepAlive).thenRun(() -> isRenewing.set(false));
     }
@@ -199,14 +227,10 @@ final class Session {
           new Request("PUT", path).kind(Request.Kind.URGENT).body(core.options.sessionBody());
       Exchange response = core.transport.send(request, call);
       Json session = response.document();
-      Lifetime opening =
-          new Lifetime(
-              session.millis("client_deadline"),
-              session.millis("disconnect_grace"),
-              response.sentAt);
+      Lifetime opening = newLifetime(session, response.sentAt);
       // After a 200, an earlier attempt has opened it at an unknown time.
-      if (response.status() != 201 || Clock.now() >= opening.keepaliveDue()) {
-        opening.onKeepalive(core.transport.send(keepalive(), call).sentAt);
+      if (response.status() != 201 || opening.isKeepaliveDue()) {
+        opening = newLifetime(session, core.transport.send(keepalive(), call).sentAt);
       }
       lifetime = opening;
       opened.complete(null);
@@ -219,13 +243,17 @@ final class Session {
     }
   }
 
+  private static Lifetime newLifetime(Json session, Moment sent) {
+    Long graceMs = session.has("disconnect_grace") ? session.millis("disconnect_grace") : null;
+    return new Lifetime(session.millis("ttl"), graceMs, sent, Moment::now);
+  }
+
   private void tick() {
     if (becomesIdle()) {
       end("the session was idle");
     }
     if (lifetime != null && isAlive()) {
-      lifetime.noteRunning();
-      if (Clock.now() >= lifetime.keepaliveDue()) {
+      if (lifetime.isKeepaliveDue()) {
         renew();
       }
       reconciler.runIfDue();
@@ -242,9 +270,8 @@ final class Session {
     while (isAlive()) {
       try {
         // The other half of the time is for another member.
-        long timeoutMs = Math.max(1, (lifetime.deadline() - Clock.now()) / 2);
-        lifetime.onKeepalive(
-            core.transport.attempt(keepalive(), Call.until(ended), timeoutMs).sentAt);
+        long timeoutMs = Math.max(1, lifetime.untilDeadlineMs() / 2);
+        lifetime.confirm(core.transport.attempt(keepalive(), Call.until(ended), timeoutMs).sentAt);
         return;
       } catch (Transport.AttemptException e) {
         LOG.debug("A keepalive of session {} failed", id, e);
@@ -261,10 +288,30 @@ final class Session {
     return new Request("POST", path + "/keepalive").kind(Request.Kind.URGENT);
   }
 
-  private void finish() {
+  /** Returns false if the session has ended before. */
+  private boolean signalLoss(String reason) {
+    if (!endReason.compareAndSet(null, reason)) {
+      return false;
+    }
+    LOG.warn("Session {} is lost: {}", id, reason);
+    core.background.setState(ConnectionState.LOST);
+    signalEnd();
+    return true;
+  }
+
+  private void signalEnd() {
     opened.complete(null);
     ended.fire();
     claims.values().forEach(claim -> claim.onGone(Long.MAX_VALUE, endReason()));
+  }
+
+  private void vacateIfDue() {
+    if (!isInUse() || lifetime.isTtlOver()) {
+      vacated.fire();
+    }
+  }
+
+  private void startDeletion() {
     if (lifetime == null) {
       // If it exists at all, it holds nothing.
       deleted.complete(null);

@@ -4,7 +4,12 @@ import java.io.IOException;
 import java.util.Optional;
 import quorate.ProblemException;
 
-/** Follows the events of a session: its heartbeats, and the grants and losses of all its claims. */
+/**
+ * Follows the events of a session: the grants and losses of all its claims.
+ *
+ * <p>The stream's end starts the disconnect grace, if the session has one. So neither a failover
+ * nor a missed deadline aborts such a stream.
+ */
 final class SessionStream implements Runnable {
   private static final long BACKOFF_MAX_MS = 500;
 
@@ -12,13 +17,16 @@ final class SessionStream implements Runnable {
   private final Session session;
   private final Lifetime lifetime;
   private final Call call;
+  private final Request.Kind kind;
   private final Backoff backoff = new Backoff(BACKOFF_MAX_MS);
 
   SessionStream(Core core, Session session, Lifetime lifetime) {
     this.core = core;
     this.session = session;
     this.lifetime = lifetime;
-    this.call = Call.until(session.ended);
+    boolean hasGrace = core.options.disconnectGrace() != null;
+    this.call = Call.until(hasGrace ? session.vacated : session.ended);
+    this.kind = hasGrace ? Request.Kind.URGENT : Request.Kind.WAITING;
   }
 
   @Override
@@ -28,37 +36,26 @@ final class SessionStream implements Runnable {
   }
 
   private void follow() {
-    // A failover must not abort this stream, since that would start the disconnect grace.
     Request request =
         new Request("GET", session.path + "/events")
             .header("Accept", Exchange.STREAM_TYPE)
-            .kind(Request.Kind.URGENT);
-    long previousHeartbeat = lifetime.lastHeartbeat();
-    // From now on, a member may open the stream and see it break.
-    lifetime.setLastHeartbeat(Math.min(previousHeartbeat, Clock.now()));
+            .kind(kind);
     try (Exchange stream = core.transport.attempt(request, call, lifetime.silenceMaxMs())) {
       read(stream);
     } catch (Transport.AttemptException | ProblemException e) {
-      if (!request.isOutcomeUnknown) {
-        lifetime.setLastHeartbeat(previousHeartbeat);
-      }
       if (e instanceof ProblemException problem && !session.loseIfNotFound(problem)) {
         throw problem;
       }
     }
-    // The grace may have begun some time ago.
-    session.renew();
     call.sleep(backoff.nextMs());
   }
 
   private void read(Exchange stream) {
     try {
-      // After a pause of the process, a line may be too old to count.
-      for (String line = stream.readLine();
-          line != null && session.isAlive();
-          line = stream.readLine()) {
-        lifetime.onLine();
-        handle(Json.parse(line));
+      for (String line = stream.readLine(); line != null; line = stream.readLine()) {
+        if (session.isAlive()) {
+          handle(Json.parse(line));
+        }
       }
     } catch (IOException e) {
       call.check();
@@ -69,8 +66,10 @@ final class SessionStream implements Runnable {
   private void handle(Json event) {
     Json data = event.object("data");
     switch (event.text("event")) {
-      case "goaway", "auth-expired" -> lifetime.setLastHeartbeat(Clock.NEVER);
-      case "ended" -> session.lose("the session has ended at the cluster");
+      case "goaway", "auth-expired" -> {
+        // The stream ends next, and then reconnects.
+      }
+      case "ended" -> session.onEndedAtCluster();
       case "session" -> session.reconciler.compareClaims(data);
       // A grant without a claim is usually just late, so it gets no request of its own.
       case "granted" ->

@@ -6,6 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import quorate.ClosedException;
 
 /**
@@ -41,16 +42,21 @@ final class Sessions {
       isClosed = true;
     }
     undeleted.forEach(session -> session.end("the client was closed"));
-    return pendingDeletions();
+    return deletionOf(undeleted.stream());
   }
 
-  /** Returns a future that completes when the sessions that have ended so far are deleted. */
+  /**
+   * Returns a future that completes when the sessions that have ended so far are deleted. It omits
+   * those that wait for their holders.
+   */
   CompletableFuture<Void> pendingDeletions() {
+    return deletionOf(
+        undeleted.stream().filter(session -> !session.isAlive() && !session.isInUse()));
+  }
+
+  private static CompletableFuture<Void> deletionOf(Stream<Session> sessions) {
     return CompletableFuture.allOf(
-        undeleted.stream()
-            .filter(session -> !session.isAlive())
-            .map(session -> session.deleted)
-            .toArray(CompletableFuture<?>[]::new));
+        sessions.map(session -> session.deleted).toArray(CompletableFuture<?>[]::new));
   }
 
   private static Session awaitOpen(Supplier<Session> candidates, Object user, Call call) {

@@ -10,6 +10,7 @@ import java.util.Objects;
 import java.util.function.Consumer;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.util.Assert;
 import quorate.Quorate;
 
 /**
@@ -19,13 +20,14 @@ import quorate.Quorate;
  * @param endpoints the members
  * @param namespace the namespace
  * @param name the name of this client
- * @param token an access token
+ * @param token an access token, which must not be empty
  * @param tokenFile a file with an access token, which the client reads again after a 401
  * @param user a user of the cluster, in place of a token
  * @param password that user's password
  * @param caFile a PEM file with the CAs to trust
- * @param ttl how long claims outlive a failed machine
- * @param disconnectGrace how long claims outlive a dead process
+ * @param ttl how long a session outlives its last keepalive
+ * @param disconnectGrace how long a session outlives its stream; {@link
+ *     Quorate.Builder#disconnectGrace} states the risks
  * @param timeout the deadline of calls
  * @param drain how long the shutdown waits for running work
  * @param config the options of {@code spring.config.import}
@@ -59,6 +61,9 @@ public record QuorateProperties(
 
   /** Returns a builder with these properties, for a program that defines its own client bean. */
   public Quorate.Builder toBuilder() {
+    Assert.isTrue(
+        token == null || !token.isBlank(),
+        "quorate.token is empty: set it to an access token, or remove it");
     Quorate.Builder builder = Quorate.builder();
     ifSet(endpoints, list -> builder.endpoints(list.toArray(String[]::new)));
     ifSet(namespace, builder::namespace);

@@ -105,7 +105,8 @@ public final class TestMember implements AutoCloseable {
 
   /** Returns a builder for clients of this member. */
   public Quorate.Builder builder() {
-    return Quorate.builder().endpoints(url);
+    // The member has no TLS, whatever QUORATE_CA_FILE says.
+    return Quorate.builder().endpoints(url).caFile(null);
   }
 
   /** Kills the member, and deletes its data. */

@@ -24,7 +24,7 @@ final class Guides {
   private Guides() {}
 
   public static void main(String[] args) {
-    try (Quorate q = Quorate.builder().ttl(LONG).disconnectGrace(LONG).timeout(LONG).build()) {
+    try (Quorate q = Quorate.builder().ttl(LONG).timeout(LONG).build()) {
       locks(q);
       stopAfterOneCall(elections(q));
       stopAfterOneCall(queues(q));

@@ -20,7 +20,7 @@ abstract class MemberFixture {
   @AutoClose final Quorate client = newClient();
 
   Quorate newClient() {
-    return MEMBER.builder().namespace(namespace).ttl(LONG).disconnectGrace(LONG).build();
+    return MEMBER.builder().namespace(namespace).ttl(LONG).build();
   }
 
   Object read(String path, String field) {

@@ -1,0 +1,73 @@
+package quorate_test
+
+import (
+	"context"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	quorate "quorate/sdk/go"
+)
+
+func startTLSServer(t *testing.T) (server *httptest.Server, caFile string) {
+	server = httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(server.Close)
+	caFile = filepath.Join(t.TempDir(), "ca.pem")
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	wantError(t, os.WriteFile(caFile, ca, 0o600), nil)
+	return server, caFile
+}
+
+func requestWith(t *testing.T, options ...quorate.Option) error {
+	q := must(quorate.New(options...))
+	defer q.Close()
+	_, err := q.Request(t.Context(), "GET", "me", nil, nil)
+	return err
+}
+
+func TestTLSSettingMakesHTTPSTheDefault(t *testing.T) {
+	server, caFile := startTLSServer(t)
+	endpoint := quorate.WithEndpoints(server.Listener.Addr().String())
+	wrapper := struct{ http.RoundTripper }{server.Client().Transport}
+	wantError(t, requestWith(t, endpoint, quorate.WithTransport(wrapper)), nil)
+	wantError(t, requestWith(t, endpoint, quorate.WithCAFile(caFile)), nil)
+	t.Setenv("QUORATE_CA_FILE", caFile)
+	wantError(t, requestWith(t, endpoint), nil)
+	t.Setenv("QUORATE", "")
+	must(quorate.New()).Close()
+}
+
+func TestTLSSettingRefusesHTTP(t *testing.T) {
+	server, caFile := startTLSServer(t)
+	endpoints := quorate.WithEndpoints("https://n1:2379", "HTTP://n2:2379")
+	for _, setting := range []quorate.Option{
+		quorate.WithCAFile(caFile),
+		quorate.WithTransport(server.Client().Transport),
+	} {
+		_, err := quorate.New(endpoints, setting)
+		wantError(t, err, quorate.ErrInvalid)
+		if !strings.Contains(fmt.Sprint(err), "n2:2379") {
+			t.Errorf("the error does not name the endpoint: %v", err)
+		}
+	}
+	plain := http.DefaultTransport.(*http.Transport).Clone()
+	must(quorate.New(endpoints, quorate.WithTransport(plain))).Close()
+}
+
+func TestEmptyTokenIsAnError(t *testing.T) {
+	server, caFile := startTLSServer(t)
+	t.Setenv("QUORATE", server.URL)
+	t.Setenv("QUORATE_CA_FILE", caFile)
+	t.Setenv("QUORATE_TOKEN", "")
+	_, err := quorate.New()
+	wantError(t, err, quorate.ErrInvalid)
+	for token, want := range map[string]error{"": quorate.ErrInvalid, "\n": quorate.ErrInvalid, "a": nil} {
+		source := func(context.Context) (string, error) { return token, nil }
+		wantError(t, requestWith(t, quorate.WithToken(source)), want)
+	}
+}

@@ -1,0 +1,67 @@
+package quorate_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	quorate "quorate/sdk/go"
+	"quorate/sdk/go/quoratetest"
+)
+
+// A keepaliveOutage is a transport that lets keepalives hang, once it has begun.
+type keepaliveOutage struct{ hasBegun atomic.Bool }
+
+func (o *keepaliveOutage) RoundTrip(r *http.Request) (*http.Response, error) {
+	if o.hasBegun.Load() && strings.HasSuffix(r.URL.Path, "/keepalive") {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+func TestLostMessageStaysTakenUntilItsHandlerReturns(t *testing.T) {
+	member := quoratetest.Start(t)
+	outage := &keepaliveOutage{}
+	q := member.Client(
+		quorate.WithTransport(outage),
+		quorate.WithTTL(time.Hour),
+		quorate.WithDisconnectGrace(2*time.Second),
+	)
+	losses := make(chan error)
+	mayReturn := make(chan struct{})
+	worker := must(q.Queue("jobs").Work(func(ctx context.Context, _ quorate.Message) error {
+		outage.hasBegun.Store(true)
+		<-ctx.Done()
+		losses <- context.Cause(ctx)
+		<-mayReturn
+		return nil
+	}))
+	must(q.Queue("jobs").Send(t.Context(), nil))
+	select {
+	case loss := <-losses:
+		wantError(t, loss, quorate.ErrLost)
+	case <-time.After(time.Minute):
+		t.Fatal("the handler keeps its message without keepalives")
+	}
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	wantError(t, worker.Stop(expired), context.Canceled)
+
+	rival := member.Client()
+	takes := func(wait string) bool {
+		body := map[string]any{"ttl": "60s", "wait": wait}
+		response := must(rival.Request(t.Context(), "POST", "queues/jobs/claims", body, nil))
+		return response.Status == http.StatusCreated
+	}
+	if takes("2500ms") {
+		t.Fatal("a rival got the message while its handler was running")
+	}
+	close(mayReturn)
+	if !takes("30s") {
+		t.Error("the message stays taken after its handler has returned")
+	}
+}
