@@ -1,4 +1,4 @@
-"""Draws the charts for FOLDER/results.json into FOLDER/charts: draw.py FOLDER
+"""Draws a chart for FOLDER/results.json into FOLDER/charts: draw.py FOLDER CHART
 
 A bar begins at 0 and shows the median. A thin line shows the range of the rounds.
 """
@@ -102,7 +102,7 @@ def draw_panel(axes, results, panel, servers):
 
 def draw(path, results, panels, rival, caption):
     rows = math.ceil(len(panels) / COLUMNS)
-    figure = Figure(figsize=(9, 1.1 * rows + 0.4), layout="constrained")
+    figure = Figure(figsize=(9, 1.1 * rows + 0.55), layout="constrained")
     figure.get_layout_engine().set(w_pad=0.15, h_pad=0.13)
     for axes, panel in zip(figure.subplots(rows, COLUMNS).flat, panels, strict=True):
         draw_panel(axes, results, panel, ["quorate", rival])
@@ -112,23 +112,31 @@ def draw(path, results, panels, rival, caption):
 
 def main():
     folder = Path(sys.argv[1])
+    name = sys.argv[2]
     results = json.loads((folder / "results.json").read_text())
     settings = results["settings"]
+    machine = results["machine"]
     method = (
-        f"with TLS, all on {results['machine']['cores']} cores. "
-        f"Median and range of {settings['rounds']} rounds."
+        f"with TLS, all on {machine['cores']} cores ({machine['processor']}).\n"
+        f"Median and range of {settings['rounds']} rounds "
+        f"of {settings['duration_s']:g} s."
     )
+    quorate = f"Quorate ({results['build']} build)"
     etcd = results["versions"].get("etcd", "etcd").replace(" Version:", "")
-    beside_etcd = f"Quorate and {etcd}: {settings['members']} members each, {method}"
-    beside_curator = f"Quorate and ZooKeeper: 3 servers each, {method}"
-    latency = latency_panels(settings["rate"])
+    beside_etcd = f"{quorate} and {etcd}: {settings['members']} members each, {method}"
+    beside_curator = f"{quorate} and ZooKeeper: 3 servers each, {method}"
+    charts = {
+        "summary": (SUMMARY, "etcd", beside_etcd),
+        "latency": (latency_panels(settings["rate"]), "etcd", beside_etcd),
+        "curator": (CURATOR, "zookeeper", beside_curator),
+    }
+    if name not in charts:
+        sys.exit(f"there is no chart called {name}: choose from {', '.join(charts)}")
 
-    charts = folder / "charts"
-    charts.mkdir(exist_ok=True)
+    path = folder / "charts" / f"{name}.svg"
+    path.parent.mkdir(exist_ok=True)
     matplotlib.rcParams.update(STYLE)
-    draw(charts / "summary.svg", results, SUMMARY, "etcd", beside_etcd)
-    draw(charts / "latency.svg", results, latency, "etcd", beside_etcd)
-    draw(charts / "curator.svg", results, CURATOR, "zookeeper", beside_curator)
+    draw(path, results, *charts[name])
 
 
 if __name__ == "__main__":

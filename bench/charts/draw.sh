@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Draws the charts for FOLDER/results.json into FOLDER/charts: draw.sh FOLDER
+# Draws a chart for FOLDER/results.json into FOLDER/charts: draw.sh FOLDER summary|latency|curator
 set -euo pipefail
-folder=$(realpath "${1:?usage: draw.sh FOLDER}")
+folder=$(realpath "${1:?usage: draw.sh FOLDER CHART}")
+chart=${2:?usage: draw.sh FOLDER CHART}
 cd "$(dirname "$0")/../.."
 . tests/clients/tools.sh
 
-tests/clients/install.sh charts >&2
-exec "$tools/python-charts/bin/python" bench/charts/draw.py "$folder"
+need python-charts
+exec "$tools/python-charts/bin/python" bench/charts/draw.py "$folder" "$chart"

@@ -5,6 +5,7 @@ Prints JSON: the lock cycles a second of each round, by scenario and server.
 
 import argparse
 import json
+import math
 import signal
 import tempfile
 from contextlib import ExitStack, contextmanager
@@ -15,9 +16,9 @@ import clusters
 import servers
 from compare import Contender
 
-# The warm-up for each number of threads, in samples. ZooKeeper's servers need a long
+# The warm-up for each number of threads, in seconds. ZooKeeper's servers need a long
 # one, until their JIT compilers have done their work.
-WARM_UP = {16: 20, 1: 2}
+WARM_UP = {16: 40, 1: 4}
 
 
 @contextmanager
@@ -34,7 +35,7 @@ def start(cluster, folder):
 def measure(contenders, threads, options):
     load = f"own {threads}"
     for contender in contenders.values():
-        for _ in range(WARM_UP[threads]):
+        for _ in range(math.ceil(WARM_UP[threads] / options.seconds)):
             contender.rate(load, options.seconds)
     rates = {server: [] for server in contenders}
     for _ in range(options.rounds):
@@ -46,8 +47,8 @@ def measure(contenders, threads, options):
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the path of quorate")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=2, help="of each sample")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=5, help="of each sample")
     parser.add_argument(
         "--data-root", type=Path, default="/var/tmp", help="must be on a real disk"
     )

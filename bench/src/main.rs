@@ -25,7 +25,7 @@ mod streams;
 mod targets;
 mod users;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -35,8 +35,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::keys::KeySpace;
 use crate::load::Window;
+use crate::report::Scope;
 use crate::results::Settings;
-use crate::runner::Run;
+use crate::runner::{Build, Run};
 use crate::scenarios::{Plan, Scenario};
 use crate::scripts::{in_workspace, newest_etcd};
 use crate::servers::{Programs, ServerKind};
@@ -79,6 +80,9 @@ struct RunArguments {
     /// several times [default: the whole report, with Curator and charts]
     #[arg(long = "scenario", value_name = "REGEX")]
     scenarios: Vec<String>,
+    /// Only the scenarios and the chart of the project's README
+    #[arg(long, conflicts_with = "scenarios")]
+    summary: bool,
     /// Servers, in turn: etcd, quorate, redis, baseline, baseline-2w, baseline-null,
     /// baseline-null-2w
     #[arg(
@@ -87,11 +91,11 @@ struct RunArguments {
         default_value = "etcd,quorate,redis,baseline"
     )]
     servers: Vec<String>,
-    /// Trials of each server; the report shows medians
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Trials of each server; the report shows medians and ranges
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// Seconds of load that count, in each trial
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=120))]
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=120))]
     duration: u16,
     /// Operations a second in the open loops
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -120,15 +124,17 @@ struct RunArguments {
     /// The etcd binary [default: the newest release, which tests/clients/etcd.sh builds]
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// The Quorate binary [default: target/release/quorate of this workspace]
+    /// The Quorate binary, whose folder names the build; may be given several times, for a report
+    /// of each build [default: target/release/quorate of this workspace]
     #[arg(long)]
-    quorate: Option<PathBuf>,
+    quorate: Vec<PathBuf>,
     /// Directory for the servers' data, on a real disk; what a run writes there it removes
     /// [default: target/bench of this workspace]
     #[arg(long)]
     data_root: Option<PathBuf>,
-    /// Directory for results.json and REPORT.md [default: bench/ of this workspace; with --scenario
-    /// or --quick, target/bench]
+    /// Directory for results.json and REPORT.md; with --summary or several builds, it gets a folder
+    /// for each build [default: bench for the whole report of one build, bench/summary for the
+    /// summary; otherwise, and with --quick, target/bench]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -151,16 +157,6 @@ fn main() -> anyhow::Result<()> {
 fn run(arguments: &RunArguments) -> anyhow::Result<()> {
     process::allow_open_files();
     let run = arguments.to_run()?;
-    // Only a whole run replaces the recorded report.
-    let folder = if run.is_whole_report && !arguments.quick {
-        "bench"
-    } else {
-        "target/bench"
-    };
-    let out = arguments
-        .out
-        .clone()
-        .unwrap_or_else(|| in_workspace(folder));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -168,12 +164,14 @@ fn run(arguments: &RunArguments) -> anyhow::Result<()> {
         // A return drops the running server, which ends its processes and removes its data.
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            outcome = run.execute(&out) => outcome,
+            outcome = run.execute() => outcome,
             _ = tokio::signal::ctrl_c() => anyhow::bail!("given up"),
             _ = terminate.recv() => anyhow::bail!("given up"),
         }
     })?;
-    println!("{}", out.join("REPORT.md").display());
+    for build in &run.builds {
+        println!("{}", build.out.join("REPORT.md").display());
+    }
     Ok(())
 }
 
@@ -193,13 +191,12 @@ impl RunArguments {
             rate: settings.rate,
             seed: settings.seed,
         };
-        let is_whole_report = self.scenarios.is_empty();
-        let mut scenarios = if is_whole_report {
-            chosen_scenarios(report::SCENARIOS)?
-        } else {
-            chosen_scenarios(&self.scenarios)?
+        let scope = self.scope();
+        let mut scenarios = match scope {
+            Scope::Whole => chosen_scenarios(report::SCENARIOS)?,
+            Scope::Summary => chosen_scenarios(report::SUMMARY)?,
+            Scope::Chosen => chosen_scenarios(&self.scenarios)?,
         };
-        let servers = chosen_servers(&self.servers)?;
         if self.members < CLUSTER_MEMBERS {
             scenarios.retain(|scenario| !scenario.needs_cluster());
             anyhow::ensure!(
@@ -207,30 +204,76 @@ impl RunArguments {
                 "this needs --members {CLUSTER_MEMBERS} or more"
             );
         }
+        let mut servers = chosen_servers(&self.servers)?;
+        servers.retain(|server| scenarios.iter().any(|scenario| scenario.suits(*server)));
         let etcd = match self.etcd.clone() {
             None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd()?),
             named => named,
-        };
-        let programs = Programs {
-            etcd: etcd.unwrap_or_default(),
-            quorate: self
-                .quorate
-                .clone()
-                .unwrap_or_else(|| in_workspace("target/release/quorate")),
-            data_root: self
-                .data_root
-                .clone()
-                .unwrap_or_else(|| in_workspace("target/bench")),
-            members: self.members.into(),
         };
         Ok(Run {
             scenarios,
             servers,
             plan,
             settings,
-            programs,
-            is_whole_report,
+            builds: self.builds(&etcd.unwrap_or_default())?,
+            scope,
         })
+    }
+
+    fn scope(&self) -> Scope {
+        if self.summary {
+            Scope::Summary
+        } else if self.scenarios.is_empty() {
+            Scope::Whole
+        } else {
+            Scope::Chosen
+        }
+    }
+
+    fn builds(&self, etcd: &Path) -> anyhow::Result<Vec<Build>> {
+        let mut paths = self.quorate.clone();
+        if paths.is_empty() {
+            paths.push(in_workspace("target/release/quorate"));
+        }
+        let data_root = self
+            .data_root
+            .clone()
+            .unwrap_or_else(|| in_workspace("target/bench"));
+        let mut builds: Vec<Build> = Vec::new();
+        for quorate in paths {
+            let name = build_name(&quorate);
+            anyhow::ensure!(
+                builds.iter().all(|build| build.name != name),
+                "two builds are called {name}: put them into folders with different names"
+            );
+            builds.push(Build {
+                out: self.out_of(&name),
+                name,
+                programs: Programs {
+                    etcd: etcd.to_owned(),
+                    quorate,
+                    data_root: data_root.clone(),
+                    members: self.members.into(),
+                },
+            });
+        }
+        Ok(builds)
+    }
+
+    fn out_of(&self, build: &str) -> PathBuf {
+        let has_several_builds = self.quorate.len() > 1;
+        // Only a run of the same kind replaces a recorded report.
+        let folder = match self.scope() {
+            Scope::Whole if !self.quick && !has_several_builds => "bench",
+            Scope::Summary if !self.quick => "bench/summary",
+            Scope::Whole | Scope::Summary | Scope::Chosen => "target/bench",
+        };
+        let out = self.out.clone().unwrap_or_else(|| in_workspace(folder));
+        if self.summary || has_several_builds {
+            out.join(build)
+        } else {
+            out
+        }
     }
 
     fn settings(&self) -> Settings {
@@ -268,6 +311,12 @@ impl RunArguments {
             seed,
         }
     }
+}
+
+/// Returns the name of a program's folder, which Cargo takes from the profile.
+fn build_name(program: &Path) -> String {
+    let folder = program.parent().and_then(Path::file_name);
+    folder.map_or_else(|| "unknown".to_owned(), |name| name.display().to_string())
 }
 
 /// Returns the scenarios whose whole name matches a pattern.
@@ -322,6 +371,7 @@ mod tests {
         assert_eq!(names(&["put-[0-9]+"]), ["put-64", "put-256"]);
         assert_eq!(names(&["hot-lock", "cas"]), ["hot-lock", "cas"]);
         assert_eq!(names(report::SCENARIOS), report::SCENARIOS);
+        assert_eq!(names(report::SUMMARY), report::SUMMARY);
         assert!(chosen_scenarios(&["put".to_owned()]).is_err());
         assert!(chosen_scenarios(&["(".to_owned()]).is_err());
     }

@@ -1,14 +1,14 @@
 //! The text of `REPORT.md`: the targets, the ratios, and the figures behind them.
 //!
-//! All figures are medians over the rounds. Scenarios that a server does not offer, or that failed,
-//! are listed with the reason.
+//! All figures are medians over the rounds, with their range. Scenarios that a server does not
+//! offer, or that failed, are listed with the reason.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::log_file::RECORD_BYTES;
-use crate::results::Results;
-use crate::sample::{Metric, Outcome};
+use crate::results::{Results, ServerResults};
+use crate::sample::{Metric, Outcome, median};
 use crate::targets;
 
 /// The scenarios of the recorded report, which run by default.
@@ -32,14 +32,28 @@ pub(crate) const SCENARIOS: &[&str] = &[
     "config-fleet",
 ];
 
-/// The files that `bench/charts/draw.py` writes.
-const CHARTS: &str = "\
-![Throughput, latency and failover beside etcd](charts/summary.svg)
+/// The scenarios of the summary chart, which the project's README shows.
+pub(crate) const SUMMARY: &[&str] = &[
+    "put-1-follower",
+    "put-64",
+    "get-64",
+    "get-1-follower",
+    "own-lock",
+    "leader-killed",
+];
 
-![Latency beside etcd](charts/latency.svg)
-
-![The Java SDK beside Curator](charts/curator.svg)
-";
+const SUMMARY_CHART: Chart = Chart {
+    name: "summary",
+    title: "Throughput, latency and failover beside etcd",
+};
+const LATENCY_CHART: Chart = Chart {
+    name: "latency",
+    title: "Latency beside etcd",
+};
+const CURATOR_CHART: Chart = Chart {
+    name: "curator",
+    title: "The Java SDK beside Curator",
+};
 
 /// Text for a figure that was not measured.
 const ABSENT: &str = "–";
@@ -54,19 +68,40 @@ const COMMON: [Metric; 7] = [
     Metric::PeakRss,
 ];
 
-/// Formats the report.
-pub(crate) fn render(results: &Results, has_charts: bool) -> String {
-    let mut text = format!(
-        "# Quorate beside etcd\n\nClusters of {}, with TLS for clients, mTLS for peers, and a user \
-         who is not root. All members and the load generator share {} cores and one disk.\n\
-         `make bench` writes this file, and [README.md](README.md) has the method.\n",
-        results.settings.members, results.machine.cores,
-    );
-    if has_charts {
-        text = text + "\n" + CHARTS;
+/// Extent of a report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// [`SCENARIOS`], and the comparison with Curator.
+    Whole,
+    /// [`SUMMARY`], without the targets.
+    Summary,
+    /// The scenarios that the user has named.
+    Chosen,
+}
+
+/// A chart that `bench/charts/draw.py` draws.
+pub(crate) struct Chart {
+    /// Name of its file, without the extension.
+    pub(crate) name: &'static str,
+    title: &'static str,
+}
+
+impl Scope {
+    /// Returns the charts of such a report.
+    pub(crate) fn charts(self) -> &'static [Chart] {
+        match self {
+            Self::Whole => &[SUMMARY_CHART, LATENCY_CHART, CURATOR_CHART],
+            Self::Summary => &[SUMMARY_CHART],
+            Self::Chosen => &[],
+        }
     }
+}
+
+/// Formats the report.
+pub(crate) fn render(results: &Results, scope: Scope) -> String {
+    let mut text = introduction(results, scope);
     let sections = [
-        ("Targets", targets(results)),
+        ("Targets", targets(results, scope)),
         ("Failures", gaps(results)),
         ("Ratios: Quorate ÷ etcd", ratios(results)),
         ("Figures", figures(results)),
@@ -76,6 +111,30 @@ pub(crate) fn render(results: &Results, has_charts: bool) -> String {
     for (heading, body) in sections.iter().filter(|(_, body)| !body.is_empty()) {
         // Writing to a String cannot fail, here and below.
         let _ = write!(text, "\n## {heading}\n\n{body}");
+    }
+    text
+}
+
+fn introduction(results: &Results, scope: Scope) -> String {
+    let (command, method) = match scope {
+        Scope::Whole | Scope::Chosen => ("make bench", "README.md"),
+        Scope::Summary => ("make bench-summary", "../../README.md"),
+    };
+    let settings = &results.settings;
+    let mut text = format!(
+        "# Quorate beside etcd\n\nClusters of {}, with TLS for clients, mTLS for peers, and a user \
+         who is not root. All members and the load generator share {} cores and one disk.\n\
+         Quorate is the `{}` build. A figure is the median of {} rounds of {} s, with the lowest \
+         and the highest round in parentheses. [Scenarios](#scenarios) has the loads.\n\
+         `{command}` writes this file, and [README.md]({method}) has the method.\n",
+        settings.members,
+        results.machine.cores,
+        results.build,
+        settings.rounds,
+        settings.duration_s,
+    );
+    for Chart { name, title } in scope.charts() {
+        let _ = writeln!(text, "\n![{title}](charts/{name}.svg)");
     }
     text
 }
@@ -100,20 +159,20 @@ fn ratios(results: &Results) -> String {
     table += &rule(7);
     for scenario in &results.scenarios {
         let name = &scenario.name;
-        let ratios = columns.map(|metric| results.ratio(name, "etcd", metric));
-        if ratios.iter().all(Option::is_none) {
+        let ratios = columns.map(|metric| ratio(results, name, "etcd", metric));
+        if ratios.iter().all(|cell| cell == ABSENT) {
             continue;
         }
         let mut cells = vec![name.clone()];
-        cells.extend(ratios.map(times));
-        cells.push(times(results.ratio(name, "baseline", Metric::Throughput)));
+        cells.extend(ratios);
+        cells.push(ratio(results, name, "baseline", Metric::Throughput));
         table += &row(&cells);
     }
     table
 }
 
-fn targets(results: &Results) -> String {
-    if results.settings.members != targets::MEMBERS {
+fn targets(results: &Results, scope: Scope) -> String {
+    if scope == Scope::Summary || results.settings.members != targets::MEMBERS {
         return String::new();
     }
     let mut table = row(&["figure", "target", "measured", "verdict", "scenario"]) + &rule(5);
@@ -139,11 +198,11 @@ fn figures(results: &Results) -> String {
     let mut table = row(&heading) + &rule(heading.len());
     for scenario in &results.scenarios {
         for server in &scenario.servers {
-            let Some(sample) = server.median() else {
+            if server.median().is_none() {
                 continue;
-            };
+            }
             let mut cells = vec![scenario.name.clone(), server.server.clone()];
-            cells.extend(COMMON.map(|metric| shown(metric, sample.figures.get(&metric).copied())));
+            cells.extend(COMMON.map(|metric| figure(server, metric)));
             table += &row(&cells);
         }
     }
@@ -164,9 +223,9 @@ fn scenarios(results: &Results) -> String {
             let sample = server.median().unwrap_or_default();
             let details: Vec<String> = sample
                 .figures
-                .into_iter()
-                .filter(|(metric, _)| !COMMON.contains(metric) && *metric != Metric::Errors)
-                .map(|(metric, value)| format!("{} = {}", metric.heading(), metric.show(value)))
+                .into_keys()
+                .filter(|metric| !COMMON.contains(metric) && *metric != Metric::Errors)
+                .map(|metric| format!("{} = {}", metric.heading(), figure(server, metric)))
                 .chain(sample.note)
                 .collect();
             if !details.is_empty() {
@@ -241,12 +300,27 @@ fn rule(columns: usize) -> String {
     format!("|{}\n", "---|".repeat(columns))
 }
 
-fn times(ratio: Option<f64>) -> String {
-    ratio.map_or_else(|| ABSENT.to_owned(), |ratio| format!("{ratio:.2}"))
+fn ratio(results: &Results, scenario: &str, other: &str, metric: Metric) -> String {
+    let value = results.ratio(scenario, other, metric);
+    let rounds = results.round_ratios(scenario, other, metric);
+    with_range(value, rounds, |ratio| format!("{ratio:.2}"))
 }
 
-fn shown(metric: Metric, value: Option<f64>) -> String {
-    value.map_or_else(|| ABSENT.to_owned(), |value| metric.show(value))
+fn figure(server: &ServerResults, metric: Metric) -> String {
+    let rounds: Vec<f64> = server.values(metric).flatten().collect();
+    with_range(median(rounds.clone()), rounds, |value| metric.show(value))
+}
+
+/// Formats a value. Adds the range if there are several rounds.
+fn with_range(value: Option<f64>, mut rounds: Vec<f64>, show: impl Fn(f64) -> String) -> String {
+    let Some(value) = value else {
+        return ABSENT.to_owned();
+    };
+    rounds.sort_by(f64::total_cmp);
+    match rounds[..] {
+        [lowest, .., highest] => format!("{} ({}–{})", show(value), show(lowest), show(highest)),
+        _ => show(value),
+    }
 }
 
 #[cfg(test)]
@@ -263,7 +337,7 @@ mod tests {
             sample.set(metric, *value);
             results.add(scenario, "", server, Outcome::Measured(sample));
         }
-        render(&results, false)
+        render(&results, Scope::Chosen)
     }
 
     #[track_caller]
@@ -283,6 +357,21 @@ mod tests {
         assert_has(&text, "| put-64 | 2.90 | – |");
         assert_has(&text, "| ≥ 3 | 2.90 | **missed** |");
         assert_has(&text, "| ≥ 4.5 | – | not measured |");
+    }
+
+    #[test]
+    fn the_range_of_a_ratio_compares_trials_of_the_same_round() {
+        let trials = [
+            ("put-64", "etcd", 10.0),
+            ("put-64", "quorate", 40.0),
+            ("put-64", "etcd", 20.0),
+            ("put-64", "quorate", 30.0),
+            ("put-64", "etcd", 5.0),
+            ("put-64", "quorate", 10.0),
+        ];
+        let text = report(Metric::Throughput, &trials);
+        assert_has(&text, "| put-64 | etcd | 10 (5–20) |");
+        assert_has(&text, "| put-64 | 3.00 (1.50–4.00) |");
     }
 
     #[test]

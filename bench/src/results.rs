@@ -13,6 +13,8 @@ use crate::sample::{Metric, Outcome, Sample};
 /// Results of a run.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Results {
+    /// Name of the build of Quorate, such as `release`.
+    pub(crate) build: String,
     /// The machine of the run.
     pub(crate) machine: Machine,
     /// The settings of the run.
@@ -69,6 +71,14 @@ pub(crate) struct ServerResults {
 }
 
 impl ServerResults {
+    /// Returns one figure of each round. It is none for a round that has not measured it.
+    pub(crate) fn values(&self, metric: Metric) -> impl Iterator<Item = Option<f64>> {
+        self.rounds.iter().map(move |outcome| match outcome {
+            Outcome::Measured(sample) => sample.figures.get(&metric).copied(),
+            Outcome::NotOffered(_) | Outcome::Failed(_) => None,
+        })
+    }
+
     /// Returns the medians over the measured rounds. None if no round was measured.
     pub(crate) fn median(&self) -> Option<Sample> {
         let samples: Vec<&Sample> = self
@@ -117,8 +127,7 @@ impl Results {
 
     /// Returns the median of one figure of one server.
     pub(crate) fn figure(&self, scenario: &str, server: &str, metric: Metric) -> Option<f64> {
-        let scenario = self.scenarios.iter().find(|own| own.name == scenario)?;
-        let server = scenario.servers.iter().find(|own| own.server == server)?;
+        let server = self.server(scenario, server)?;
         server.median()?.figures.get(&metric).copied()
     }
 
@@ -129,6 +138,19 @@ impl Results {
         ratio.is_finite().then_some(ratio)
     }
 
+    /// Returns the same ratio for each round in which both servers have the figure.
+    pub(crate) fn round_ratios(&self, scenario: &str, other: &str, metric: Metric) -> Vec<f64> {
+        let values = |server| {
+            self.server(scenario, server)
+                .into_iter()
+                .flat_map(|server| server.values(metric))
+        };
+        values("quorate")
+            .zip(values(other))
+            .filter_map(|(own, other)| Some(own? / other?))
+            .collect()
+    }
+
     /// Writes the results as JSON.
     ///
     /// # Errors
@@ -137,5 +159,10 @@ impl Results {
         let mut text = serde_json::to_string_pretty(self)?;
         text.push('\n');
         Ok(fs::write(path, text)?)
+    }
+
+    fn server(&self, scenario: &str, server: &str) -> Option<&ServerResults> {
+        let scenario = self.scenarios.iter().find(|own| own.name == scenario)?;
+        scenario.servers.iter().find(|own| own.server == server)
     }
 }

@@ -4,16 +4,18 @@
 //! The servers alternate within a scenario, so that changes on the machine during a run affect all
 //! of them. Each round begins with another server. Each trial has a new process with an empty data
 //! directory. Only neighbouring scenarios that write nothing share one.
+//!
+//! Each build of Quorate has its own report. All reports have the same trials of the other servers.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
 
 use crate::machine::Machine;
 use crate::progress::Progress;
-use crate::report;
+use crate::report::{self, Scope};
 use crate::results::{Results, Settings};
 use crate::sample::{Failure, Outcome, Sample};
 use crate::scenarios::{Plan, Scenario};
@@ -33,91 +35,129 @@ pub(crate) struct Run {
     pub(crate) plan: Plan,
     /// The same amounts as numbers for the report.
     pub(crate) settings: Settings,
-    /// Paths of the servers' programs.
+    /// The builds of Quorate: at least one.
+    pub(crate) builds: Vec<Build>,
+    /// Extent of the reports.
+    pub(crate) scope: Scope,
+}
+
+/// A build of Quorate.
+pub(crate) struct Build {
+    /// Its name, such as `release`. It is unique in a run.
+    pub(crate) name: String,
+    /// Paths of this build and of the other servers' programs.
     pub(crate) programs: Programs,
-    /// Whether the run also compares with Curator, and draws the charts.
-    pub(crate) is_whole_report: bool,
+    /// Directory for its report.
+    pub(crate) out: PathBuf,
+}
+
+/// A server that has one trial in each round.
+#[derive(Clone, Copy)]
+struct Contender<'a> {
+    kind: ServerKind,
+    build: &'a Build,
 }
 
 impl Run {
-    /// Runs all scenarios. Writes `results.json` and `REPORT.md` into `out` after each scenario, so
-    /// that a cancelled run leaves its results up to then.
+    /// Runs all scenarios. Writes `results.json` and `REPORT.md` of each build after each scenario,
+    /// so that a cancelled run leaves its results up to then.
     ///
     /// # Errors
     /// The results cannot be written, or the disk cannot be measured. Failures of servers are
     /// results, not errors.
-    pub(crate) async fn execute(&self, out: &Path) -> anyhow::Result<()> {
-        std::fs::create_dir_all(out).with_context(|| format!("--out {}", out.display()))?;
-        let mut versions = BTreeMap::new();
-        for server in &self.servers {
-            versions.insert(server.to_string(), self.programs.version(*server).await);
+    pub(crate) async fn execute(&self) -> anyhow::Result<()> {
+        let machine = Machine::measure(&self.builds[0].programs.data_root)?;
+        let mut reports = Vec::new();
+        for build in &self.builds {
+            let out = &build.out;
+            std::fs::create_dir_all(out).with_context(|| format!("--out {}", out.display()))?;
+            reports.push(self.empty_results(build, &machine).await);
         }
-        let machine = Machine::measure(&self.programs.data_root)?;
-        let mut results = Results {
-            machine,
-            settings: self.settings.clone(),
-            versions,
-            scenarios: vec![],
-        };
         let progress = Progress::new(self.iterations());
         let groups = self
             .scenarios
             .chunk_by(|one, next| one.only_reads() && next.only_reads());
         for group in groups {
-            let mut servers = self.servers.clone();
-            servers.retain(|server| group.iter().any(|scenario| scenario.suits(*server)));
+            let contenders = self.contenders(group);
             for round in 0..self.settings.rounds {
-                for kind in servers.iter().cycle().skip(round).take(servers.len()) {
-                    self.run_group(group, *kind, round, &mut results, &progress)
+                for contender in contenders.iter().cycle().skip(round).take(contenders.len()) {
+                    self.run_group(group, *contender, round, &mut reports, &progress)
                         .await;
                 }
             }
-            self.write(&results, out)?;
+            for (build, results) in self.builds.iter().zip(&reports) {
+                self.write(build, results)?;
+            }
         }
         progress.finish();
-        if self.is_whole_report {
-            scripts::compare_with_curator(&self.programs, &mut results);
-            self.write(&results, out)?;
-            scripts::draw_charts(out)?;
+        for (build, results) in self.builds.iter().zip(&mut reports) {
+            if self.scope == Scope::Whole {
+                scripts::compare_with_curator(&build.programs, results);
+                self.write(build, results)?;
+            }
+            scripts::draw_charts(&build.out, self.scope.charts())?;
         }
         Ok(())
     }
 
-    fn write(&self, results: &Results, out: &Path) -> anyhow::Result<()> {
-        results.write(&out.join("results.json"))?;
-        let report = report::render(results, self.is_whole_report);
-        Ok(std::fs::write(out.join("REPORT.md"), report)?)
+    async fn empty_results(&self, build: &Build, machine: &Machine) -> Results {
+        let mut versions = BTreeMap::new();
+        for server in &self.servers {
+            versions.insert(server.to_string(), build.programs.version(*server).await);
+        }
+        Results {
+            build: build.name.clone(),
+            machine: machine.clone(),
+            settings: self.settings.clone(),
+            versions,
+            scenarios: vec![],
+        }
+    }
+
+    fn write(&self, build: &Build, results: &Results) -> anyhow::Result<()> {
+        results.write(&build.out.join("results.json"))?;
+        let report = report::render(results, self.scope);
+        Ok(std::fs::write(build.out.join("REPORT.md"), report)?)
     }
 
     fn iterations(&self) -> usize {
         self.scenarios
             .iter()
-            .map(|scenario| self.servers_of(*scenario).len() * self.settings.rounds)
+            .map(|scenario| self.contenders(&[*scenario]).len() * self.settings.rounds)
             .sum()
     }
 
-    fn servers_of(&self, scenario: Scenario) -> Vec<ServerKind> {
-        self.servers
-            .iter()
-            .copied()
-            .filter(|server| scenario.suits(*server))
-            .collect()
+    /// Returns the servers that suit a group: Quorate once for each build, and the others once.
+    fn contenders(&self, group: &[Scenario]) -> Vec<Contender<'_>> {
+        let mut contenders = Vec::new();
+        for &kind in &self.servers {
+            let builds = if kind == ServerKind::Quorate {
+                &self.builds[..]
+            } else {
+                &self.builds[..1]
+            };
+            if group.iter().any(|scenario| scenario.suits(kind)) {
+                contenders.extend(builds.iter().map(|build| Contender { kind, build }));
+            }
+        }
+        contenders
     }
 
     /// Runs one trial of each scenario of a group, on one server.
     async fn run_group(
         &self,
         group: &[Scenario],
-        kind: ServerKind,
+        contender: Contender<'_>,
         round: usize,
-        results: &mut Results,
+        reports: &mut [Results],
         progress: &Progress,
     ) {
+        let kind = contender.kind;
         let mut shared = None;
         for scenario in group.iter().filter(|scenario| scenario.suits(kind)) {
-            let step = format!("{scenario}, {kind}, round {}", round + 1);
+            let step = format!("{scenario}, {}, round {}", contender.name(), round + 1);
             progress.begin(&step);
-            let trial = Box::pin(self.trial(*scenario, kind, &mut shared));
+            let trial = Box::pin(self.trial(*scenario, contender, &mut shared));
             let outcome = match tokio::time::timeout(ITERATION_TIMEOUT, trial).await {
                 Ok(sample) => Outcome::from(sample),
                 Err(_) => Outcome::Failed(format!("not done after {ITERATION_TIMEOUT:?}")),
@@ -127,12 +167,14 @@ impl Run {
                 // The server may be broken, so the next scenario starts another one.
                 discard(shared.take()).await;
             }
-            results.add(
-                &scenario.to_string(),
-                scenario.about(),
-                &kind.to_string(),
-                outcome,
-            );
+            for results in reports.iter_mut().filter(|own| contender.belongs_in(own)) {
+                results.add(
+                    &scenario.to_string(),
+                    scenario.about(),
+                    &kind.to_string(),
+                    outcome.clone(),
+                );
+            }
         }
         discard(shared).await;
     }
@@ -140,15 +182,29 @@ impl Run {
     async fn trial(
         &self,
         scenario: Scenario,
-        kind: ServerKind,
+        Contender { kind, build }: Contender<'_>,
         shared: &mut Option<Server>,
     ) -> Result<Sample, Failure> {
         if let Some(server) = shared {
             return scenario.run(server, &self.plan).await;
         }
-        let server = shared.insert(Server::start(kind, &self.programs).await?);
+        let server = shared.insert(Server::start(kind, &build.programs).await?);
         scenario.prepare(server, &self.plan).await?;
         scenario.run(server, &self.plan).await
+    }
+}
+
+impl Contender<'_> {
+    fn name(self) -> String {
+        if self.kind == ServerKind::Quorate {
+            format!("{} ({})", self.kind, self.build.name)
+        } else {
+            self.kind.to_string()
+        }
+    }
+
+    fn belongs_in(self, results: &Results) -> bool {
+        self.kind != ServerKind::Quorate || self.build.name == results.build
     }
 }
 

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 
+use crate::report::Chart;
 use crate::results::Results;
 use crate::sample::{Metric, Outcome, Sample};
 use crate::servers::Programs;
@@ -47,8 +48,12 @@ pub(crate) fn compare_with_curator(programs: &Programs, results: &mut Results) {
 }
 
 /// Draws the charts for the `results.json` in `out`, into the same folder.
-pub(crate) fn draw_charts(out: &Path) -> anyhow::Result<()> {
-    output(Command::new(in_workspace("bench/charts/draw.sh")).arg(out)).map(drop)
+pub(crate) fn draw_charts(out: &Path, charts: &[Chart]) -> anyhow::Result<()> {
+    let script = in_workspace("bench/charts/draw.sh");
+    for chart in charts {
+        output(Command::new(&script).arg(out).arg(chart.name))?;
+    }
+    Ok(())
 }
 
 fn add_rates(rates: Rates, results: &mut Results) {

@@ -69,6 +69,48 @@ fn a_run_measures_what_responds_reports_what_does_not_and_leaves_no_data() {
 }
 
 #[test]
+fn each_build_has_its_own_trials_and_shares_those_of_other_servers() {
+    let directory = tempfile::tempdir().unwrap();
+    // The two builds fail in different ways, which tells their trials apart.
+    let arguments = [
+        "--scenario=put-64",
+        "--servers=baseline,quorate",
+        "--quorate=/missing/quorate",
+        "--quorate=/dev/null",
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(output.status.success(), "{output:?}");
+
+    let mut baselines = Vec::new();
+    for (build, error) in [("missing", "No such file"), ("dev", "Permission denied")] {
+        let path = directory.path().join(format!("out/{build}/results.json"));
+        let text = std::fs::read_to_string(path).unwrap();
+        let results: serde_json::Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(results["build"], build);
+        let servers = &results["scenarios"][0]["servers"];
+        let rounds = servers[1]["rounds"].as_array().unwrap();
+        assert_eq!(rounds.len(), 1, "{text}");
+        assert!(rounds[0]["failed"].to_string().contains(error), "{text}");
+        baselines.push(servers[0].clone());
+    }
+    assert_eq!(baselines[0], baselines[1]);
+}
+
+#[test]
+fn two_builds_with_one_name_are_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let arguments = [
+        "--scenario=put-64",
+        "--servers=quorate",
+        "--quorate=old/release/quorate",
+        "--quorate=new/release/quorate",
+    ];
+    let output = bench(directory.path(), &arguments);
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("two builds are called release"));
+}
+
+#[test]
 fn an_unknown_scenario_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let output = bench(directory.path(), &["--scenario", "teleport"]);

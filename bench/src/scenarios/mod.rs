@@ -185,15 +185,15 @@ impl Scenario {
     pub(crate) fn about(self) -> &'static str {
         match self {
             Self::Idle => "no requests: memory",
-            Self::Put { .. } => "single puts of 256 B to random keys",
+            Self::Put { .. } => "single puts of 256 B to random keys, by this number of clients",
             Self::Get {
                 consistency: Consistency::Linearizable,
                 ..
-            } => "linearizable gets of random keys",
+            } => "linearizable gets of random keys, by this number of clients",
             Self::Get {
                 consistency: Consistency::Serializable,
                 ..
-            } => "serializable gets of random keys",
+            } => "serializable gets of random keys, by this number of clients",
             Self::PutAt(_) => "puts of one client at one member",
             Self::GetAt(_) => "linearizable gets of one client at one member",
             Self::PutAtRate => "puts at a fixed rate (open loop)",
