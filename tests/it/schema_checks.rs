@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use configuration::Error;
-use configuration::schema::{Checker, Limits};
+use configuration::schema::{Checker, Instance, Limits};
 use serde_json::{Map, Value, json};
 use testkit::TIMEOUT;
 
@@ -28,7 +28,7 @@ fn checker(cpu_time: Duration) -> Checker {
 
 /// Checks a set whose only item, `x`, has this value.
 fn check(checker: &Checker, schema: &Value, value: Value) -> Result<(), Error> {
-    let items = Map::from_iter([("x".to_owned(), value)]);
+    let items = Instance::from([("x".to_owned(), Some(value))]);
     checker.check(schema.to_string().as_bytes(), Some(items))
 }
 

@@ -96,7 +96,8 @@ fn shown(item: &Item) -> Value {
     }
 }
 
-fn pointer(key: &str) -> String {
+/// The JSON Pointer of an item.
+pub(crate) fn pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 

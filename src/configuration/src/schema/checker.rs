@@ -1,5 +1,6 @@
 //! The member's side of a check. It starts the checker, and returns only after the checker's exit.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, ErrorKind};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -10,13 +11,17 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT};
 use crate::error::Error;
 
 /// Largest schema in bytes.
 pub const SCHEMA_BYTES_MAX: usize = 256 * 1024;
+
+/// The values that a schema checks, by the keys of their items. A secret has `None`: the result of
+/// a check would tell its value to the author of the schema.
+pub type Instance = BTreeMap<String, Option<Value>>;
 
 /// Runs checks, each in new processes.
 #[derive(Clone, Debug)]
@@ -41,12 +46,13 @@ impl Checker {
     ///   The client must change one of them.
     /// - [`Error::CheckerTimeout`], [`Error::Checker`]: the result is unknown. The caller must not
     ///   accept the schema or the items.
-    pub fn check(&self, schema: &[u8], items: Option<Map<String, Value>>) -> Result<(), Error> {
+    pub fn check(&self, schema: &[u8], items: Option<Instance>) -> Result<(), Error> {
         if schema.len() > SCHEMA_BYTES_MAX {
             let detail = format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes");
             return Err(Error::ValueTooLarge(detail));
         }
-        let to_text = |(key, value): (String, Value)| (key, value.to_string());
+        let to_text =
+            |(key, value): (String, Option<Value>)| (key, value.as_ref().map(Value::to_string));
         let request = Request {
             limits: self.limits,
             schema: parse(schema)?.to_string(),

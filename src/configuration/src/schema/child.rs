@@ -1,5 +1,6 @@
 //! The two processes of a check: the supervisor and the worker.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode};
@@ -14,6 +15,7 @@ use serde_json::{Map, Value};
 
 use super::protocol::{self, Limits, Request, Response, SUPERVISOR_ARGUMENT, WORKER_ARGUMENT};
 use super::validation;
+use crate::diff::pointer;
 use crate::error::SchemaError;
 
 /// Interval at which the worker compares its usage with the limits.
@@ -46,7 +48,7 @@ pub fn run_if_checker() -> Option<ExitCode> {
 }
 
 fn supervise(program: &OsStr) -> io::Result<()> {
-    // A core dump of the worker would contain secrets. A sandbox may forbid this call.
+    // A core dump of the worker would contain the items. A sandbox may forbid this call.
     let no_core_dump = Rlimit {
         current: Some(0),
         maximum: Some(0),
@@ -103,10 +105,22 @@ fn execute(request: Request) -> serde_json::Result<Response> {
         return Ok(validation::check(&schema));
     };
     let mut object = Map::new();
+    let mut secrets = BTreeSet::new();
     for (key, text) in items {
-        object.insert(key, serde_json::from_str(&text)?);
+        let value = match text {
+            Some(text) => serde_json::from_str(&text)?,
+            None => {
+                secrets.insert(pointer(&key));
+                Value::from("")
+            }
+        };
+        object.insert(key, value);
     }
-    Ok(validation::validate(&schema, &Value::Object(object)))
+    Ok(validation::validate(
+        &schema,
+        &Value::Object(object),
+        &secrets,
+    ))
 }
 
 /// Describes the limit that this process has exceeded, if any.

@@ -34,7 +34,8 @@ pub struct Limits {
 pub(super) struct Request {
     pub(super) limits: Limits,
     pub(super) schema: String,
-    pub(super) items: Option<BTreeMap<String, String>>,
+    /// A secret has no value.
+    pub(super) items: Option<BTreeMap<String, Option<String>>>,
 }
 
 pub(super) type Response = Result<(), SchemaError>;

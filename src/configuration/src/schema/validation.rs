@@ -1,6 +1,8 @@
 //! The calls of the library `jsonschema`. Their time and memory have no bound, so only the worker
 //! process makes them.
 
+use std::collections::BTreeSet;
+
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, PatternOptions, ValidationError, Validator};
 use serde_json::Value;
@@ -18,18 +20,48 @@ pub(super) fn check(schema: &Value) -> Result<(), SchemaError> {
     compile(schema).map(drop)
 }
 
-/// Checks that `schema` is valid, and that `instance` satisfies it.
-pub(super) fn validate(schema: &Value, instance: &Value) -> Result<(), SchemaError> {
+/// Checks that `schema` is valid, and that `instance` satisfies it. `secrets` has the JSON
+/// Pointers of placeholders, whose values need not satisfy it.
+pub(super) fn validate(
+    schema: &Value,
+    instance: &Value,
+    secrets: &BTreeSet<String>,
+) -> Result<(), SchemaError> {
     let validator = compile(schema)?;
     // This needs far less memory than the list of violations.
     if validator.is_valid(instance) {
         return Ok(());
     }
-    let errors = validator.iter_errors(instance).take(VIOLATIONS_MAX);
+    let violations: Vec<_> = validator
+        .iter_errors(instance)
+        .filter(|error| !is_about_placeholder(error, secrets))
+        .take(VIOLATIONS_MAX)
+        .map(|error| violation(&error))
+        .collect();
+    if violations.is_empty() {
+        return Ok(());
+    }
     Err(SchemaError {
         reason: "the items do not satisfy the schema of their set".to_owned(),
-        violations: errors.map(|error| violation(&error)).collect(),
+        violations,
     })
+}
+
+/// Whether only the value of a placeholder causes the error.
+fn is_about_placeholder(error: &ValidationError<'_>, secrets: &BTreeSet<String>) -> bool {
+    match error.kind() {
+        // The schema forbids the item, whatever its value.
+        ValidationErrorKind::FalseSchema => false,
+        ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context } => {
+            context.iter().any(|branch| {
+                !branch.is_empty()
+                    && branch
+                        .iter()
+                        .all(|error| is_about_placeholder(error, secrets))
+            })
+        }
+        _ => secrets.contains(error.instance_path().as_str()),
+    }
 }
 
 fn compile(schema: &Value) -> Result<Validator, SchemaError> {
@@ -64,6 +96,10 @@ mod tests {
 
     use super::*;
 
+    fn validate(schema: &Value, instance: &Value) -> Result<(), SchemaError> {
+        super::validate(schema, instance, &BTreeSet::new())
+    }
+
     fn violations(schema: Value, instance: Value) -> Vec<String> {
         let refusal = validate(&schema, &instance).unwrap_err();
         refusal
@@ -86,6 +122,34 @@ mod tests {
         let text = format!("{:?}", validate(&schema, &instance).unwrap_err());
         assert!(!text.contains("7777"), "{text}");
         assert!(validate(&schema, &json!({"a": 5, "d": null})).is_ok());
+    }
+
+    #[test]
+    fn a_schema_checks_only_the_presence_of_a_secret() {
+        let instance = json!({"pin": "", "size": 7});
+        let secrets = BTreeSet::from(["/pin".to_owned()]);
+        let number = json!({"properties": {"pin": {"type": "integer"}}});
+        let both = json!({"additionalProperties": {"const": 1}});
+        let other = json!({"required": ["other"]});
+        let closed = json!({
+            "properties": {"pin": {"minLength": 4}, "size": true},
+            "unevaluatedProperties": false
+        });
+        for (schema, is_valid) in [
+            (json!({"required": ["pin"]}), true),
+            (json!({"allOf": [number]}), true),
+            (json!({"anyOf": [other, number]}), true),
+            (json!({"oneOf": [other, number]}), true),
+            (closed, true),
+            (json!({"allOf": [number, other]}), false),
+            (json!({"anyOf": [other, both]}), false),
+            (json!({"properties": {"pin": false}}), false),
+            (json!({"additionalProperties": false}), false),
+            (both, false),
+        ] {
+            let result = super::validate(&schema, &instance, &secrets);
+            assert_eq!(result.is_ok(), is_valid, "{schema}: {result:?}");
+        }
     }
 
     #[test]

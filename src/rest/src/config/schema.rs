@@ -2,7 +2,7 @@
 //! satisfy it, and keeps a copy.
 //!
 //! The schema describes one object with a member for each item: a JSON item as its value, a
-//! text as a string.
+//! text as a string. It sees that a secret is present, but not its value.
 
 use std::time::Duration;
 
@@ -12,11 +12,10 @@ use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use configuration::schema::{Checker, Limits, SCHEMA_BYTES_MAX};
+use configuration::schema::{Checker, Instance, Limits, SCHEMA_BYTES_MAX};
 use configuration::set::{ConfigSet, parse_version};
 use model::{Identity, KeyRange, RangeRequest, Right};
 use recipes::config::{EditDraft, Write};
-use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -45,7 +44,7 @@ pub(crate) async fn check(
     rest: &Rest,
     caller: &Identity,
     text: Bytes,
-    items: Option<Map<String, Value>>,
+    items: Option<Instance>,
 ) -> Result<(), Problem> {
     let Some(program) = rest.schema_program.clone() else {
         return Err(Problem::new(

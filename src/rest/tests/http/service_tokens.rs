@@ -163,6 +163,45 @@ async fn secrets_need_their_own_scope() {
 }
 
 #[tokio::test]
+async fn an_editor_cannot_test_a_guess_of_a_secret() {
+    const SET: &str = "configs/shop/prod";
+    let (member, admin) = start().await;
+    admin
+        .succeeds(&format!("PUT {SET}/draft/db/pin?secret=true 1234"))
+        .await;
+    admin.succeeds(&format!("POST {SET}/releases")).await;
+    let editor = admin
+        .create(json!({"name": "editor", "scopes": ["config:write"]}))
+        .await;
+    let dry_run = format!("POST {SET}/releases?dry_run=true");
+    let responses_to = async |guess: u32| {
+        let values = json!({"db/pin": guess});
+        let is_guess = json!({"properties": {"db/pin": {"const": guess}}});
+        let mut responses = Vec::new();
+        for (schema, status) in [
+            (json!({"required": ["db/pin"], "allOf": [is_guess]}), 200),
+            (json!({"if": is_guess, "then": false}), 200),
+            (json!({"not": {"const": values}}), 200),
+            (json!({"not": {"required": ["db/pin"]}}), 422),
+        ] {
+            editor.succeeds(&format!("PUT {SET}/schema {schema}")).await;
+            responses.push(editor.send(&dry_run).await.expect(status)["errors"].take());
+        }
+        editor.succeeds(&format!("DELETE {SET}/schema")).await;
+        let import = json!({"sets": [{"app": "shop", "env": "prod", "values": values}]});
+        for request in [
+            format!("{dry_run} {}", json!({"changes": values})),
+            format!("POST configs:import?dry_run=true {import}"),
+        ] {
+            responses.push(editor.send(&request).await.expect(200));
+        }
+        responses
+    };
+    assert_eq!(responses_to(1234).await, responses_to(4321).await);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_revocation_ends_streams_and_waits_and_the_next_token_keeps_the_lock() {
     let (member, admin) = start().await;
     let old = admin.create(billing()).await;

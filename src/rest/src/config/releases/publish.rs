@@ -10,6 +10,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use configuration::diff::{JsonPatch, diff};
 use configuration::item::{check_memory, plain, size};
+use configuration::schema::Instance;
+use configuration::secret::is_sealed;
 use configuration::set::{ConfigSet, check_name};
 use model::{KeyRange, KeyValue, Revision};
 use recipes::Outcome;
@@ -494,7 +496,7 @@ async fn released(
 }
 
 /// Checks the number and the size of the items, the flags, and the items against the schema.
-/// Secrets are checked in the clear.
+/// It decrypts no secret, because the caller may lack the right to read it.
 async fn check(
     rest: &Rest,
     caller: &Caller,
@@ -509,16 +511,12 @@ async fn check(
     let Some(text) = content.schema.clone() else {
         return Ok(());
     };
-    let value =
-        |(key, item): (&String, &Item)| Ok((key.clone(), plain(&rest.vault.open(set, key, item)?)));
-    let instance = || {
-        content
-            .items
-            .iter()
-            .map(value)
-            .collect::<Result<Map<String, Value>, Problem>>()
+    let entry = |(key, item): (&String, &Item)| {
+        let value = (!is_sealed(&item.value)).then(|| plain(item));
+        (key.clone(), value)
     };
-    let instance = rest.render(caller, size(&content.items), instance).await?;
+    let instance = || content.items.iter().map(entry).collect::<Instance>();
+    let instance = rest.render(caller, size(&content.items), instance).await;
     schema::check(rest, caller, text.into(), Some(instance)).await
 }
 
