@@ -4,7 +4,7 @@
 base=${QUORATE:-http://127.0.0.1:2379}
 
 # QUORATE_TOKEN says who asks, if authentication is on.
-curl() { command curl ${QUORATE_TOKEN:+-H "Authorization: Bearer $QUORATE_TOKEN"} "$@"; }
+curl() { command curl ${QUORATE_TOKEN+-H "Authorization: Bearer $QUORATE_TOKEN"} "$@"; }
 
 # call METHOD PATH [BODY [TYPE]]: prints the response. Asks until there is one: only for what does
 # no harm when it is done twice.

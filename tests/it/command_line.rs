@@ -30,7 +30,7 @@ async fn members_and_clients_read_their_variables_and_report_misspelt_ones() {
     for [one, other] in [
         [("QUORATE", url), ("ETCDCTL_ENDPOINTS", "127.0.0.1:1")],
         [("QUORATE", ""), ("ETCDCTL_ENDPOINTS", url)],
-        [("QUORATE_ENDPOINTS", url), ("QUORATE_USER", "")],
+        [("QUORATE_ENDPOINTS", url), ("QUORATE_WRITE_OUT", "")],
     ] {
         let members = output(&["member", "list"], &[one, other, misspelt]);
         assert!(

@@ -2,11 +2,14 @@
 //! its own etcd. Standard output must be equal to the byte, and so must the exit code and the last
 //! line on standard error. This file also tests the additional commands of `quorate`.
 
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::http::request;
@@ -21,6 +24,7 @@ struct Step {
 
 /// The commands, one on each line. Blanks separate arguments, and `''` is an empty one. After `<<<`
 /// comes the standard input, in which `\n` ends a line. `$LEASE` is the last granted lease.
+/// `%ff` is a byte.
 const SCRIPT: &str = include_str!("etcdctl.txt");
 
 fn steps() -> Vec<Step> {
@@ -53,7 +57,7 @@ fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
     let arguments = step
         .arguments
         .iter()
-        .map(|argument| argument.replace("$LEASE", lease));
+        .map(|argument| OsString::from_vec(decoded(&argument.replace("$LEASE", lease))));
     command
         .args(arguments)
         .env("ETCDCTL_API", "3")
@@ -66,15 +70,15 @@ fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
         .stderr(Stdio::piped());
     let mut process = command
         .spawn()
-        .expect("the program runs; `make test` puts etcdctl on the PATH");
+        .expect("the program runs; `make test-all` puts etcdctl on the PATH");
     // A command that does not read its input may end before all of it is written.
     let _ = process
         .stdin
         .take()
         .expect("stdin is piped")
-        .write_all(step.input.as_bytes());
+        .write_all(&decoded(&step.input));
     let output = process.wait_with_output().expect("the program ends");
-    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = encoded(&output.stdout);
     if let Some(granted) = stdout
         .strip_prefix("lease ")
         .and_then(|rest| rest.split_once(" granted with TTL("))
@@ -93,8 +97,22 @@ fn run(program: &Path, url: &str, step: &Step, lease: &mut String) -> String {
     format!("{printed}exit code {:?}", output.status.code())
 }
 
+fn decoded(text: &str) -> Vec<u8> {
+    percent_decode_str(text).collect()
+}
+
+/// Converts an output to text. Bytes that are not UTF-8 stay distinct, as `%FF`.
+fn encoded(output: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in output.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(percent_encode_byte));
+    }
+    text
+}
+
 /// Returns a link to the binary with the name `etcdctl`.
-fn ours(folder: &Path) -> PathBuf {
+pub(crate) fn ours(folder: &Path) -> PathBuf {
     let link = folder.join("etcdctl");
     symlink(env!("CARGO_BIN_EXE_quorate"), &link).expect("a link");
     link
@@ -127,7 +145,7 @@ fn who_does_not_respond_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
 async fn the_same_commands_say_the_same() {
     let (folder, data) = fresh();
     let own = ours(folder.path());

@@ -33,24 +33,22 @@ const DATA_DIR: &str = "--data-dir";
 /// Returns the arguments for the command line of clients. None if they are for this program.
 pub(crate) fn client_arguments(
     arguments: impl IntoIterator<Item = OsString>,
-) -> Option<Vec<String>> {
-    let mut arguments: Vec<String> = arguments
-        .into_iter()
-        .map(|one| one.to_string_lossy().into_owned())
-        .collect();
+) -> Option<Vec<OsString>> {
+    let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let is_etcdctl = Path::new(arguments.first()?)
         .file_stem()
         .is_some_and(|name| name == ETCDCTL);
     let name = if is_etcdctl { ETCDCTL } else { "quorate" };
-    name.clone_into(&mut arguments[0]);
+    arguments[0] = name.into();
     let at = ctl::command_at(&arguments);
-    let word = |offset| {
-        at.and_then(|at| arguments.get(at + offset))
-            .map_or("", String::as_str)
+    let word = |offset: usize| {
+        at.and_then(|at| arguments.get(at + offset)?.to_str())
+            .unwrap_or_default()
     };
     let command = word(0);
     let next = word(1);
-    let is_of_stopped = |word: &String| word.split('=').next() == Some(DATA_DIR);
+    let is_of_stopped =
+        |word: &OsString| word.to_string_lossy().split('=').next() == Some(DATA_DIR);
     let is_offline = command == "snapshot"
         && (OFFLINE.contains(&next)
             || next == "save" && arguments.iter().any(is_of_stopped)
@@ -67,7 +65,7 @@ pub(crate) fn server_arguments(arguments: impl IntoIterator<Item = OsString>) ->
         .iter()
         .map(|one| one.to_string_lossy().into_owned())
         .collect();
-    let Some(at) = ctl::command_at(&texts).filter(|at| ctl::is_command(&texts[*at])) else {
+    let Some(at) = ctl::command_at(&arguments).filter(|at| ctl::is_command(&texts[*at])) else {
         return arguments;
     };
     let format =
@@ -157,7 +155,8 @@ mod tests {
     use super::*;
 
     fn client(arguments: &[&str]) -> Option<String> {
-        client_arguments(arguments.iter().map(OsString::from)).map(|arguments| arguments.join(" "))
+        let arguments = client_arguments(arguments.iter().map(OsString::from))?;
+        arguments.join(std::ffi::OsStr::new(" ")).into_string().ok()
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use clap::ArgMatches;
+use clap::parser::ValueSource;
 use etcd_client::{Config, Credentials, Tls, Token};
 
 use crate::exit::Exit;
@@ -16,15 +18,33 @@ const KEEPALIVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 /// Request timeout for snapshots, which may take long.
 const UNHURRIED: Duration = Duration::from_secs(3600);
 
+/// Refuses an empty path in a flag for TLS, as etcdctl does. Without the file, the client could send
+/// its credentials in clear text.
+pub(crate) fn check_tls_flags(matches: &ArgMatches) -> Result<(), Exit> {
+    for flag in ["cert", "key", "cacert"] {
+        if matches.value_source(flag) == Some(ValueSource::CommandLine)
+            && matches
+                .get_one::<String>(flag)
+                .is_some_and(String::is_empty)
+        {
+            return Err(Exit::bad_args(format!(
+                "empty string is passed to --{flag} option"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the settings of the client for a command.
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
     let unhurried = matches!(command, Command::Snapshot(_));
     let default = Config::at(global.endpoints.iter().cloned());
-    let token = global
-        .auth_jwt_token
-        .clone()
-        .filter(|token| !token.is_empty())
-        .map(Token::from);
+    if global.auth_jwt_token.as_deref() == Some("") {
+        return Err(Exit::bad_args(
+            "the token is empty; check --auth-jwt-token and its variables, such as QUORATE_TOKEN",
+        ));
+    }
+    let token = global.auth_jwt_token.clone().map(Token::from);
     if token.is_some() && global.user.is_some() {
         return Err(Exit::bad_args(
             "--auth-jwt-token and --user exclude each other",
@@ -78,6 +98,7 @@ fn credentials(user: Option<&str>, password: Option<&str>) -> Result<Option<Cred
     let (name, password) = match (user.split_once(':'), password) {
         (_, Some(password)) => (user, password.to_owned()),
         (Some((name, password)), None) => (name, password.to_owned()),
+        (None, None) if user.is_empty() => (user, String::new()),
         (None, None) => (user, prompt_password("Password: ")?),
     };
     if name.is_empty() {

@@ -1,74 +1,85 @@
 //! Splits lines that a user types into words, as a shell does. Double quotes follow the rules of
 //! Go's strings, as in etcdctl.
 
-/// Splits a line into words. None: a quotation mark is missing, or a quoted word has an invalid
-/// escape.
-pub(crate) fn split(line: &str) -> Option<Vec<String>> {
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::slice::Iter;
+
+/// Splits a line into words, which can have any bytes. None: a quotation mark is missing, or a
+/// quoted word has an invalid escape.
+pub(crate) fn split(line: &[u8]) -> Option<Vec<OsString>> {
     let mut words = Vec::new();
-    let mut rest = line.trim_start();
-    while let Some(first) = rest.chars().next() {
+    let mut rest = line.trim_ascii_start();
+    while let Some(first) = rest.first() {
         let (word, tail) = match first {
-            '"' => unquote(rest)?,
-            '\'' => {
-                let (word, tail) = rest[1..].split_once('\'')?;
-                (word.to_owned(), tail)
+            b'"' => unquote(rest)?,
+            b'\'' => {
+                let (word, tail) = split_once(&rest[1..], b'\'')?;
+                (word.to_vec(), tail)
             }
             _ => {
-                let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-                (rest[..end].to_owned(), &rest[end..])
+                let (word, tail) = first_word(rest);
+                (word.to_vec(), tail)
             }
         };
-        words.push(word);
-        rest = tail.trim_start();
+        words.push(OsString::from_vec(word));
+        rest = tail.trim_ascii_start();
     }
     Some(words)
 }
 
 /// Parses a quoted string at the beginning of `text`. Returns it with the rest of `text`.
-pub(crate) fn unquote(text: &str) -> Option<(String, &str)> {
-    if let Some(raw) = text.strip_prefix('`') {
-        let (word, tail) = raw.split_once('`')?;
-        return Some((word.to_owned(), tail));
+pub(crate) fn unquote(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    if let Some(raw) = text.strip_prefix(b"`") {
+        let (word, tail) = split_once(raw, b'`')?;
+        return Some((word.to_vec(), tail));
     }
-    let mut chars = text.strip_prefix('"')?.char_indices();
+    let mut bytes = text.strip_prefix(b"\"")?.iter();
     let mut word = Vec::new();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '"' => {
-                return String::from_utf8(word)
-                    .ok()
-                    .map(|word| (word, &text[at + 2..]));
-            }
-            '\\' => match chars.next()?.1 {
-                'n' => word.push(b'\n'),
-                't' => word.push(b'\t'),
-                'r' => word.push(b'\r'),
-                'a' => word.push(7),
-                'b' => word.push(8),
-                'v' => word.push(11),
-                'f' => word.push(12),
-                'x' => word.push(u8::try_from(number(&mut chars, 2, 16)?).ok()?),
-                'u' => push(&mut word, char::from_u32(number(&mut chars, 4, 16)?)?),
-                'U' => push(&mut word, char::from_u32(number(&mut chars, 8, 16)?)?),
-                quote @ ('"' | '\\' | '\'') => push(&mut word, quote),
-                digit @ '0'..='7' => {
-                    let high = digit.to_digit(8)? * 64;
-                    word.push(u8::try_from(high + number(&mut chars, 2, 8)?).ok()?);
+    loop {
+        match *bytes.next()? {
+            b'"' => return Some((word, bytes.as_slice())),
+            b'\\' => match *bytes.next()? {
+                b'n' => word.push(b'\n'),
+                b't' => word.push(b'\t'),
+                b'r' => word.push(b'\r'),
+                b'a' => word.push(7),
+                b'b' => word.push(8),
+                b'v' => word.push(11),
+                b'f' => word.push(12),
+                b'x' => word.push(u8::try_from(number(&mut bytes, 2, 16)?).ok()?),
+                b'u' => push(&mut word, char::from_u32(number(&mut bytes, 4, 16)?)?),
+                b'U' => push(&mut word, char::from_u32(number(&mut bytes, 8, 16)?)?),
+                quote @ (b'"' | b'\\' | b'\'') => word.push(quote),
+                digit @ b'0'..=b'7' => {
+                    let high = u32::from(digit - b'0') * 64;
+                    word.push(u8::try_from(high + number(&mut bytes, 2, 8)?).ok()?);
                 }
                 _ => return None,
             },
-            _ => push(&mut word, c),
+            byte => word.push(byte),
         }
     }
-    None
+}
+
+/// Splits `text` before its first whitespace, or at its end.
+pub(crate) fn first_word(text: &[u8]) -> (&[u8], &[u8]) {
+    let end = text.iter().position(u8::is_ascii_whitespace);
+    text.split_at(end.unwrap_or(text.len()))
+}
+
+/// Returns the parts before and after the first `separator`.
+pub(crate) fn split_once(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
+    let at = text.iter().position(|byte| *byte == separator)?;
+    Some((&text[..at], &text[at + 1..]))
 }
 
 fn push(word: &mut Vec<u8>, c: char) {
     word.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-fn number(chars: &mut std::str::CharIndices<'_>, digits: usize, base: u32) -> Option<u32> {
+fn number(bytes: &mut Iter<'_, u8>, digits: usize, base: u32) -> Option<u32> {
     (0..digits).try_fold(0_u32, |number, _| {
-        Some(number * base + chars.next()?.1.to_digit(base)?)
+        Some(number * base + char::from(*bytes.next()?).to_digit(base)?)
     })
 }

@@ -13,6 +13,10 @@ const OF_SDKS: [(&str, &str); 4] = [
     ("ns", "QUORATE_NAMESPACE"),
 ];
 
+/// Flags that say who the client is. Their variables count also if they are empty, as after a failed
+/// `$(command)`: the next variable could have credentials with more rights.
+const CREDENTIALS: [&str; 4] = ["auth_jwt_token", "user", "cert", "key"];
+
 /// Returns Quorate's variables for a flag, by precedence. Empty if the flag declares no variable.
 #[must_use]
 pub fn own_variables(flag: &Arg) -> Vec<String> {
@@ -68,7 +72,8 @@ fn with_own_variable(flag: Arg) -> Arg {
 }
 
 fn set_variable(flag: &Arg) -> Option<String> {
+    let is_credential = CREDENTIALS.contains(&flag.get_id().as_str());
     own_variables(flag)
         .into_iter()
-        .find(|name| var_os(name).is_some_and(|value| !value.is_empty()))
+        .find(|name| var_os(name).is_some_and(|value| is_credential || !value.is_empty()))
 }

@@ -1,10 +1,14 @@
 //! Command `role`: roles and their permissions.
 
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+
 use etcd_client::pb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, permission,
 };
 
 use crate::access::only;
+use crate::argument;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Permission, Role};
@@ -45,6 +49,8 @@ async fn grant(context: &Context, flags: &Permission) -> Result<Confirmation, Ex
              argument",
         ));
     };
+    let role = argument::text(role)?;
+    let kind = argument::text(kind)?;
     let kind = match kind.to_ascii_lowercase().as_str() {
         "read" => permission::Type::Read,
         "write" => permission::Type::Write,
@@ -58,7 +64,7 @@ async fn grant(context: &Context, flags: &Permission) -> Result<Confirmation, Ex
         range_end,
     };
     let request = AuthRoleGrantPermissionRequest {
-        name: role.clone(),
+        name: role.to_owned(),
         perm: Some(perm),
     };
     let response = context.client.role_grant_permission(request).await?;
@@ -75,27 +81,34 @@ async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, E
             "role revoke-permission command requires role name and key [endkey] as its argument",
         ));
     };
+    let role = argument::text(role)?;
     let (start, range_end) = permitted(key, end, flags)?;
     let what = if range_end.is_empty() {
-        format!("key {key}")
+        [b"key ", key.as_bytes()].concat()
     } else {
-        format!("range {}", range(&start, &range_end))
+        [b"range ", &range(&start, &range_end)[..]].concat()
     };
     let request = AuthRoleRevokePermissionRequest {
-        role: role.clone(),
+        role: role.to_owned(),
         key: start,
         range_end,
     };
     let response = context.client.role_revoke_permission(request).await?;
     Ok(Confirmation::new(
-        format!("Permission of {what} is revoked from role {role}"),
+        [
+            b"Permission of ",
+            &what[..],
+            b" is revoked from role ",
+            role.as_bytes(),
+        ]
+        .concat(),
         response.header,
         &response,
     ))
 }
 
 /// The range of keys that a permission covers.
-fn permitted(key: &str, end: &[String], flags: &Permission) -> Result<Range, Exit> {
+fn permitted(key: &OsStr, end: &[OsString], flags: &Permission) -> Result<Range, Exit> {
     match end {
         _ if flags.prefix && flags.from_key => Err(Exit::bad_args(
             "--from-key and --prefix flags are mutually exclusive",
@@ -108,7 +121,7 @@ fn permitted(key: &str, end: &[String], flags: &Permission) -> Result<Range, Exi
         )),
         // As in etcdctl, the empty key stands for the smallest one.
         [] | [_] if key.is_empty() && !flags.prefix => {
-            Ok(bounds("\0", end.first(), false, flags.from_key))
+            Ok(bounds(OsStr::new("\0"), end.first(), false, flags.from_key))
         }
         [] | [_] => Ok(bounds(key, end.first(), flags.prefix, flags.from_key)),
         _ => Err(Exit::bad_args("too many arguments")),

@@ -1,5 +1,7 @@
 //! Flags of the commands for authentication, users, roles and service tokens.
 
+use std::ffi::OsString;
+
 use clap::{Args, Subcommand};
 use model::ServiceTokenId;
 
@@ -91,7 +93,7 @@ pub(crate) enum Role {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Permission {
     #[arg(value_name = "ROLE [read|write|readwrite] KEY [END]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// Applies to all keys with this prefix
     #[arg(long)]
     pub(crate) prefix: bool,

@@ -1,5 +1,7 @@
 //! Flags of the commands for keys: reads, writes, watches, leases, locks and mirrors.
 
+use std::ffi::OsString;
+
 use clap::{Args, Subcommand};
 
 use super::positional::{Positional, named};
@@ -8,7 +10,7 @@ use super::positional::{Positional, named};
 pub(crate) struct Get {
     /// A key, or all keys from KEY up to RANGE_END, which is not included
     #[arg(value_name = "KEY [RANGE_END]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// l (linearizable) or s (serializable: faster, perhaps outdated)
     #[arg(long, default_value = "l")]
     pub(crate) consistency: String,
@@ -57,7 +59,7 @@ pub(crate) struct Get {
 pub(crate) struct Put {
     /// Key and value [default: the value is read from stdin]
     #[arg(value_name = "KEY [VALUE]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// Lease to attach to the key, in hexadecimal. 0: none
     #[arg(long, default_value = "0")]
     pub(crate) lease: String,
@@ -76,7 +78,7 @@ pub(crate) struct Put {
 pub(crate) struct Del {
     /// A key, or all keys from KEY up to RANGE_END, which is not included
     #[arg(value_name = "KEY [RANGE_END]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// Deletes all keys with this prefix
     #[arg(long)]
     pub(crate) prefix: bool,
@@ -114,12 +116,12 @@ pub(crate) struct Compaction {
 pub(crate) struct Watch {
     /// A key, or all keys from KEY up to RANGE_END, which is not included
     #[arg(value_name = "KEY [RANGE_END]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// Command to run for each event. As in etcdctl, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and
     /// ETCD_WATCH_EVENT_TYPE have quotes and escapes, such as "a\n"; ETCD_WATCH_REVISION is a
     /// number
     #[arg(last = true, value_name = "COMMAND")]
-    pub(crate) exec: Vec<String>,
+    pub(crate) exec: Vec<OsString>,
     /// Reads lines "watch KEY ..." and "progress" from stdin
     #[arg(short, long)]
     pub(crate) interactive: bool,
@@ -177,14 +179,14 @@ pub(crate) struct KeepAlive {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Lock {
     /// Name of the lock
-    pub(crate) name: Option<String>,
+    pub(crate) name: Option<OsString>,
     /// Command to run while the lock is held
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,
         value_name = "COMMAND"
     )]
-    pub(crate) exec: Vec<String>,
+    pub(crate) exec: Vec<OsString>,
     /// Seconds until the lock is free if this program is killed
     #[arg(long, default_value_t = 10)]
     pub(crate) ttl: i64,
@@ -194,7 +196,7 @@ pub(crate) struct Lock {
 pub(crate) struct Elect {
     /// Name of the election, and the value that this candidate publishes as the leader
     #[arg(value_name = "NAME [PROPOSAL]")]
-    pub(crate) words: Vec<String>,
+    pub(crate) words: Vec<OsString>,
     /// Prints the leader, now and after each change, without taking part
     #[arg(short, long)]
     pub(crate) listen: bool,
@@ -207,7 +209,7 @@ pub(crate) struct MakeMirror {
     pub(crate) words: Vec<String>,
     /// Prefix of the keys to copy
     #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) prefix: String,
+    pub(crate) prefix: OsString,
     /// Revision of the source to start from. 0: the newest
     #[arg(long, default_value_t = 0)]
     pub(crate) rev: i64,
@@ -216,7 +218,7 @@ pub(crate) struct MakeMirror {
     pub(crate) max_txn_ops: usize,
     /// Prefix in the destination that replaces --prefix
     #[arg(long, default_value = "", hide_default_value = true)]
-    pub(crate) dest_prefix: String,
+    pub(crate) dest_prefix: OsString,
     /// Removes --prefix from the keys in the destination
     #[arg(long)]
     pub(crate) no_dest_prefix: bool,

@@ -4,6 +4,7 @@
 //! with a value such as `--prefix=true`. [`with_command_first`] moves the former. [`parsed`]
 //! changes the tree for the latter. Help and completions have the tree without this change.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
@@ -385,11 +386,12 @@ impl Ctl {
 /// flags of clients may stand before the command. None if there is no command, or if another flag
 /// stands there.
 #[must_use]
-pub fn command_at(arguments: &[String]) -> Option<usize> {
-    let all = commands(arguments.first()?);
+pub fn command_at(arguments: &[OsString]) -> Option<usize> {
+    let all = commands(&arguments.first()?.to_string_lossy());
     let mut at = 1;
     loop {
-        let Some(flag) = arguments.get(at)?.strip_prefix('-') else {
+        let argument = arguments.get(at)?.to_string_lossy();
+        let Some(flag) = argument.strip_prefix('-') else {
             return Some(at);
         };
         at += if !matches!(flag, "h" | "-help") && has_next(&all, flag)? {
@@ -427,15 +429,15 @@ fn has_next(command: &clap::Command, flag: &str) -> Option<bool> {
 
 /// Moves flags from before the command to after it. Only there does clap accept the flags of that
 /// command.
-pub(crate) fn with_command_first(mut arguments: Vec<String>) -> Vec<String> {
+pub(crate) fn with_command_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let Some(begin) = command_at(&arguments) else {
         return arguments;
     };
     let mut end = begin;
-    let mut command = commands(&arguments[0]);
+    let mut command = commands(&arguments[0].to_string_lossy());
     while let Some(next) = arguments
         .get(end)
-        .and_then(|word| subcommand(&command, word))
+        .and_then(|word| subcommand(&command, word.to_str()?))
     {
         (end, command) = (end + 1, next);
     }
@@ -457,7 +459,7 @@ fn subcommand(command: &clap::Command, word: &str) -> Option<clap::Command> {
 /// Parses the arguments of a command. Switches may have a value.
 pub(crate) fn parsed(
     command: &clap::Command,
-    arguments: Vec<String>,
+    arguments: Vec<OsString>,
 ) -> Result<ArgMatches, clap::Error> {
     let parsed = with_values(command.clone()).try_get_matches_from(&arguments);
     parsed.map_err(|error| match error.kind() {

@@ -1,6 +1,8 @@
 //! Flags of the commands that etcdctl does not have: `status`, `list`, `unlock`, `config`, `queue`,
 //! `schedule`, `session` and `token`. They use the REST API.
 
+use std::ffi::OsString;
+
 use clap::{Args, Subcommand};
 use model::{GoDurationError, go_duration};
 use serde_json::{Value, json};
@@ -199,7 +201,7 @@ pub(crate) enum Queue {
     Send {
         queue: String,
         /// Text of the message [default: read from stdin]
-        message: Option<String>,
+        message: Option<OsString>,
         /// Time until the message can be taken, such as 10s
         #[arg(long, value_parser = rest_duration)]
         delay: Option<String>,
@@ -234,7 +236,7 @@ pub(crate) struct Take {
         allow_hyphen_values = true,
         value_name = "COMMAND"
     )]
-    pub(crate) exec: Vec<String>,
+    pub(crate) exec: Vec<OsString>,
     /// Time until the message can be taken again if this program is killed, or has no command
     #[arg(long, default_value = "60s", value_parser = rest_duration)]
     pub(crate) ttl: String,

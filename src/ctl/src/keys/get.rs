@@ -1,10 +1,13 @@
 //! Command `get`, and ranges of keys for other commands.
 
+use std::ffi::{OsStr, OsString};
+
 use bytes::Bytes;
 use etcd_client::pb::RangeRequest;
 use etcd_client::pb::range_request::{SortOrder, SortTarget};
 use etcd_client::request::prefix_end;
 
+use crate::argument;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Get;
@@ -83,7 +86,7 @@ pub(crate) fn request(flags: &Get) -> Result<RangeRequest, Exit> {
 
 /// Makes a range from a key, an optional end, and the switches `--prefix` and `--from-key`.
 pub(crate) fn range(
-    words: &[String],
+    words: &[OsString],
     prefix: bool,
     from_key: bool,
     command: &str,
@@ -106,10 +109,10 @@ pub(crate) fn range(
 
 /// Returns the range from a key to an end. Without an end, it has all keys with this prefix, all
 /// keys from this one on, or this key alone.
-pub(crate) fn bounds(key: &str, end: Option<&String>, prefix: bool, from_key: bool) -> Range {
-    let key = Bytes::from(key.to_owned());
+pub(crate) fn bounds(key: &OsStr, end: Option<&OsString>, prefix: bool, from_key: bool) -> Range {
+    let key = argument::bytes(key);
     match end {
-        Some(end) => (key, Bytes::from(end.clone())),
+        Some(end) => (key, argument::bytes(end)),
         None if prefix => prefix_range(key),
         None if from_key => (
             if key.is_empty() {

@@ -1,17 +1,21 @@
 //! Commands `lock` and `elect` on etcd's API, for etcdctl and `--raw`. The name is the prefix of
 //! the keys. In a namespace, they check the arguments and continue in `recipes/lock.rs`.
 
+use std::ffi::{OsStr, OsString};
 use std::io::{IsTerminal, stderr};
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use etcd_client::pb::event::EventType;
 use etcd_client::pb::range_request::{SortOrder, SortTarget};
 use etcd_client::pb::{KeyValue, RangeRequest, RangeResponse};
 use etcd_client::request::{get, get_prefix, watch_prefix};
 use etcd_client::{Claim, Code, Error, Session};
 use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
+use crate::argument;
 use crate::child_process::ChildProcess;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -40,10 +44,11 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
     }
     let prefix = etcd_name(context, "locks", name)?;
     if namespace(context).is_some() {
+        let name = argument::text(name)?;
         return recipes::lock::lock(context, name, flags.ttl, &flags.exec).await;
     }
     let mut interrupts = Interrupts::watch()?;
-    let (mut session, claim) = join(context, flags.ttl, "locks", &prefix, "").await?;
+    let (mut session, claim) = join(context, flags.ttl, "locks", &prefix, b"").await?;
     let held = match flags.exec.split_first() {
         None => {
             hold(
@@ -63,7 +68,7 @@ pub(crate) async fn lock(context: &Context, flags: &Lock) -> Result<(), Exit> {
 
 /// Prints how to get a list, if the name is "list". Other commands have a subcommand of that name,
 /// so operators try it here too.
-fn explain_list(context: &Context, kind: &str, name: &str) {
+fn explain_list(context: &Context, kind: &str, name: &OsStr) {
     if context.namespace.is_some() && name == "list" {
         eprintln!("\"list\" is a name here. To list the {kind}: quorate list {kind}");
     }
@@ -89,14 +94,14 @@ async fn effective(context: &Context, given: &Namespace) -> Result<Namespace, Ex
 }
 
 /// Returns the prefix of the keys of a lock or an election, without `/SESSION`.
-fn etcd_name(context: &Context, folder: &str, name: &str) -> Result<String, Exit> {
+fn etcd_name(context: &Context, folder: &str, name: &OsStr) -> Result<Bytes, Exit> {
     match namespace(context) {
-        Some(namespace) => namespace.etcd_name(folder, name),
+        Some(namespace) => Ok(namespace.etcd_name(folder, argument::text(name)?)?.into()),
         // An unset variable in a script would otherwise wait for all keys below `/`.
         None if context.claim_flags.raw && name.is_empty() => {
             Err(Exit::bad_args("the prefix is empty"))
         }
-        None => Ok(name.to_owned()),
+        None => Ok(argument::bytes(name)),
     }
 }
 
@@ -105,11 +110,11 @@ async fn join(
     context: &Context,
     ttl_secs: i64,
     folder: &str,
-    prefix: &str,
-    value: &str,
+    prefix: &[u8],
+    value: &[u8],
 ) -> Result<(Session, Claim), Exit> {
     let session = Session::new(&context.client, ttl_secs).await?;
-    match session.claim(prefix.as_bytes(), value.to_owned()).await {
+    match session.claim(prefix, value.to_owned()).await {
         Ok(claim) => Ok((session, claim)),
         Err(error) => Err(refused(
             context,
@@ -123,10 +128,11 @@ async fn join(
 
 /// The exit after a refused request for the keys of a lock or an election. It names the missing
 /// permission, as the REST API does. etcdctl does not.
-fn refused(context: &Context, right: &str, scope: &str, prefix: &str, error: Error) -> Exit {
+fn refused(context: &Context, right: &str, scope: &str, prefix: &[u8], error: Error) -> Exit {
     if context.namespace.is_none() || error.code() != Some(Code::PermissionDenied) {
         return error.into();
     }
+    let prefix = String::from_utf8_lossy(prefix);
     Exit::failed(format!(
         "permission denied; the user needs a role with {right} permission for keys that begin \
          with \"{prefix}/\", or an access token with the scope {scope} for them"
@@ -183,7 +189,7 @@ async fn hold(
 /// operator breaks the lock, the next client gets it at once.
 async fn run(
     context: &Context,
-    (program, arguments): (&String, &[String]),
+    (program, arguments): (&OsString, &[OsString]),
     claim: &Claim,
     session: &mut Session,
     interrupts: &mut Interrupts,
@@ -198,10 +204,9 @@ async fn run(
         .as_ref()
         .map(|_| ("LOCK_TOKEN", claim.revision().to_string()));
     let mut command = Command::new(program);
-    command.args(arguments).env(
-        "ETCD_LOCK_KEY",
-        String::from_utf8_lossy(claim.key()).as_ref(),
-    );
+    command
+        .args(arguments)
+        .env("ETCD_LOCK_KEY", OsStr::from_bytes(claim.key()));
     let mut running = ChildProcess::start(
         command
             .env("ETCD_LOCK_REV", revision.to_string())
@@ -209,8 +214,7 @@ async fn run(
     )?;
     let (error, free_in) = tokio::select! {
         ended = running.wait() => return ended,
-        (error, expires) = session.expiring() =>
-            (error, expires.saturating_duration_since(Instant::now())),
+        expiring = session.expiring() => expiring,
         () = claim.broken() => (Error::ClaimLost, Duration::MAX),
     };
     running.stop(free_in).await;
@@ -220,7 +224,7 @@ async fn run(
 pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> {
     let (name, proposal) = match &flags.words[..] {
         [name] => (name, None),
-        [name, proposal] => (name, Some(proposal)),
+        [name, proposal] => (name, Some(proposal.as_bytes())),
         _ => {
             return Err(Exit::bad_args(
                 "elect takes one election name argument and an optional proposal argument",
@@ -236,6 +240,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
         let listen = async {
             match namespace(context) {
                 Some(given) => {
+                    let name = argument::text(name)?;
                     let prefix = effective(context, given)
                         .await?
                         .etcd_name("elections", name)?;
@@ -253,6 +258,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
         return Err(Exit::bad_args("no election proposal given but -l not set"));
     };
     if namespace(context).is_some() {
+        let name = argument::text(name)?;
         return recipes::lock::campaign(context, name, ELECTION_TTL_SECS, proposal).await;
     }
     let (mut session, claim) =
@@ -263,7 +269,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
 }
 
 /// Prints each leader of an election, and each new value that it publishes.
-async fn observe(context: &Context, prefix: &str) -> Result<(), Exit> {
+async fn observe(context: &Context, prefix: &[u8]) -> Result<(), Exit> {
     let mut shown: Option<KeyValue> = None;
     let (mut leader, mut revision) = leader(context, prefix).await?;
     loop {
@@ -273,7 +279,7 @@ async fn observe(context: &Context, prefix: &str) -> Result<(), Exit> {
                 context.out.show_message(&leader)?;
             }
         }
-        let mut request = watch_prefix(format!("{prefix}/"));
+        let mut request = watch_prefix([prefix, b"/"].concat());
         request.start_revision = revision + 1;
         let mut watcher = context.client.watch(request).await?;
         let own = shown.as_ref().map(|kv| kv.key.clone());
@@ -299,12 +305,12 @@ async fn observe(context: &Context, prefix: &str) -> Result<(), Exit> {
 }
 
 /// Reads the oldest claim. Returns it with the revision of the read.
-async fn leader(context: &Context, prefix: &str) -> Result<(RangeResponse, i64), Exit> {
+async fn leader(context: &Context, prefix: &[u8]) -> Result<(RangeResponse, i64), Exit> {
     let oldest = RangeRequest {
         limit: 1,
         sort_order: SortOrder::Ascend.into(),
         sort_target: SortTarget::Create.into(),
-        ..get_prefix(format!("{prefix}/"))
+        ..get_prefix([prefix, b"/"].concat())
     };
     let response = context.client.range(oldest).await;
     let response =

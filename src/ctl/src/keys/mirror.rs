@@ -1,6 +1,7 @@
 //! Command `make-mirror`: copies the keys with a prefix to another cluster, then copies each
 //! change.
 
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use etcd_client::pb::{Event, RangeRequest, RequestOp};
 use etcd_client::request::{delete, put, then_delete, then_put, txn};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::argument;
 use crate::connect;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -55,7 +57,7 @@ pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exi
 impl Mirror<'_> {
     /// Copies all keys at one revision, and returns that revision.
     async fn copy(&mut self) -> Result<i64, Exit> {
-        let (mut key, range_end) = prefix_range(self.flags.prefix.clone().into());
+        let (mut key, range_end) = prefix_range(argument::bytes(&self.flags.prefix));
         let mut revision = 0;
         let progress = spinner::counter("keys copied");
         loop {
@@ -90,7 +92,7 @@ impl Mirror<'_> {
     /// Copies all changes after a revision. The changes of one revision stay in one transaction, if
     /// it can hold them.
     async fn follow(&mut self, revision: i64) -> Result<(), Exit> {
-        let (key, range_end) = prefix_range(self.flags.prefix.clone().into());
+        let (key, range_end) = prefix_range(argument::bytes(&self.flags.prefix));
         let start_revision = revision + 1;
         let request = etcd_client::pb::WatchCreateRequest {
             key,

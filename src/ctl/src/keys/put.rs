@@ -4,6 +4,7 @@ use std::io::Read;
 
 use etcd_client::pb::{CompactionRequest, DeleteRangeRequest, PutRequest};
 
+use crate::argument;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Compaction, Del, Put};
@@ -43,8 +44,8 @@ pub(crate) fn request(flags: &Put) -> Result<PutRequest, Exit> {
     let lease = signed(&flags.lease, 16)
         .map_err(|error| Exit::bad_args(format!("bad lease ID ({error}), expecting ID in Hex")))?;
     Ok(PutRequest {
-        key: key.clone().into(),
-        value: values.first().cloned().unwrap_or_default().into(),
+        key: argument::bytes(key),
+        value: values.first().map(argument::bytes).unwrap_or_default(),
         lease,
         prev_kv: flags.prev_kv,
         ignore_value: flags.ignore_value,

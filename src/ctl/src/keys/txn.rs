@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::flags::{Del, Get, Put, Txn, parsed};
 use crate::keys::{get, put};
 use crate::number::signed;
-use crate::shell_words::{split, unquote};
+use crate::shell_words::{first_word, split, split_once, unquote};
 use crate::show::go_format::quoted;
 use crate::stdout::write;
 
@@ -51,25 +51,26 @@ pub(crate) async fn txn(context: &Context, flags: &Txn) -> Result<(), Exit> {
     )
 }
 
-fn lines<T>(parse: impl Fn(&str) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
+fn lines<T>(parse: impl Fn(&[u8]) -> Result<T, Exit>) -> Result<Vec<T>, Exit> {
     let mut found = Vec::new();
     loop {
-        let mut line = String::new();
-        let read = std::io::stdin().lock().read_line(&mut line);
+        let mut line = Vec::new();
+        let read = std::io::stdin().lock().read_until(b'\n', &mut line);
         read.map_err(|error| Exit::invalid_input(error.to_string()))?;
-        if !line.ends_with('\n') {
+        if !line.ends_with(b"\n") {
             return Err(Exit::invalid_input("EOF"));
         }
-        match line.trim() {
-            "" => return Ok(found),
+        match line.trim_ascii() {
+            [] => return Ok(found),
             line => found.push(parse(line)?),
         }
     }
 }
 
-fn op(line: &str) -> Result<RequestOp, Exit> {
+fn op(input: &[u8]) -> Result<RequestOp, Exit> {
+    let line = String::from_utf8_lossy(input);
     let words =
-        split(line).ok_or_else(|| Exit::invalid_input(format!("invalid txn request: {line}")))?;
+        split(input).ok_or_else(|| Exit::invalid_input(format!("invalid txn request: {line}")))?;
     if words.len() < 2 {
         return Err(Exit::invalid_input(format!(
             "invalid txn compare request: {line}"
@@ -90,34 +91,35 @@ fn op(line: &str) -> Result<RequestOp, Exit> {
 }
 
 /// Parses a comparison of the form `TARGET("KEY") OPERATOR "VALUE"`.
-pub(crate) fn compare(line: &str) -> Result<Compare, Exit> {
-    let (target, tail) = line
-        .split_once('(')
+pub(crate) fn compare(input: &[u8]) -> Result<Compare, Exit> {
+    let line = String::from_utf8_lossy(input);
+    let (target, tail) = split_once(input, b'(')
         .ok_or_else(|| Exit::invalid_input(format!("malformed comparison: {line}")))?;
-    let mut key = String::new();
-    let mut operator = "";
-    let mut value = String::new();
+    let target = String::from_utf8_lossy(target);
+    let mut key = Vec::new();
+    let mut operator = String::new();
+    let mut value = Vec::new();
     let mut parse = || {
         let rest;
         (key, rest) = unquote(tail)?;
-        let rest = rest.strip_prefix(')')?.trim_start();
-        let (word, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        operator = word;
-        value = unquote(rest.trim_start())?.0;
+        let rest = rest.strip_prefix(b")")?.trim_ascii_start();
+        let (word, rest) = first_word(rest);
+        operator = String::from_utf8_lossy(word).into_owned();
+        value = unquote(rest.trim_ascii_start())?.0;
         Some(())
     };
     if parse().is_none() {
         // The valid parts before the defect.
-        let key = quoted(key.as_bytes());
-        let value = quoted(value.as_bytes());
+        let key = quoted(&key);
+        let value = quoted(&value);
         let got = format!("malformed comparison: {line}; got {target}({key}) {operator} {value}");
         return Err(Exit::invalid_input(got));
     }
     let number = |base| {
-        signed(&value, base)
+        signed(&String::from_utf8_lossy(&value), base)
             .map_err(|_| Exit::invalid_input(format!("invalid txn compare request: {line}")))
     };
-    let (target, operand) = match target {
+    let (target, operand) = match target.as_ref() {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number(10)?)),
         "c" | "create" => (
             CompareTarget::Create,
@@ -135,7 +137,7 @@ pub(crate) fn compare(line: &str) -> Result<Compare, Exit> {
             )));
         }
     };
-    let result = match operator {
+    let result = match operator.as_str() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,

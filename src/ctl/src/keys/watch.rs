@@ -1,5 +1,7 @@
 //! Command `watch`: prints events as they come, and runs a command for each.
 
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 
 use clap::{Args, FromArgMatches};
@@ -23,7 +25,7 @@ const KEY: &str = "ETCDCTL_WATCH_KEY";
 const RANGE_END: &str = "ETCDCTL_WATCH_RANGE_END";
 
 pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let range = match (variable(KEY), variable(RANGE_END)) {
         (None, Some(end)) => {
             return Err(Exit::bad_args(format!(
@@ -36,7 +38,10 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
     if flags.interactive {
         return interactive(context, &range).await;
     }
-    if std::env::args().next_back().as_deref() == Some("--") {
+    if std::env::args_os()
+        .next_back()
+        .is_some_and(|last| last == "--")
+    {
         return Err(Exit::bad_args(
             "bad number of arguments (found separator --, but no commands)",
         ));
@@ -55,7 +60,7 @@ pub(crate) async fn watch(context: &Context, flags: &Watch) -> Result<(), Exit> 
 }
 
 /// Makes the request from the flags and the environment.
-fn request(flags: &Watch, environment: &[String]) -> Result<WatchCreateRequest, Exit> {
+fn request(flags: &Watch, environment: &[OsString]) -> Result<WatchCreateRequest, Exit> {
     if !environment.is_empty() && !flags.words.is_empty() {
         return Err(Exit::bad_args(
             "bad number of arguments (found conflicting environment key)",
@@ -86,17 +91,23 @@ fn request(flags: &Watch, environment: &[String]) -> Result<WatchCreateRequest, 
 }
 
 /// Reads commands from stdin, and runs all their watches at the same time.
-async fn interactive(context: &Context, environment: &[String]) -> Result<(), Exit> {
-    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+async fn interactive(context: &Context, environment: &[OsString]) -> Result<(), Exit> {
+    let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
     let progress = Arc::new(Notify::new());
-    while let Some(line) = lines.next_line().await.map_err(|error| Exit::io(&error))? {
-        let Some(words) = split(&line).filter(|words| !words.is_empty()) else {
+    while let Some(line) = lines
+        .next_segment()
+        .await
+        .map_err(|error| Exit::io(&error))?
+    {
+        let words = split(&line);
+        let line = String::from_utf8_lossy(&line);
+        let Some(words) = words.filter(|words| !words.is_empty()) else {
             eprintln!("Invalid command: {line} (watch and progress supported)");
             continue;
         };
-        match words[0].as_str() {
-            "progress" => progress.notify_waiters(),
-            "watch" => {
+        match words[0].as_bytes() {
+            b"progress" => progress.notify_waiters(),
+            b"watch" => {
                 let flags = parsed(&Watch::augment_args(clap::Command::new("watch")), words);
                 let flags = match flags.and_then(|flags| Watch::from_arg_matches(&flags)) {
                     Ok(flags) => flags,
@@ -129,7 +140,7 @@ async fn interactive(context: &Context, environment: &[String]) -> Result<(), Ex
 async fn follow(
     client: &Client,
     out: Printer,
-    exec: &[String],
+    exec: &[OsString],
     request: WatchCreateRequest,
     progress: &Notify,
 ) -> Result<Error, Exit> {
@@ -153,7 +164,7 @@ async fn follow(
     }
 }
 
-async fn handle(out: Printer, exec: &[String], response: &WatchResponse) -> Result<(), Exit> {
+async fn handle(out: Printer, exec: &[OsString], response: &WatchResponse) -> Result<(), Exit> {
     let revision = response.header.map_or(0, |header| header.revision);
     if response.events.is_empty() {
         write(format!("progress notify: {revision}\n").as_bytes())?;

@@ -21,8 +21,8 @@ pub(crate) struct Document {
 }
 
 impl Show for Document {
-    fn simple(&self, _: Style) -> String {
-        (self.lines)(&self.json)
+    fn simple(&self, _: Style) -> Vec<u8> {
+        (self.lines)(&self.json).into_bytes()
     }
 
     fn fields(&self) -> Option<String> {

@@ -13,11 +13,12 @@ use super::kv::fields_of_header;
 use super::{Show, Style};
 
 impl Show for AuthStatusResponse {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         format!(
             "Authentication Status: {}\nAuthRevision: {}\n",
             self.enabled, self.auth_revision
         )
+        .into_bytes()
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -35,14 +36,14 @@ pub(crate) struct UserShown<'a> {
 }
 
 impl Show for UserShown<'_> {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let roles: String = self
             .response
             .roles
             .iter()
             .map(|role| format!(" {role}"))
             .collect();
-        format!("User: {}\nRoles:{roles}\n", self.name)
+        format!("User: {}\nRoles:{roles}\n", self.name).into_bytes()
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -61,8 +62,12 @@ impl Show for UserShown<'_> {
 }
 
 impl Show for AuthUserListResponse {
-    fn simple(&self, _: Style) -> String {
-        self.users.iter().map(|user| format!("{user}\n")).collect()
+    fn simple(&self, _: Style) -> Vec<u8> {
+        self.users
+            .iter()
+            .map(|user| format!("{user}\n"))
+            .collect::<String>()
+            .into_bytes()
     }
 
     fn json(&self, _: Style) -> Option<String> {
@@ -77,8 +82,12 @@ impl Show for AuthUserListResponse {
 }
 
 impl Show for AuthRoleListResponse {
-    fn simple(&self, _: Style) -> String {
-        self.roles.iter().map(|role| format!("{role}\n")).collect()
+    fn simple(&self, _: Style) -> Vec<u8> {
+        self.roles
+            .iter()
+            .map(|role| format!("{role}\n"))
+            .collect::<String>()
+            .into_bytes()
     }
 
     fn fields(&self) -> Option<String> {
@@ -111,44 +120,40 @@ pub(crate) struct RoleShown<'a> {
 }
 
 /// Formats a range of keys, as etcdctl prints it for roles.
-pub(crate) fn range(key: &[u8], end: &[u8]) -> String {
-    let key = String::from_utf8_lossy(key);
+pub(crate) fn range(key: &[u8], end: &[u8]) -> Vec<u8> {
     match end {
-        b"\0" => format!("[{key}, <open ended>"),
-        end => format!("[{key}, {})", String::from_utf8_lossy(end)),
+        b"\0" => [b"[", key, b", <open ended>"].concat(),
+        end => [b"[", key, b", ", end, b")"].concat(),
     }
 }
 
 impl Show for RoleShown<'_> {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let line = |permission: &Permission| {
-            let key = &permission.key;
-            let end = &permission.range_end;
+            let key = &permission.key[..];
+            let end = &permission.range_end[..];
             if end.is_empty() {
-                return format!("\t{}\n", String::from_utf8_lossy(key));
+                return [b"\t", key, b"\n"].concat();
             }
-            let prefix = if prefix_end(key) == *end {
-                format!(" (prefix {})", String::from_utf8_lossy(key))
+            let prefix = if prefix_end(key) == end {
+                [b" (prefix ", key, b")"].concat()
             } else {
-                String::new()
+                Vec::new()
             };
-            format!("\t{}{prefix}\n", range(key, end))
+            [b"\t", &range(key, end)[..], &prefix, b"\n"].concat()
         };
         let of = |kind: permission::Type| {
             let is = move |permission: &&Permission| {
                 permission.perm_type() == kind
                     || permission.perm_type() == permission::Type::Readwrite
             };
-            self.response
-                .perm
-                .iter()
-                .filter(is)
-                .map(line)
-                .collect::<String>()
+            self.response.perm.iter().filter(is).flat_map(line)
         };
-        let read = of(permission::Type::Read);
-        let write = of(permission::Type::Write);
-        format!("Role {}\nKV Read:\n{read}KV Write:\n{write}", self.name)
+        let mut out = format!("Role {}\nKV Read:\n", self.name).into_bytes();
+        out.extend(of(permission::Type::Read));
+        out.extend(b"KV Write:\n");
+        out.extend(of(permission::Type::Write));
+        out
     }
 
     fn fields(&self) -> Option<String> {

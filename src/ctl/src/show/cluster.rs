@@ -9,7 +9,7 @@ use super::{Show, Style, Table};
 
 /// Confirmation of a change: a sentence, with the header of the response for the other formats.
 pub(crate) struct Confirmation {
-    pub(crate) text: String,
+    pub(crate) text: Vec<u8>,
     pub(crate) header: Option<ResponseHeader>,
     /// All members after a change of the membership.
     pub(crate) members: Option<Vec<Member>>,
@@ -19,12 +19,12 @@ pub(crate) struct Confirmation {
 
 impl Confirmation {
     pub(crate) fn new(
-        text: String,
+        text: impl Into<Vec<u8>>,
         header: Option<ResponseHeader>,
         message: &impl prost::Message,
     ) -> Self {
         Self {
-            text,
+            text: text.into(),
             header,
             members: None,
             added: None,
@@ -34,8 +34,8 @@ impl Confirmation {
 }
 
 impl Show for Confirmation {
-    fn simple(&self, _: Style) -> String {
-        format!("{}\n", self.text)
+    fn simple(&self, _: Style) -> Vec<u8> {
+        [&self.text[..], b"\n"].concat()
     }
 
     fn fields(&self) -> Option<String> {
@@ -128,7 +128,7 @@ impl Show for MemberListResponse {
 }
 
 impl Show for AlarmResponse {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let line = |alarm: &etcd_client::pb::AlarmMember| {
             let name = alarm.alarm().as_str_name();
             match alarm.alarm() {
@@ -138,7 +138,11 @@ impl Show for AlarmResponse {
                 }
             }
         };
-        self.alarms.iter().map(line).collect()
+        self.alarms
+            .iter()
+            .map(line)
+            .collect::<String>()
+            .into_bytes()
     }
 
     fn fields(&self) -> Option<String> {

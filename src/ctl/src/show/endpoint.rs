@@ -21,7 +21,7 @@ pub(crate) struct Health {
 pub(crate) struct Healths(pub(crate) Vec<Health>);
 
 impl Show for Healths {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let well = self.0.iter().filter(|health| health.error.is_none());
         let line = |health: &Health| {
             format!(
@@ -29,7 +29,7 @@ impl Show for Healths {
                 health.endpoint, health.took
             )
         };
-        well.map(line).collect()
+        well.map(line).collect::<String>().into_bytes()
     }
 
     fn fields(&self) -> Option<String> {

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use unicode_general_category::{GeneralCategory, get_general_category};
+
 /// Quotes a string as Go's `%q` does.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
@@ -28,9 +30,24 @@ fn escape(out: &mut String, c: char) {
         '\t' => write!(out, "\\t"),
         '\x0b' => write!(out, "\\v"),
         c if (c as u32) < 0x20 || c as u32 == 0x7f => write!(out, "\\x{:02x}", c as u32),
-        c if c.is_control() || c == '\u{ad}' => write!(out, "\\u{:04x}", c as u32),
-        c => write!(out, "{c}"),
+        c if is_printable(c) => write!(out, "{c}"),
+        '\0'..='\u{ffff}' => write!(out, "\\u{:04x}", c as u32),
+        c => write!(out, "\\U{:08x}", c as u32),
     };
+}
+
+/// The rule of Go's `strconv.IsPrint`.
+fn is_printable(c: char) -> bool {
+    match get_general_category(c) {
+        GeneralCategory::SpaceSeparator => c == ' ',
+        GeneralCategory::Control
+        | GeneralCategory::Format
+        | GeneralCategory::LineSeparator
+        | GeneralCategory::ParagraphSeparator
+        | GeneralCategory::PrivateUse
+        | GeneralCategory::Unassigned => false,
+        _ => true,
+    }
 }
 
 /// Formats a number of bytes for people, such as `20 kB`.

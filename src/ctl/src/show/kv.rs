@@ -1,5 +1,7 @@
 //! Output of responses about keys: reads, writes, deletions, transactions and events.
 
+use std::fmt::Display;
+
 use etcd_client::pb::event::EventType;
 use etcd_client::pb::response_op::Response;
 use etcd_client::pb::{
@@ -11,27 +13,31 @@ use super::go_format::quoted;
 use super::json::{Object, array, header, header_fields, key_value};
 use super::{Show, Style};
 
-/// Formats keys and their values, one per line. Invalid UTF-8 is replaced.
-fn simple_of<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>, style: Style) -> String {
-    let line = |bytes: &[u8]| {
+/// Formats keys and their values, one per line.
+fn simple_of<'a>(kvs: impl IntoIterator<Item = &'a KeyValue>, style: Style) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut add_line = |bytes: &[u8]| {
         if style.hex {
-            bytes
-                .iter()
-                .map(|byte| format!("\\x{byte:02x}"))
-                .collect::<String>()
-                + "\n"
+            for byte in bytes {
+                out.extend(format!("\\x{byte:02x}").as_bytes());
+            }
         } else {
-            format!("{}\n", String::from_utf8_lossy(bytes))
+            out.extend(bytes);
         }
+        out.push(b'\n');
     };
-    let lines = |kv: &KeyValue| {
-        if style.value_only {
-            line(&kv.value)
-        } else {
-            line(&kv.key) + &line(&kv.value)
+    for kv in kvs {
+        if !style.value_only {
+            add_line(&kv.key);
         }
-    };
-    kvs.into_iter().map(lines).collect()
+        add_line(&kv.value);
+    }
+    out
+}
+
+/// Puts a line before `body`.
+fn with_heading(heading: impl Display, body: &[u8]) -> Vec<u8> {
+    [format!("{heading}\n").as_bytes(), body].concat()
 }
 
 fn fields_of<'a>(prefix: &str, kvs: impl IntoIterator<Item = &'a KeyValue>) -> String {
@@ -60,7 +66,7 @@ pub(crate) fn fields_of_header(header: Option<&ResponseHeader>) -> String {
 }
 
 impl Show for RangeResponse {
-    fn simple(&self, style: Style) -> String {
+    fn simple(&self, style: Style) -> Vec<u8> {
         simple_of(&self.kvs, style)
     }
 
@@ -84,8 +90,8 @@ impl Show for RangeResponse {
 }
 
 impl Show for PutResponse {
-    fn simple(&self, style: Style) -> String {
-        format!("OK\n{}", simple_of(&self.prev_kv, style))
+    fn simple(&self, style: Style) -> Vec<u8> {
+        with_heading("OK", &simple_of(&self.prev_kv, style))
     }
 
     fn fields(&self) -> Option<String> {
@@ -103,8 +109,8 @@ impl Show for PutResponse {
 }
 
 impl Show for DeleteRangeResponse {
-    fn simple(&self, style: Style) -> String {
-        format!("{}\n{}", self.deleted, simple_of(&self.prev_kvs, style))
+    fn simple(&self, style: Style) -> Vec<u8> {
+        with_heading(self.deleted, &simple_of(&self.prev_kvs, style))
     }
 
     fn fields(&self) -> Option<String> {
@@ -126,18 +132,14 @@ impl Show for DeleteRangeResponse {
 }
 
 impl Show for TxnResponse {
-    fn simple(&self, style: Style) -> String {
-        let result = if self.succeeded {
-            "SUCCESS\n"
-        } else {
-            "FAILURE\n"
-        };
+    fn simple(&self, style: Style) -> Vec<u8> {
+        let result = if self.succeeded { "SUCCESS" } else { "FAILURE" };
         let responses = self
             .responses
             .iter()
             .filter_map(op_response)
-            .map(|(_, response)| format!("\n{}", response.simple(style)));
-        result.to_owned() + &responses.collect::<String>()
+            .flat_map(|(_, response)| with_heading("", &response.simple(style)));
+        with_heading(result, &responses.collect::<Vec<_>>())
     }
 
     fn fields(&self) -> Option<String> {
@@ -189,16 +191,12 @@ fn op_response(op: &ResponseOp) -> Option<(&'static str, &dyn Show)> {
 pub(crate) struct Watched<'a>(pub(crate) &'a WatchResponse);
 
 impl Show for Watched<'_> {
-    fn simple(&self, style: Style) -> String {
+    fn simple(&self, style: Style) -> Vec<u8> {
         let event = |event: &Event| {
             let kvs = event.prev_kv.iter().chain(&event.kv);
-            format!(
-                "{}\n{}",
-                event.r#type().as_str_name(),
-                simple_of(kvs, style)
-            )
+            with_heading(event.r#type().as_str_name(), &simple_of(kvs, style))
         };
-        self.0.events.iter().map(event).collect()
+        self.0.events.iter().flat_map(event).collect()
     }
 
     fn fields(&self) -> Option<String> {
@@ -246,12 +244,11 @@ impl Show for Watched<'_> {
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {
-        Some(
-            self.0
-                .events
-                .iter()
-                .flat_map(prost::Message::encode_to_vec)
-                .collect(),
-        )
+        // etcdctl leaves out the id.
+        let response = WatchResponse {
+            watch_id: 0,
+            ..self.0.clone()
+        };
+        Some(prost::Message::encode_to_vec(&response))
     }
 }

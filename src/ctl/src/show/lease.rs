@@ -10,8 +10,8 @@ use super::kv::fields_of_header;
 use super::{Show, Style};
 
 impl Show for LeaseGrantResponse {
-    fn simple(&self, _: Style) -> String {
-        format!("lease {:016x} granted with TTL({}s)\n", self.id, self.ttl)
+    fn simple(&self, _: Style) -> Vec<u8> {
+        format!("lease {:016x} granted with TTL({}s)\n", self.id, self.ttl).into_bytes()
     }
 
     fn fields(&self) -> Option<String> {
@@ -36,8 +36,8 @@ impl Show for LeaseGrantResponse {
 }
 
 impl Show for LeaseKeepAliveResponse {
-    fn simple(&self, _: Style) -> String {
-        format!("lease {:016x} keepalived with TTL({})\n", self.id, self.ttl)
+    fn simple(&self, _: Style) -> Vec<u8> {
+        format!("lease {:016x} keepalived with TTL({})\n", self.id, self.ttl).into_bytes()
     }
 
     fn fields(&self) -> Option<String> {
@@ -66,7 +66,7 @@ pub(crate) struct Remaining<'a> {
 }
 
 impl Show for Remaining<'_> {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let LeaseTimeToLiveResponse {
             id,
             ttl,
@@ -75,18 +75,18 @@ impl Show for Remaining<'_> {
             ..
         } = self.response;
         if (*granted_ttl, *ttl) == (0, -1) {
-            return format!("lease {id:016x} already expired\n");
+            return format!("lease {id:016x} already expired\n").into_bytes();
         }
-        let keys: Vec<_> = keys
-            .iter()
-            .map(|key| String::from_utf8_lossy(key))
-            .collect();
-        let keys = if self.with_keys {
-            format!(", attached keys([{}])", keys.join(" "))
-        } else {
-            String::new()
-        };
-        format!("lease {id:016x} granted with TTL({granted_ttl}s), remaining({ttl}s){keys}\n")
+        let mut out =
+            format!("lease {id:016x} granted with TTL({granted_ttl}s), remaining({ttl}s)")
+                .into_bytes();
+        if self.with_keys {
+            out.extend(b", attached keys([");
+            out.extend(keys.join(&b' '));
+            out.extend(b"])");
+        }
+        out.push(b'\n');
+        out
     }
 
     fn fields(&self) -> Option<String> {
@@ -123,13 +123,13 @@ impl Show for Remaining<'_> {
 }
 
 impl Show for LeaseLeasesResponse {
-    fn simple(&self, _: Style) -> String {
+    fn simple(&self, _: Style) -> Vec<u8> {
         let leases: String = self
             .leases
             .iter()
             .map(|lease| format!("{:016x}\n", lease.id))
             .collect();
-        format!("found {} leases\n{leases}", self.leases.len())
+        format!("found {} leases\n{leases}", self.leases.len()).into_bytes()
     }
 
     fn fields(&self) -> Option<String> {

@@ -46,9 +46,12 @@ pub(crate) struct Printer {
 
 /// A response that can be printed. A method returns none if the response does not have that format.
 pub(crate) trait Show {
-    /// Text for people. By default, the rows of the table.
-    fn simple(&self, _: Style) -> String {
-        self.table().map(|table| table.lines()).unwrap_or_default()
+    /// Text for people, with keys and values byte for byte. By default, the rows of the table.
+    fn simple(&self, _: Style) -> Vec<u8> {
+        self.table()
+            .map(|table| table.lines())
+            .unwrap_or_default()
+            .into_bytes()
     }
 
     /// One field per line.
@@ -104,7 +107,7 @@ impl Printer {
         let unsupported =
             |name: &str| Exit::bad_feature(format!("{name} not supported as output format"));
         let text = match self.format {
-            Format::Simple => response.simple(self.style),
+            Format::Simple => return write(&response.simple(self.style)),
             Format::Fields => response.fields().ok_or_else(|| unsupported("fields"))?,
             Format::Json => format!(
                 "{}\n",

@@ -28,7 +28,7 @@ async fn a_domain_names_the_endpoints_and_those_without_tls_are_left_out_on_requ
     let flags = |words: &str| {
         let words = format!("etcdctl get k {words}")
             .split(' ')
-            .map(str::to_owned)
+            .map(Into::into)
             .collect();
         Ctl::of(&parsed(&commands("etcdctl"), words).unwrap()).unwrap()
     };

@@ -5,6 +5,7 @@ mod check;
 mod discovery;
 mod recipes;
 
+use std::ffi::{OsStr, OsString};
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -23,7 +24,9 @@ use crate::show::go_format::{quoted, size};
 
 #[test]
 fn lines_are_split_as_shells_and_go_do() {
-    let words = |line: &str| split(line).map(|words| words.join("|"));
+    let words = |line: &str| {
+        split(line.as_bytes()).map(|words| words.join(OsStr::new("|")).into_string().unwrap())
+    };
     assert_eq!(words("put  a b"), Some("put|a|b".to_owned()));
     assert_eq!(
         words(r#"put "a b" 'c "d"'"#),
@@ -34,21 +37,16 @@ fn lines_are_split_as_shells_and_go_do() {
         Some("put|A\n\"éA".to_owned())
     );
     assert_eq!(words(r#"put "" x"#), Some("put||x".to_owned()));
-    for broken in [
-        r#"put "a"#,
-        "put 'a",
-        r#"put "\q""#,
-        r#"put "\xff""#,
-        r#"put "\x4"#,
-        r#""\"#,
-    ] {
+    for broken in [r#"put "a"#, "put 'a", r#"put "\q""#, r#"put "\x4"#, r#""\"#] {
         assert_eq!(words(broken), None, "{broken}");
     }
-    assert_eq!(unquote("`a\\b`c"), Some(("a\\b".to_owned(), "c")));
+    assert_eq!(unquote(b"`a\\b`c"), Some((b"a\\b".to_vec(), &b"c"[..])));
+    assert_eq!(unquote(br#""\xff\376""#).unwrap().0, b"\xff\xfe");
 }
 
 #[test]
 fn comparisons_are_read_as_etcdctl_reads_them() {
+    let compare = |line: &str| compare(line.as_bytes());
     let compared = compare(r#"mod("k") > "3""#).unwrap();
     assert_eq!(
         (compared.result(), compared.target()),
@@ -150,8 +148,9 @@ fn tables_have_cells_to_the_right_below_heads_in_the_middle() {
 
 #[test]
 fn flags_may_stand_before_their_command() {
-    let ordered =
-        |line: &str| with_command_first(line.split(' ').map(str::to_owned).collect()).join(" ");
+    let ordered = |line: &str| {
+        with_command_first(line.split(' ').map(OsString::from).collect()).join(OsStr::new(" "))
+    };
     assert_eq!(
         ordered("etcdctl --consistency=s get a"),
         "etcdctl get --consistency=s a"
@@ -214,11 +213,11 @@ fn lock(words: &str) -> Result<String, u8> {
         .subcommand()
         .unwrap()
         .1
-        .get_one::<String>("name")
+        .get_one::<OsString>("name")
         .unwrap();
     Namespace::given(&matches)
         .unwrap()
-        .etcd_name("locks", name)
+        .etcd_name("locks", name.to_str().unwrap())
         .map_err(|exit| exit.code)
 }
 
@@ -288,8 +287,9 @@ fn a_token_stands_for_a_user_and_stays_in_its_cluster() {
 
 /// Parses a line as the program does.
 fn ctl(line: &str) -> Ctl {
-    let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
-    Ctl::of(&parsed(&commands(&arguments[0]), arguments).expect(line)).expect(line)
+    let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
+    let all = commands(arguments[0].to_str().unwrap());
+    Ctl::of(&parsed(&all, arguments).expect(line)).expect(line)
 }
 
 #[test]
