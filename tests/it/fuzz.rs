@@ -32,7 +32,7 @@ fn with_member(with: impl FnOnce(&Server, &Runtime)) {
     // If the client closes its side, the member may send no response.
     let health = converse(
         &server.url,
-        b"GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n",
+        b"GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
         Ending::Waits,
     );
     assert_eq!(status(&health), 200);
@@ -110,7 +110,7 @@ fn send_request(url: &str, input: &[u8]) {
 
 fn http(method: &str, target: &str, body: &str) -> Vec<u8> {
     format!(
-        "{method} {target} HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: \
+        "{method} {target} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\nconnection: \
          close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     )
@@ -133,10 +133,10 @@ fn requests_of_the_recipes_fuzzed() {
         http("GET", "/v1/kv?prefix=a/&delimiter=/&limit=2", ""),
         http("GET", "/v1/kv?prefix=a&start=b&limit=2&page_token=AAAA&revision=1", ""),
         http("PUT", "/v1/kv/a?session=1", "value"),
-        b"PUT /v1/kv/a HTTP/1.1\r\nhost: a\r\nif-match: \"1\"\r\nconnection: close\r\ncontent-length: 1\r\n\r\nx"
+        b"PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\nif-match: \"1\"\r\nconnection: close\r\ncontent-length: 1\r\n\r\nx"
             .to_vec(),
-        b"DELETE /v1/locks/a/claims/1 HTTP/1.1\r\nhost: a\r\nif-match: \"7\"\r\nconnection: close\r\n\r\n".to_vec(),
-        b"GET /v1/watch?prefix=a&wait=0s HTTP/1.1\r\nhost: a\r\nlast-event-id: 1.2.3\r\nconnection: close\r\n\r\n"
+        b"DELETE /v1/locks/a/claims/1 HTTP/1.1\r\nhost: localhost\r\nif-match: \"7\"\r\nconnection: close\r\n\r\n".to_vec(),
+        b"GET /v1/watch?prefix=a&wait=0s HTTP/1.1\r\nhost: localhost\r\nlast-event-id: 1.2.3\r\nconnection: close\r\n\r\n"
             .to_vec(),
     ];
     with_member(|server, _| {

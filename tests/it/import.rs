@@ -30,7 +30,7 @@ fn etcdctl(url: &str, words: &[&str]) {
         .args(["--endpoints", url])
         .args(words)
         .output();
-    let output = output.expect("`make test` puts etcdctl on the PATH");
+    let output = output.expect("`make test-all` puts etcdctl on the PATH");
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -92,7 +92,7 @@ pub(crate) async fn keys_at(client: &Client, revision: i64) -> Vec<KeyValue> {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
 async fn all_of_an_etcd_is_here_after_an_import() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -192,7 +192,7 @@ async fn all_of_an_etcd_is_here_after_an_import() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
 async fn a_file_that_is_no_whole_snapshot_is_refused() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -220,7 +220,7 @@ async fn a_file_that_is_no_whole_snapshot_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "needs etcd and etcdctl; `make test` runs it"]
+#[ignore = "needs etcd and etcdctl; `make test-all` runs it"]
 async fn users_move_in_with_their_passwords_and_rights() {
     let (folder, data) = fresh();
     let etcd = Etcd::start(&data.with_extension("etcd"));
@@ -255,7 +255,8 @@ async fn users_move_in_with_their_passwords_and_rights() {
     let imported = import(&file, &data);
     let output = String::from_utf8_lossy(&imported.stdout).into_owned();
     assert!(
-        imported.status.success() && output.contains("with 3 users and 1 roles; auth is on"),
+        imported.status.success()
+            && output.contains("with 3 users and 1 roles\nAuthentication is on"),
         "{imported:?}"
     );
     let server = Server::start(&data, &[]);

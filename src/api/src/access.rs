@@ -7,8 +7,11 @@
 //!
 //! The check of names stops DNS rebinding: a page whose own name resolves to this server. TLS needs
 //! no such check, because the certificate prevents it. While authentication is off, nothing else
-//! stops such a page. So browsers may then only use names that are known to be this server's, even
-//! if `--host-whitelist` lists none. The check does not apply to gRPC, which browsers cannot send.
+//! stops such a page. So requests that a page could have sent may then only use names that are
+//! known to be this server's, even if `--host-whitelist` lists none. No header tells a page's GET
+//! from a program's, so this applies to all clients of the REST API. It does not apply to etcd's
+//! clients: a page cannot send gRPC, nor a POST without `Origin` (Fetch Standard, "`Origin`
+//! header").
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -22,10 +25,10 @@ use futures::TryFutureExt;
 use futures::future::Either;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, USER_AGENT, VARY,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
-use node::Handle;
+use node::{Config, Handle};
 use tonic::Status;
 use tower::Service;
 
@@ -93,10 +96,14 @@ const OTHER_SITE: &str =
 
 /// The reason for a request under a name that anyone could control.
 const UNKNOWN_NAME: &str = "authentication is off, and this member does not know the name in the \
-    Host header as its own; --host-whitelist lists the names that clients may use";
+    Host header as its own; use an IP address, or add the name to --advertise-client-urls or \
+    --host-whitelist";
 
 /// The header in which a browser states the origin of a request.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// Top-level domains in which the public DNS has no names. Kubernetes uses `svc` and `local`.
+const PRIVATE_DOMAINS: [&str; 3] = ["internal", "local", "svc"];
 
 /// The access rules of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,6 +112,8 @@ pub(crate) struct Access {
     origins: Names,
     /// Names in the client URLs that the member advertises.
     own_names: BTreeSet<String>,
+    /// Whether other machines can connect without a certificate.
+    is_on_network: bool,
 }
 
 /// The HTTP routes of a member behind its access rules. It is not a layer of axum, which would copy
@@ -164,13 +173,14 @@ fn allow(origin: HeaderValue, mut response: Response) -> Response {
 }
 
 impl Access {
-    /// The rules of a member that advertises `client_urls`.
-    pub(crate) fn new(hosts: Names, origins: Names, client_urls: &[String]) -> Self {
+    /// The rules of a member with these settings.
+    pub(crate) fn new(hosts: Names, origins: Names, config: &Config) -> Self {
         let name = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase());
         Self {
             hosts,
             origins,
-            own_names: client_urls.iter().filter_map(name).collect(),
+            own_names: config.client_urls.iter().filter_map(name).collect(),
+            is_on_network: config.is_client_port_open,
         }
     }
 
@@ -198,9 +208,16 @@ impl Access {
         if is_from_other_site(request) {
             return Some(OTHER_SITE);
         }
-        let is_rebound =
-            is_open && is_of_browser(request.headers()) && !self.is_known_as(host(request));
-        is_rebound.then_some(UNKNOWN_NAME)
+        if !is_open || self.is_known_as(host(request)) {
+            return None;
+        }
+        if is_marked_by_browser(request.headers()) {
+            return Some(UNKNOWN_NAME);
+        }
+        let is_etcd_client = !only_shows && !is_below(path, "/v1");
+        // An attacker who controls a private name is in the network, and could connect anyway.
+        let is_neighbour = self.is_on_network && is_private(host(request));
+        (!is_etcd_client && !is_neighbour).then_some(UNKNOWN_NAME)
     }
 
     /// Whether `host` can only mean this server: it is an address, or a name that no attacker
@@ -234,15 +251,20 @@ fn is_from_other_site(request: &Request) -> bool {
     }
 }
 
-/// Whether a browser has sent a request. For a GET within the same site without TLS, it sends
-/// neither of the first two headers.
-fn is_of_browser(headers: &HeaderMap) -> bool {
-    let agent = headers
-        .get(USER_AGENT)
-        .map_or(&[][..], HeaderValue::as_bytes);
-    headers.contains_key(ORIGIN)
-        || headers.contains_key(SEC_FETCH_SITE)
-        || agent.starts_with(b"Mozilla/")
+/// Whether a request has a header that only browsers add. A GET within one site without TLS has
+/// none, and its page chooses the `User-Agent`.
+fn is_marked_by_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
+}
+
+/// Whether only the local network can resolve `host`, such as the name of a container.
+fn is_private(host: &str) -> bool {
+    let name = host.strip_suffix('.').unwrap_or(host);
+    name.rsplit_once('.').is_none_or(|(_, domain)| {
+        PRIVATE_DOMAINS
+            .iter()
+            .any(|private| private.eq_ignore_ascii_case(domain))
+    })
 }
 
 fn is_below(path: &str, folder: &str) -> bool {
@@ -384,11 +406,10 @@ mod tests {
     /// The browser considers a rebound page to be of the same site.
     #[test]
     fn a_browser_uses_known_names_while_everybody_may_do_everything() {
-        let access = Access::new(
-            Names::Any,
-            Names::Any,
-            &["http://Member-1:2379".to_owned(), "unix:///q".to_owned()],
-        );
+        let access = Access {
+            own_names: BTreeSet::from(["member-1".to_owned()]),
+            ..Access::default()
+        };
         let listed = Access {
             hosts: only("evil.example"),
             ..access.clone()
@@ -413,6 +434,7 @@ mod tests {
             same_site,
             ("origin", "http://evil.example:2379"),
             ("user-agent", "Mozilla/5.0 (X11)"),
+            ("user-agent", "curl/8"),
         ] {
             for uri in ["/v1/kv/a", "/v3/kv/range"] {
                 assert_eq!(
@@ -433,15 +455,30 @@ mod tests {
                 "it shows nothing of the store"
             );
         }
-        for program in [
-            &[evil][..],
-            &[evil, ("user-agent", "node"), ("sec-fetch-mode", "cors")],
+    }
+
+    #[test]
+    fn programs_may_use_private_names_of_a_member_on_the_network() {
+        let on_loopback = Access::default();
+        let on_network = Access {
+            is_on_network: true,
+            ..Access::default()
+        };
+        for (name, is_allowed) in [
+            ("quorate:2379", true),
+            ("quorate.shop.svc", true),
+            ("quorate.shop.svc.cluster.local.:2379", true),
+            ("host.docker.INTERNAL", true),
+            ("quorate.shop", false),
+            ("evil.example.", false),
+            ("svc.local.evil.example", false),
         ] {
-            assert_eq!(
-                refusal(&access, "/v1/kv/a", program, true),
-                None,
-                "{program:?}"
-            );
+            let host = ("host", name);
+            let refused = refusal(&on_network, "/v1/kv/a", &[host], true);
+            assert_eq!(refused.is_none(), is_allowed, "{name}");
+            assert!(refusal(&on_loopback, "/v1/kv/a", &[host], true).is_some());
+            let page = [host, ("sec-fetch-site", "same-origin")];
+            assert!(refusal(&on_network, "/v1/kv/a", &page, true).is_some());
         }
     }
 

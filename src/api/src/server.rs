@@ -173,7 +173,7 @@ fn guarded(router: Router, handle: &Handle, options: &Options) -> GuardedRouter 
     let access = Access::new(
         options.hosts.clone(),
         options.origins.clone(),
-        &handle.config().client_urls,
+        handle.config(),
     );
     GuardedRouter {
         router,

@@ -68,13 +68,16 @@ pub(crate) fn print_imported(imported: EtcdImported, config: &RestoreConfig) -> 
     if imported.users > 0 || imported.roles > 0 {
         let users = imported.users;
         let roles = imported.roles;
-        let enforced = if imported.is_auth_enabled {
-            "auth is on"
-        } else {
-            "auth is off, as it was"
-        };
-        writeln!(out, "with {users} users and {roles} roles; {enforced}")?;
+        writeln!(out, "with {users} users and {roles} roles")?;
     }
+    let authentication = if imported.is_auth_enabled {
+        "Authentication is on, and root keeps its password from etcd. If you use a folder from \
+         `quorate init`, write that password into admin/root-password."
+    } else {
+        "Authentication was off in etcd. A member with --initial-root-password-file, as from \
+         `quorate init`, turns it on and gives root that password."
+    };
+    writeln!(out, "{authentication}")?;
     Ok(())
 }
 

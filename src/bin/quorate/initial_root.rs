@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use node::{Handle, PASSWORD_BYTES_MAX};
 
-/// Returns the password, unless the member already has the user root. So an operator may delete the
+/// Returns the password, unless authentication is already set up. So an operator may delete the
 /// file after a member's first start.
 ///
 /// # Errors
@@ -15,14 +15,14 @@ pub(crate) fn password(file: Option<&Path>, handle: &Handle) -> Result<Option<St
     let Some(file) = file else {
         return Ok(None);
     };
-    if !handle.auth().has_root() {
+    if !handle.auth().is_initialized() {
         let flag = || format!("--initial-root-password-file {}", file.display());
         return read(file).map(Some).with_context(flag);
     }
     if !handle.auth().is_enabled() {
         tracing::warn!(
-            "authentication is off, and --initial-root-password-file has no effect because the \
-             user root exists: run `quorate auth enable`"
+            "authentication is off, and --initial-root-password-file does not undo `auth \
+             disable`: run `quorate auth enable`"
         );
     }
     Ok(None)

@@ -108,8 +108,8 @@ pub enum AuthCommand {
         /// The auth store's revision when the password was checked.
         auth_revision: u64,
     },
-    /// Adds the user root with the role root, and enables authentication. Refused if that user
-    /// exists.
+    /// Adds or replaces the user root with the role root, and enables authentication. Refused if
+    /// that user exists, and authentication has ever been enabled.
     Initialize {
         /// Hash of the password.
         password: Bytes,

@@ -35,8 +35,7 @@ pub struct Config {
     pub peer_tls: Option<PeerTls>,
     /// URLs at which clients reach this member.
     pub client_urls: Vec<String>,
-    /// Whether other machines can connect to a client port without a certificate. Only for
-    /// warnings.
+    /// Whether other machines can connect to a client port without a certificate.
     pub is_client_port_open: bool,
     /// Interval of the leader's heartbeats.
     pub heartbeat_interval: Duration,

@@ -240,7 +240,7 @@ impl Member {
     /// The whole response to an HTTP/1 request, head and body.
     pub async fn http(&self, request: &str) -> String {
         let mut stream = self.connect().await;
-        let request = format!("{request}\r\nhost: member\r\nconnection: close\r\n\r\n");
+        let request = format!("{request}\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         stream
             .write_all(request.as_bytes())
             .await

@@ -48,7 +48,7 @@ impl Follower {
                     .map(|token| format!("authorization: {token}\r\n"))
                     .unwrap_or_default();
                 // If the response is not a stream, the connection ends.
-                let headers = format!("host: bench\r\nconnection: close\r\n{authorization}");
+                let headers = format!("host: localhost\r\nconnection: close\r\n{authorization}");
                 let request = format!("GET {EVENTS} HTTP/1.1\r\n{headers}\r\n");
                 let mut stream = endpoint.connect(Protocol::Http1).await?;
                 stream.write_all(request.as_bytes()).await?;

@@ -215,7 +215,7 @@ async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
     let member = Member::start().await;
     let mut stream = member.connect().await;
     let mut request = async |headers: &str, body: &[u8]| {
-        let head = format!("POST /v1/none HTTP/1.1\r\nhost: member\r\n{headers}\r\n\r\n");
+        let head = format!("POST /v1/none HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n");
         stream
             .write_all(&[head.as_bytes(), body].concat())
             .await

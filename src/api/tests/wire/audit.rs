@@ -123,8 +123,9 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
 
     let json = r#"{"key":"Yg==","value":"dmFsdWUtNA=="}"#;
     let head = format!("authorization: {token}\r\ncontent-length: {}", json.len());
-    let put =
-        format!("POST /v3/kv/put HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{json}");
+    let put = format!(
+        "POST /v3/kv/put HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{head}\r\n\r\n{json}"
+    );
     assert!(member.http(&put).await.contains("revision"));
     for (method, path) in [
         ("PUT", "/v1/kv/a%2Fb?session="),
@@ -140,7 +141,7 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
         );
         member
             .http(&format!(
-                "{method} {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{body}"
+                "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{head}\r\n\r\n{body}"
             ))
             .await;
     }

@@ -955,20 +955,15 @@ async fn tokens_and_certificates_name_nobody_while_authentication_is_off() {
 }
 
 #[tokio::test]
-async fn the_initial_password_changes_nothing_in_a_cluster_that_has_root() {
-    let member = Member::start().await;
-    auth(&member)
-        .await
-        .user_add(add_user("root"))
-        .await
-        .expect("a user");
+async fn the_initial_password_changes_nothing_in_a_cluster_with_authentication() {
+    let member = secured().await;
     let handle = member.handle();
     let before = handle.auth().current().revision();
     timeout(TIMEOUT, handle.auth().ensure_root("another"))
         .await
         .expect("root exists");
     let after = handle.auth().current();
-    assert_eq!((after.is_enabled(), after.revision()), (false, before));
+    assert_eq!((after.is_enabled(), after.revision()), (true, before));
     drop(handle);
     member.stop().await;
 }

@@ -328,7 +328,7 @@ async fn without_authentication_a_page_needs_a_name_of_this_member() {
                 ))
                 .await
         };
-        let response = request(path).await;
+        let response = request(&format!("http://evil.example{path}")).await;
         assert!(
             response.starts_with("HTTP/1.1 403 ") && response.contains("--host-whitelist"),
             "{response}"

@@ -121,7 +121,7 @@ async fn dashboard_and_alerts_name_what_is_served() {
     member.kv().await.put(put("k", "v")).await.expect("a put");
     let mut events = member.connect().await;
     let watch =
-        "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: member\r\naccept: text/event-stream\r\n\r\n";
+        "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: localhost\r\naccept: text/event-stream\r\n\r\n";
     events.write_all(watch.as_bytes()).await.expect("a request");
     events.read_u8().await.expect("a response");
     let alarm = AlarmRequest {

@@ -244,7 +244,7 @@ async fn receive_until(
 /// Whether an HTTP/1 request is served. The connection stays open.
 async fn is_served(stream: &mut TcpStream) -> bool {
     if stream
-        .write_all(b"GET /version HTTP/1.1\r\nhost: member\r\n\r\n")
+        .write_all(b"GET /version HTTP/1.1\r\nhost: localhost\r\n\r\n")
         .await
         .is_err()
     {
@@ -292,7 +292,7 @@ async fn a_connection_above_the_cap_replaces_an_idle_one() {
     assert_eq!(read_to_end(first).await, "");
 
     second
-        .write_all(b"GET /v1/watch?key=k HTTP/1.1\r\nhost: member\r\n\r\n")
+        .write_all(b"GET /v1/watch?key=k HTTP/1.1\r\nhost: localhost\r\n\r\n")
         .await
         .expect("a request");
     let mut response = [0; 15];

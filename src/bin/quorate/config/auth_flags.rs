@@ -11,8 +11,8 @@ use node::{AuthConfig, BcryptCost, TokenKind};
 /// Flags of authentication.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuthFlags {
-    /// File with a password. If the cluster has no user root, the member creates it and turns
-    /// authentication on before it serves clients
+    /// File with a password. If the cluster has never had authentication, the member gives the user
+    /// root this password, and turns authentication on before it serves clients
     #[arg(long, env = "QUORATE_INITIAL_ROOT_PASSWORD_FILE", value_name = "FILE")]
     pub(super) initial_root_password_file: Option<PathBuf>,
     /// Kind of login tokens: simple, or jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=5m

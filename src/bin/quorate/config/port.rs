@@ -54,8 +54,8 @@ pub(crate) struct PortFlags {
     )]
     cors: Vec<String>,
     /// Host names that HTTP clients without TLS may use for this member. While authentication is
-    /// off, browsers may use only listed names, names in the advertised client URLs, localhost and
-    /// IP addresses, also with the default `*`
+    /// off, the default `*` lets browsers and clients of the REST API use only localhost, IP
+    /// addresses, names in the advertised client URLs, and some names of private networks
     #[arg(
         long,
         env = "ETCD_HOST_WHITELIST",

@@ -1,8 +1,8 @@
-//! Turns authentication on in a cluster that has no user root yet.
+//! Turns authentication on in a cluster that has never had it.
 
 use std::time::Duration;
 
-use model::{AuthCommand, Identity, ROOT};
+use model::{AuthCommand, Identity};
 use tokio::time::sleep;
 
 use crate::error::Error;
@@ -12,13 +12,14 @@ use crate::sub_handles::AccessControl;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 impl AccessControl<'_> {
-    /// Whether the local state has the user root.
+    /// Whether the local state has the user root, and authentication is on or an operator has
+    /// turned it off.
     #[must_use]
-    pub fn has_root(self) -> bool {
-        self.current().user(ROOT).is_some()
+    pub fn is_initialized(self) -> bool {
+        self.current().is_initialized()
     }
 
-    /// Waits until the local state has the user root. If the cluster has none, creates it with this
+    /// Waits until the local state is initialized. If the cluster is not, gives the user root this
     /// password of at most 72 bytes, and turns authentication on in the same log entry.
     ///
     /// All members may call this at once: only the first entry has an effect.
@@ -34,11 +35,11 @@ impl AccessControl<'_> {
     async fn create_root(self, password: &str) -> Result<(), Error> {
         // A member that joins gets the user from the log.
         self.handle.confirm_reads().await?;
-        if !self.has_root() {
+        if !self.is_initialized() {
             let password = self.hash_password(password.to_owned()).await?;
             self.change(Identity::default(), AuthCommand::Initialize { password })
                 .await?;
-            tracing::info!("created the user root, and turned authentication on");
+            tracing::info!("set the password of root, and turned authentication on");
         }
         Ok(())
     }

@@ -59,9 +59,10 @@ problems! {
         "The request comes from a page of another site"
     ):
         "A browser sent the request for a page of another site. Start the members with `--cors \
-         https://that.site` to allow this site. Or authentication is off, and the page was loaded \
-         under a host name that the member does not know: `--host-whitelist` lists the allowed \
-         names. Nothing was changed.";
+         https://that.site` to allow this site. Or authentication is off, and the client uses a \
+         host name that the member does not know, as a page does after DNS rebinding. Use an IP \
+         address, or add the name to `--advertise-client-urls` or `--host-whitelist`. \
+         Nothing was changed.";
     NotFound("not-found", NOT_FOUND, "The resource does not exist"):
         "The path is unknown, or the resource was never created or has been deleted. /docs lists \
          all paths.";

@@ -552,7 +552,7 @@ async fn a_large_body_is_refused() {
 async fn a_body_in_chunks_is_bounded_too() {
     let member = RestMember::start().await;
     let mut stream = member.client.connect().await;
-    let head = "POST /v1/sessions HTTP/1.1\r\nhost: m\r\ncontent-type: application/json\r\n\
+    let head = "POST /v1/sessions HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
         transfer-encoding: chunked\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     let chunk = format!("8000\r\n{}\r\n", " ".repeat(0x8000));

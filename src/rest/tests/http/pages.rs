@@ -173,7 +173,7 @@ async fn pages_lead_to_each_other_by_relative_addresses() {
     }
     let landing = client.get("/").await;
     assert!(
-        String::from_utf8_lossy(&landing.body).contains(" http://member/v1/locks/my-job/claims")
+        String::from_utf8_lossy(&landing.body).contains(" http://localhost/v1/locks/my-job/claims")
     );
     member.stop().await;
 }

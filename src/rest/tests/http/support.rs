@@ -257,7 +257,7 @@ impl Client {
         let mut request = Request::builder()
             .method(method)
             .uri(path)
-            .header("host", "member");
+            .header("host", "localhost");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }

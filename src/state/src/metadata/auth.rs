@@ -27,6 +27,8 @@ const FIRST_REVISION: u64 = 1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auth {
     pub(crate) enabled: bool,
+    /// Whether an operator has ever disabled authentication. An import from etcd begins without it.
+    pub(super) was_disabled: bool,
     pub(crate) revision: u64,
     pub(crate) users: BTreeMap<String, Arc<User>>,
     pub(crate) roles: BTreeMap<String, Arc<Role>>,
@@ -58,6 +60,7 @@ impl Default for Auth {
     fn default() -> Self {
         Self {
             enabled: false,
+            was_disabled: false,
             revision: FIRST_REVISION,
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
@@ -73,6 +76,7 @@ impl Auth {
         if let Some(record) = metadata.get(auth_record::STORE) {
             (auth.enabled, auth.revision) = auth_record::decode_store(record)?;
         }
+        auth.was_disabled = metadata.get(auth_record::DISABLED).is_some();
         for (name, record) in metadata.under(auth_record::ROLES) {
             let name = auth_record::decode_name(auth_record::ROLES, name)?;
             auth.roles
@@ -95,6 +99,13 @@ impl Auth {
     #[must_use]
     pub const fn is_enabled(&self) -> bool {
         self.enabled
+    }
+
+    /// Whether the user root exists, and authentication is on or an operator has turned it off.
+    /// Root alone does not count: any client can add it to an open cluster, or to an imported etcd.
+    #[must_use]
+    pub fn is_initialized(&self) -> bool {
+        self.users.contains_key(ROOT) && (self.enabled || self.was_disabled)
     }
 
     /// Number of changes that invalidate tokens: changes of users, roles and service tokens, and

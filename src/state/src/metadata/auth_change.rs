@@ -10,7 +10,8 @@ use model::{AuthChange, AuthCommand, LogIndex, Permission, ROOT, Rejection};
 use crate::metadata::MetadataTable;
 use crate::metadata::auth::{Auth, Role, User};
 use crate::metadata::auth_record::{
-    ROLES, STORE, TOKENS, USERS, name_under, role_record, store_record, token_record, user_record,
+    DISABLED, ROLES, STORE, TOKENS, USERS, name_under, role_record, store_record, token_record,
+    user_record,
 };
 
 impl Auth {
@@ -20,7 +21,8 @@ impl Auth {
         match command {
             AuthCommand::Enable => self.check_root(),
             AuthCommand::Disable | AuthCommand::ServiceTokenRevoke(_) => Ok(()),
-            AuthCommand::Initialize { .. } => self.check_new_user(ROOT),
+            AuthCommand::Initialize { .. } if self.is_initialized() => Err(Rejection::UserExists),
+            AuthCommand::Initialize { .. } => Ok(()),
             AuthCommand::UserAdd { name, .. } => self.check_new_user(name),
             AuthCommand::UserDelete { name } => {
                 self.check_not_locked_out(name == ROOT)?;
@@ -155,6 +157,8 @@ impl Auth {
             AuthCommand::Disable if !self.enabled => return None,
             AuthCommand::Disable => {
                 self.enabled = false;
+                self.was_disabled = true;
+                metadata.set(Bytes::from_static(DISABLED), Bytes::new());
                 tokens = Some(AuthChange::AllTokensRevoked);
             }
             AuthCommand::UserAdd { name, password } => {

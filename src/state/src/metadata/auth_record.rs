@@ -3,6 +3,7 @@
 //! ```text
 //! name                value
 //! auth/store          enabled:u8 revision:u64
+//! auth/disabled       empty; present once an operator has disabled authentication
 //! auth/role/NAME      permissions, each access:u8 key:bytes range_end:bytes
 //! auth/user/NAME      has_password:u8 added:u64 since:u64 password:bytes roles, each bytes
 //! auth/token/ID       revision:u64, and the record in the form of the log
@@ -22,6 +23,8 @@ use crate::metadata::auth::{Role, User};
 
 /// Name of the metadata entry about the store as a whole.
 pub(crate) const STORE: &[u8] = b"auth/store";
+/// Name of the metadata entry that records an `auth disable`.
+pub(crate) const DISABLED: &[u8] = b"auth/disabled";
 /// Prefix of the names of metadata entries about roles.
 pub(crate) const ROLES: &[u8] = b"auth/role/";
 /// Prefix of the names of metadata entries about users.
