@@ -74,9 +74,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("backup", &["disk", "model", "tls", "node"]),
-    ("etcd-client", &["proto", "tls"]),
-    ("client", &["etcd-client"]),
-    ("ctl", &["backup", "client", "etcd-client", "model", "net"]),
+    ("dial", &["tls"]),
+    ("etcd-client", &["proto", "dial"]),
+    ("client", &["dial"]),
+    ("ctl", &["client", "dial", "etcd-client", "model", "net"]),
     (
         "quorate",
         &[
@@ -233,6 +234,26 @@ fn libraries_are_named_where_they_belong() {
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// Each program with the SDK compiles all of its dependencies, also the indirect ones.
+#[test]
+fn the_sdk_builds_without_the_libraries_of_the_server() {
+    let output = std::process::Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--package=quorate-client"])
+        .args(["--edges=no-dev", "--prefix=none"])
+        .current_dir(root())
+        .output()
+        .expect("cargo tree runs");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let names: BTreeSet<&str> = tree
+        .lines()
+        .filter_map(|line| line.split(' ').next())
+        .collect();
+    assert!(names.contains("rustls"), "{output:?}");
+    for library in ["tonic", "axum", "prost", "rcgen"] {
+        assert!(!names.contains(library), "the SDK builds {library}");
+    }
 }
 
 #[test]

@@ -1,7 +1,11 @@
 # Opens a session, $session, and keeps it alive while the script runs that sources this. What is
 # held for it goes with it.
 # shellcheck shell=bash disable=SC2154 # client.sh sets $base.
-session=$(call POST /v1/sessions '{"ttl":"10s"}' | field id)
+while :; do # The deadline counts from the sending, so a slow opening has used it up.
+    renewed=$SECONDS
+    session=$(call POST /v1/sessions '{"ttl":"10s"}' | field id)
+    ((SECONDS - renewed > 3)) || break
+done
 
 finish() {
     # shellcheck disable=SC2046
@@ -13,7 +17,7 @@ trap finish EXIT
 # Whoever works on without a response for as long as the TTL may not be the only one: before that,
 # the script is ended.
 stay_alive() {
-    local renewed=$SECONDS sent
+    local sent
     while ((SECONDS - renewed < 6)); do
         sent=$SECONDS
         case $(curl -s -m 2 -o /dev/null -w '%{http_code}' -X POST "$base/v1/sessions/$session/keepalive") in

@@ -37,7 +37,7 @@ async fn main() -> Result<(), BoxError> {
     let mut builder = Quorate::builder();
     if let Ok(seconds) = env::var("SESSION_TTL") {
         let ttl = Duration::from_secs(seconds.parse()?);
-        builder = builder.ttl(ttl).disconnect_grace(ttl);
+        builder = builder.ttl(ttl);
     }
     let q = builder.build()?;
 

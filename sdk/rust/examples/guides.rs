@@ -168,11 +168,7 @@ async fn values(q: &Quorate) -> Result<()> {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let q = Quorate::builder()
-        .ttl(LONG)
-        .disconnect_grace(LONG)
-        .timeout(LONG)
-        .build()?;
+    let q = Quorate::builder().ttl(LONG).timeout(LONG).build()?;
     locks(&q).await?;
     workers(&q).await?;
     coordination(&q).await?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::{Credentials, Tls, Token};
+use dial::{Credentials, Tls, Token};
 
 use crate::error::{Error, Result};
 use crate::protocol::context::Context;
@@ -23,7 +23,8 @@ impl Quorate {
     /// Makes a client with the defaults of [`Self::builder`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the environment names a wrong endpoint or TLS file.
+    /// [`Error::Invalid`] if the environment names a wrong endpoint or TLS file, or an empty
+    /// token.
     pub fn new() -> Result<Self> {
         Self::builder().build()
     }
@@ -31,9 +32,7 @@ impl Quorate {
     /// Begins with the variables `QUORATE`, `QUORATE_NAMESPACE`, `QUORATE_TOKEN` and
     /// `QUORATE_CA_FILE`.
     pub fn builder() -> Builder {
-        Builder(Options::new(|name| {
-            std::env::var(name).ok().filter(|value| !value.is_empty())
-        }))
+        Builder(Options::new(|name| std::env::var(name).ok()))
     }
 
     /// Shuts down this client and its clones. It waits up to 30 seconds for handlers, leaders and
@@ -66,7 +65,7 @@ impl Builder {
     /// Sets the members, such as `n1:2379` or `https://example.com/quorate`. The default is
     /// `127.0.0.1:2379`.
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item: Into<String>>) -> Self {
-        self.0.connection.endpoints = endpoints.into_iter().map(Into::into).collect();
+        self.0.endpoints = endpoints.into_iter().map(Into::into).collect();
         self
     }
 
@@ -78,13 +77,13 @@ impl Builder {
 
     /// Sets the access token: a `String`, or a function that renews it ([`Token::new`]).
     pub fn token(mut self, token: impl Into<Token>) -> Self {
-        self.0.connection.token = Some(token.into());
+        self.0.token = Some(token.into());
         self
     }
 
     /// Logs in as a user of the cluster, instead of with a token.
     pub fn user(mut self, name: &str, password: &str) -> Self {
-        self.0.connection.user = Some(Credentials {
+        self.0.user = Some(Credentials {
             name: name.to_owned(),
             password: password.to_owned(),
         });
@@ -93,13 +92,13 @@ impl Builder {
 
     /// Trusts the CA certificates in this PEM file. Endpoints without a scheme then use TLS.
     pub fn ca_file(mut self, file: impl Into<PathBuf>) -> Self {
-        self.0.connection.tls.get_or_insert_default().trusted_ca = Some(file.into());
+        self.0.tls.get_or_insert_default().trusted_ca = Some(file.into());
         self
     }
 
-    /// Replaces all settings of TLS, such as for mTLS.
+    /// Replaces all settings of TLS, such as for mTLS. Endpoints without a scheme then use TLS.
     pub fn tls(mut self, tls: Tls) -> Self {
-        self.0.connection.tls = Some(tls);
+        self.0.tls = Some(tls);
         self
     }
 
@@ -109,14 +108,20 @@ impl Builder {
         self
     }
 
-    /// Sets how long a dead machine keeps its locks. The default is 10 seconds.
+    /// Sets how long a session lives without a keepalive. The default is 10 seconds. Holders lose
+    /// their locks after two thirds of it.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.0.ttl = ttl;
         self
     }
 
-    /// Sets how long a dead process keeps its locks, in whole seconds up to the TTL. The default is
-    /// 5 seconds. With `None`, only the TTL counts.
+    /// Sets how long a session lives after its connection has closed, in whole seconds up to the
+    /// TTL. The default is `None`: a crashed process keeps its locks for two thirds of the TTL to
+    /// the whole TTL.
+    ///
+    /// A grace frees them sooner, at a risk. Holders lose their locks after five sixths of it
+    /// without a keepalive, so the client sends more keepalives. A grace below 5 seconds may not
+    /// outlast a frozen leader. With 0, the next holder can start before this client notices.
     pub fn disconnect_grace(mut self, grace: impl Into<Option<Duration>>) -> Self {
         self.0.disconnect_grace = grace.into();
         self
@@ -144,15 +149,58 @@ impl Builder {
     /// Makes the client. It connects at its first call.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a wrong endpoint or TLS file, and for a TTL below one second.
+    /// [`Error::Invalid`] for a wrong endpoint or TLS file, an `http://` endpoint together with
+    /// TLS settings, an empty token, and a TTL below one second.
     pub fn build(self) -> Result<Quorate> {
         let mut options = self.0;
         if options.ttl < Duration::from_secs(1) {
             return Err(Error::invalid("the TTL is at least one second"));
         }
+        if options.token.as_ref().is_some_and(Token::is_empty) {
+            return Err(Error::invalid(
+                "the token is empty: check the option or QUORATE_TOKEN",
+            ));
+        }
         options.disconnect_grace = options.disconnect_grace.map(|grace| grace.min(options.ttl));
         Ok(Quorate {
             context: Arc::new(Context::new(options)?),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(builder: Builder) -> String {
+        match builder.build() {
+            Err(Error::Invalid(reason)) => reason,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn tls_settings_exclude_an_http_endpoint() {
+        let by_variable = Options::new(|name| (name == "QUORATE_CA_FILE").then(|| "ca.pem".into()));
+        for builder in [Builder(by_variable), Builder::default().tls(Tls::default())] {
+            let reason = refusal(builder.endpoints(["http://n1:2379"]));
+            assert!(
+                reason.contains("http://n1:2379") && reason.contains("https://"),
+                "{reason}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn an_empty_token_is_an_error() {
+        let by_variable = Options::new(|_| Some(String::new()));
+        for builder in [
+            Builder(by_variable),
+            Builder::default().token(String::new()),
+        ] {
+            assert!(refusal(builder).contains("the token is empty"));
+        }
+        let function = Token::new(async || Ok("\n".to_owned()));
+        assert!(function.fetch().await.is_err());
     }
 }

@@ -215,6 +215,7 @@ impl Work {
         let delay = Duration::from_secs(2_u64.saturating_pow(message.attempt.saturating_sub(1)))
             .min(REDELIVERY_DELAY_MAX);
         let ended = message.ended.clone();
+        let in_use = session.holders.token();
         let outcome = tokio::select! {
             biased;
             cause = session.ending.wait() => Err(cause),
@@ -223,6 +224,7 @@ impl Work {
             () = sleep(self.timeout) => Err(Error::lost("the handler's timeout is over")),
         };
         ended.cancel();
+        drop(in_use);
         let request = match &outcome {
             Ok(()) => delivery.ack(),
             Err(error) => {

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use etcd_client::BoxError;
+use dial::BoxError;
 use http::Method;
 use tokio_util::sync::CancellationToken;
 

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::uptime;
+use dial::uptime;
 use tokio::time::timeout;
 
 use crate::error::{Error, Result};
@@ -106,7 +106,8 @@ impl Grant {
     }
 
     /// Waits until [`Self::check`] fails, and returns its error. That happens before another client
-    /// can hold the lock, unless an operator breaks it.
+    /// can hold the lock, unless an operator breaks it or the disconnect grace is 0. Stop the work
+    /// within [`Self::expires_in`], and only then drop the [`Held`].
     pub async fn lost(&self) -> Error {
         describe_end(self.claim.state.ending.wait().await)
     }

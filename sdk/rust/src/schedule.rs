@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcd_client::BoxError;
+use dial::BoxError;
 use futures::future::BoxFuture;
 use http::Method;
 use serde_json::{Value, json};

@@ -72,7 +72,6 @@ impl Member {
         Builder::default()
             .endpoints([&self.url])
             .ttl(TIMEOUT)
-            .disconnect_grace(None)
             .timeout(TIMEOUT)
             .build()
             .expect("a member logs a valid URL")

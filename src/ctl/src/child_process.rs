@@ -78,6 +78,8 @@ impl ChildProcess {
         self.send(Signal::TERM);
         let _ = timeout(GRACE.min(free_in / 10 * 9), self.child.wait()).await;
         self.send(Signal::KILL);
+        // A signal takes effect later, and the caller now lets the next client in.
+        let _ = self.child.wait().await;
     }
 
     /// Sends a signal to the command. Does nothing if the command has ended.

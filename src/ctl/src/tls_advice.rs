@@ -5,7 +5,7 @@
 
 use std::io::ErrorKind;
 
-use etcd_client::{Config, Dial};
+use etcd_client::Config;
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ pub(crate) async fn print(config: &Config) {
 }
 
 async fn probe(endpoint: &str, config: &Config) -> Option<String> {
-    let dial = Dial::to(endpoint, config, &["http/1.1"]).ok()?;
+    let dial = config.dial(endpoint, &["http/1.1"]).ok()?;
     let mut stream = match dial.connect().await {
         Ok(stream) => stream,
         Err(error) => {

@@ -5,11 +5,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
+use tower::service_fn;
 
-use crate::dial::Dial;
 use crate::{Config, Error};
 
 /// Time after a failure in which a member gets requests only if all others have failed too.
@@ -91,8 +92,8 @@ pub(crate) fn random() -> u64 {
 }
 
 fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
-    let dial = Dial::to(endpoint, config, &["h2"])?;
-    let origin = dial.url.origin()?;
+    let dial = config.dial(endpoint, &["h2"])?;
+    let origin = dial.origin().clone();
     let mut endpoint = Endpoint::from_shared(format!(
         "http://{}",
         origin.authority().map_or("", |a| a.as_str())
@@ -103,8 +104,14 @@ fn target(endpoint: &str, config: &Config) -> Result<Target, Error> {
     if let Some(interval) = config.keep_alive_time {
         endpoint = endpoint.http2_keep_alive_interval(interval);
     }
+    // The dialer has the connect timeout, because the error of tonic's own looks like the loss of
+    // an open connection.
+    let connector = service_fn(move |_: http::Uri| {
+        let dial = dial.clone();
+        async move { dial.connect().await.map(TokioIo::new) }
+    });
     Ok(Target {
-        channel: endpoint.connect_with_connector_lazy(dial),
+        channel: endpoint.connect_with_connector_lazy(connector),
         avoided_until: Mutex::new(None),
     })
 }

@@ -1,11 +1,11 @@
 //! Settings of a client: endpoints, identity, TLS and timeouts.
 
-use std::path::PathBuf;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dial::{Credentials, Dial, Tls, Token};
+
+use crate::Error;
 
 /// Settings of a [`Client`](crate::Client).
 #[derive(Clone, Debug)]
@@ -18,7 +18,8 @@ pub struct Config {
     /// Source of tokens if there is no `user`: a JSON Web Token of the cluster, or an access token
     /// of an external issuer.
     pub token: Option<Token>,
-    /// Settings of TLS. If they are set, an endpoint without a scheme is taken as `https`.
+    /// Settings of TLS. If they are set, an endpoint without a scheme is taken as `https`. As in
+    /// etcd's client, an `http://` endpoint stays without TLS.
     pub tls: Option<Tls>,
     /// Prefix that the client adds to each key in requests and removes from each key in responses.
     /// Empty: none.
@@ -42,38 +43,6 @@ pub struct Config {
     pub require_leader: bool,
 }
 
-/// Name and password of a user of the cluster.
-#[derive(Clone)]
-pub struct Credentials {
-    /// Name of the user.
-    pub name: String,
-    /// Password in plain text. The client sends it to get a token. Debug output does not show it.
-    pub password: String,
-}
-
-/// Source of the tokens in requests: a fixed text, or an async function. The function is called
-/// again when a member refuses the last token.
-#[derive(Clone)]
-pub struct Token(Arc<dyn Fn() -> NewToken + Send + Sync>);
-
-type NewToken = Pin<Box<dyn Future<Output = Result<String, BoxError>> + Send>>;
-
-/// Error of a function that this crate calls.
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-/// Settings of TLS for connections to members. Files are in PEM format.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tls {
-    /// CA certificates for the certificates of members. None: those that this machine trusts.
-    pub trusted_ca: Option<PathBuf>,
-    /// Certificate and key of this client, for servers that require client certificates.
-    pub identity: Option<(PathBuf, PathBuf)>,
-    /// Name that the certificates of members must contain, instead of the endpoint's host.
-    pub server_name: Option<String>,
-    /// Accepts any certificate. An attacker on the network can then read and change all traffic.
-    pub skip_verify: bool,
-}
-
 impl Config {
     /// Makes settings for these endpoints, with etcd's defaults for all others.
     #[must_use]
@@ -94,47 +63,18 @@ impl Config {
         }
     }
 
-    pub(crate) const fn renews_tokens(&self) -> bool {
-        self.user.is_some() || self.token.is_some()
-    }
-}
-
-impl Token {
-    /// Makes a source from a function. The client calls it before the first request, and again each
-    /// time a member refuses the last token.
-    pub fn new<F>(source: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<String, BoxError>> + Send + 'static,
-    {
-        Self(Arc::new(move || Box::pin(source())))
-    }
-
-    /// Gets a token from the source.
+    /// Prepares connections to `endpoint`, for these application protocols of TLS (ALPN).
     ///
     /// # Errors
     ///
-    /// The source's function failed. This is its error, unchanged.
-    pub async fn fetch(&self) -> Result<String, BoxError> {
-        (self.0)().await
+    /// [`Error::Config`]: the endpoint or a TLS file is invalid.
+    pub fn dial(&self, endpoint: &str, protocols: &'static [&'static str]) -> Result<Dial, Error> {
+        let dial = Dial::to(endpoint, self.tls.as_ref(), protocols)
+            .map_err(|error| Error::Config(error.to_string()))?;
+        Ok(dial.with_timeout(self.connect_timeout))
     }
-}
 
-impl From<String> for Token {
-    fn from(token: String) -> Self {
-        Self::new(move || std::future::ready(Ok(token.clone())))
-    }
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for Token {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Token").finish_non_exhaustive()
+    pub(crate) const fn renews_tokens(&self) -> bool {
+        self.user.is_some() || self.token.is_some()
     }
 }

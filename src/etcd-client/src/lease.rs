@@ -1,10 +1,13 @@
 //! Requests for leases, and the task that renews a lease ([`KeepAlive`]).
 //!
 //! The task counts the TTL from the moment at which it sent the last acknowledged renewal. So the
-//! client takes a lease as lost before the cluster ends it.
+//! client takes a lease as lost before the cluster ends it. All times are uptimes, which also
+//! advance while the machine is suspended.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -13,7 +16,6 @@ use proto::etcdserverpb::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
@@ -42,7 +44,7 @@ pub struct KeepAlive {
 #[derive(Clone, Debug)]
 enum State {
     /// The newest response, and the earliest time at which the lease can end.
-    Renewed(LeaseKeepAliveResponse, Instant),
+    Renewed(LeaseKeepAliveResponse, Duration),
     Ended(Error),
 }
 
@@ -145,7 +147,7 @@ impl Client {
     /// The first renewal failed, and no task runs. [`Error::LeaseExpired`]: grant a new lease.
     /// After other errors, a retry is safe.
     pub async fn keep_alive(&self, id: i64) -> Result<KeepAlive, Error> {
-        let sent = Instant::now();
+        let sent = uptime();
         let first = self.keep_alive_once(id).await?;
         let expires = sent + seconds(first.ttl);
         let period = (seconds(first.ttl) / RENEWALS_PER_TTL).max(PERIOD_MIN);
@@ -185,22 +187,22 @@ impl KeepAlive {
     }
 
     /// Waits until the renewals end, or until a third of the TTL is left without a renewal. Returns
-    /// the reason, and the earliest time at which the lease can end.
+    /// the reason, and the time after which the lease can end.
     ///
     /// # Cancel safety
     ///
     /// Nothing is lost.
-    pub async fn expiring(&mut self) -> (Error, Instant) {
+    pub async fn expiring(&mut self) -> (Error, Duration) {
         loop {
             let (expires, margin) = match &*self.state.borrow_and_update() {
                 State::Renewed(response, expires) => {
                     (*expires, seconds(response.ttl) / RENEWALS_PER_TTL)
                 }
-                State::Ended(error) => return (error.clone(), Instant::now()),
+                State::Ended(error) => return (error.clone(), Duration::ZERO),
             };
-            let renewed = timeout_at(expires - margin, self.state.changed()).await;
-            if !matches!(renewed, Ok(Ok(()))) {
-                return (Error::LeaseExpired, expires);
+            let renewed = timeout_at_uptime(expires - margin, self.state.changed()).await;
+            if !matches!(renewed, Some(Ok(()))) {
+                return (Error::LeaseExpired, expires.saturating_sub(uptime()));
             }
         }
     }
@@ -232,7 +234,7 @@ struct Renewal {
     period: Duration,
     /// Earliest time at which the lease can end: its TTL after the last acknowledged renewal was
     /// sent.
-    expires: Instant,
+    expires: Duration,
     report: watch::Sender<State>,
 }
 
@@ -245,8 +247,8 @@ impl Renewal {
             if self.expires > before {
                 backoff = Backoff::new();
             }
-            let waited = timeout_at(self.expires, backoff.wait()).await;
-            if let Err(error) = renewed.and(waited.map_err(|_| Error::LeaseExpired)) {
+            let waited = timeout_at_uptime(self.expires, backoff.wait()).await;
+            if let Err(error) = renewed.and(waited.ok_or(Error::LeaseExpired)) {
                 self.report.send_replace(State::Ended(error));
                 return;
             }
@@ -262,11 +264,11 @@ impl Renewal {
         let chosen = caller.choose();
         let mut client = LeaseClient::new(chosen.channel.clone());
         let _ = requests.try_send(LeaseKeepAliveRequest { id: self.id });
-        let sent = Instant::now();
-        let failed = match timeout_at(self.expires, client.lease_keep_alive(request)).await {
-            Ok(Ok(responses)) => self.exchange(&requests, sent, responses.into_inner()).await,
-            Ok(Err(status)) => Failed::Status(status),
-            Err(_) => Failed::Expired,
+        let sent = uptime();
+        let failed = match timeout_at_uptime(self.expires, client.lease_keep_alive(request)).await {
+            Some(Ok(responses)) => self.exchange(&requests, sent, responses.into_inner()).await,
+            Some(Err(status)) => Failed::Status(status),
+            None => Failed::Expired,
         };
         let status = match failed {
             Failed::Expired => return Err(Error::LeaseExpired),
@@ -286,28 +288,32 @@ impl Renewal {
     async fn exchange(
         &mut self,
         requests: &mpsc::Sender<LeaseKeepAliveRequest>,
-        mut sent: Instant,
+        first_sent: Duration,
         mut responses: Streaming<LeaseKeepAliveResponse>,
     ) -> Failed {
-        let mut ticks = interval_at(sent + self.period, self.period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // A response confirms the oldest renewal, also if newer ones are on their way.
+        let mut unconfirmed = VecDeque::from([first_sent]);
+        let mut due = first_sent + self.period;
         loop {
             tokio::select! {
-                () = sleep_until(self.expires) => return Failed::Expired,
+                () = sleep_until_uptime(self.expires) => return Failed::Expired,
                 response = responses.message() => match response {
                     Ok(Some(response)) if response.ttl <= 0 => return Failed::Expired,
                     Ok(Some(response)) => {
+                        let Some(sent) = unconfirmed.pop_front() else { continue };
                         self.expires = sent + seconds(response.ttl);
                         self.report.send_replace(State::Renewed(response, self.expires));
                     }
                     Ok(None) => return Failed::Status(Status::unavailable("the stream ended")),
                     Err(status) => return Failed::Status(status),
                 },
-                _ = ticks.tick() => {
+                () = sleep_until_uptime(due) => {
+                    let sent = uptime();
+                    due = sent + self.period;
                     // If the queue is full, the previous renewal is still unsent, and its response
                     // is enough.
                     if requests.try_send(LeaseKeepAliveRequest { id: self.id }).is_ok() {
-                        sent = Instant::now();
+                        unconfirmed.push_back(sent);
                     }
                 }
             }

@@ -29,12 +29,9 @@
 
 mod config;
 mod error;
-mod machine;
-mod url;
 
 mod balance;
 mod call;
-mod dial;
 mod token;
 
 mod auth;
@@ -52,13 +49,12 @@ mod watch;
 pub mod request;
 
 pub use client::Client;
-pub use config::{BoxError, Config, Credentials, Tls, Token};
-pub use dial::{Dial, Pipe};
+pub use config::Config;
+pub use dial::{BoxError, Credentials, Tls, Token};
 pub use error::{Error, Problem};
 pub use http;
 pub use lease::KeepAlive;
 pub use lock::{Claim, Session};
-pub use machine::{host_name, uptime};
 pub use maintenance::Snapshot;
 pub use rest::{escaped, seconds};
 pub use tonic::Code;

@@ -12,7 +12,7 @@ use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use proto::mvccpb::event::EventType;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::request::{
     create_revision_is, delete, get, get_prefix, put, then_put, then_range, txn, watch,
@@ -74,13 +74,13 @@ impl Session {
     }
 
     /// Waits until the lease is lost, or until a third of its TTL is left without a renewal.
-    /// Returns the reason, and the earliest time at which another client can get the claims. Stop
+    /// Returns the reason, and the time after which another client can get the claims. Stop
     /// the protected work before that.
     ///
     /// # Cancel safety
     ///
     /// Nothing is lost.
-    pub async fn expiring(&mut self) -> (Error, Instant) {
+    pub async fn expiring(&mut self) -> (Error, Duration) {
         self.keep_alive.expiring().await
     }
 

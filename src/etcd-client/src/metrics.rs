@@ -2,6 +2,7 @@
 //! the request uses a separate connection.
 
 use bytes::Bytes;
+use dial::Dial;
 use http::header::HOST;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -11,7 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::dial::Dial;
 use crate::{Client, Error};
 
 /// Maximum size of the metrics in bytes.
@@ -28,7 +28,7 @@ impl Client {
     pub async fn metrics(&self) -> Result<String, Error> {
         let config = &self.caller.config;
         let endpoint = config.endpoints.first().map_or("", String::as_str);
-        let dial = Dial::to(endpoint, config, &["http/1.1"])?;
+        let dial = config.dial(endpoint, &["http/1.1"])?;
         let waited = config.request_timeout;
         timeout(waited, fetch(dial))
             .await
@@ -41,7 +41,7 @@ impl Client {
 }
 
 async fn fetch(dial: Dial) -> Result<String, Error> {
-    let origin = dial.url.origin()?;
+    let origin = dial.origin();
     let host = origin
         .authority()
         .map_or("", |authority| authority.as_str());

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use tower_service::Service;
+use tower::Service;
 
 use crate::call::{Replay, TimeLimit};
 use crate::token::{METADATA, is_stale_text};

@@ -23,21 +23,27 @@ mod expiry;
 mod handshake_warnings;
 mod server;
 
+#[cfg(feature = "issuing")]
 mod ca;
+#[cfg(feature = "issuing")]
 mod cluster_secret;
+#[cfg(feature = "issuing")]
 mod self_signed;
 
 #[cfg(test)]
 mod tests;
 
+#[cfg(feature = "issuing")]
 pub use ca::{Ca, PrivateKey};
 pub use certified_name::CertifiedName;
 pub use client::{Client, Connector, Trust};
+#[cfg(feature = "issuing")]
 pub use cluster_secret::ClusterCertificate;
 pub use error::TlsError;
 pub use expiry::Expiry;
 pub use handshake_warnings::HandshakeWarnings;
 pub use policy::{Policy, Version, install_default_provider};
+#[cfg(feature = "issuing")]
 pub use self_signed::{SelfSigned, self_signed};
 pub use server::{Acceptor, Callers, Server};
 pub use tokio_rustls::rustls::pki_types::ServerName;

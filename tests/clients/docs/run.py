@@ -269,7 +269,7 @@ class Scene:
         before = shell.sessions()
         shown = re.search(r"\n(?:#|//) Prints (.+)\Z", text)
         output, status = shell.run(f"{command} {name}" if shown else f"timeout 5 {command} {name}")
-        # A stopped program keeps its claims for the disconnect grace. A reader is slower than that.
+        # A stopped program keeps its claims until its session expires. A reader is slower than that.
         for session in shell.sessions() - before:
             shell.run(f"curl -X DELETE localhost:2379/v1/sessions/{session}")
         self.count += 1

@@ -30,7 +30,7 @@ fn main() -> Result<(), BoxError> {
         .worker_threads(2)
         .enable_all()
         .build()?;
-    let mut client = Quorate::new()?;
+    let mut client = Builder::default().build()?;
     let mut trace = Context::new();
     let mut running = HashMap::new();
     let grants = Grants::default();

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::context::Context;
 use super::encoding::random_id;
@@ -46,6 +47,8 @@ pub(crate) struct Claim {
     /// Makes a late withdrawal miss the next claim.
     hold: String,
     presence: Mutex<Presence>,
+    /// Cancelled when the program has dropped the guard.
+    unused: CancellationToken,
     released: CancellationToken,
 }
 
@@ -87,6 +90,7 @@ impl ClaimGuard {
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         self.0.state.ending.end(Error::Closed);
+        self.0.unused.cancel();
     }
 }
 
@@ -153,12 +157,14 @@ impl Claim {
             state,
             hold: random_id(),
             presence: Mutex::new(Presence::Absent),
+            unused: CancellationToken::new(),
             released: CancellationToken::new(),
         });
+        let in_use = session.holders.token();
         context.work.spawn(
             claim
                 .clone()
-                .release_at_end(session, passes)
+                .release_at_end(session, passes, in_use)
                 .with_current_context(),
         );
         ClaimGuard(claim)
@@ -215,7 +221,12 @@ impl Claim {
         result?.json()
     }
 
-    async fn release_at_end(self: Arc<Self>, session: SessionUse, passes: Vec<Pass>) {
+    async fn release_at_end(
+        self: Arc<Self>,
+        session: SessionUse,
+        passes: Vec<Pass>,
+        in_use: TaskTrackerToken,
+    ) {
         let cause = tokio::select! {
             cause = self.state.ending.wait() => cause,
             cause = session.ending.wait() => as_loss(cause),
@@ -225,6 +236,14 @@ impl Claim {
             tracing::warn!(%resource, reason, "lock lost");
         }
         self.state.ending.end(cause);
+        if session.has_missed_deadline() {
+            // The holder may still work, so neither a local waiter nor another client may get in.
+            session
+                .drained
+                .run_until_cancelled(self.unused.cancelled())
+                .await;
+        }
+        drop(in_use);
         let is_clean = self.delete().await;
         let mut ledger = session.ledger.lock();
         ledger.claims.remove(resource);

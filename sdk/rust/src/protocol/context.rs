@@ -222,7 +222,7 @@ impl Context {
 impl Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Context")
-            .field("endpoints", &self.options().connection.endpoints)
+            .field("endpoints", &self.options().endpoints)
             .finish_non_exhaustive()
     }
 }

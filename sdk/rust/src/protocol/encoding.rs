@@ -52,3 +52,12 @@ pub(crate) fn millis(duration: Duration) -> String {
 pub(crate) fn random_id() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
+
+/// Parses a duration in a response, such as "6.666s". Returns zero if there is none.
+pub(crate) fn parse_seconds(duration: &Value) -> Duration {
+    duration
+        .as_str()
+        .and_then(|text| text.strip_suffix('s')?.parse().ok())
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+        .unwrap_or_default()
+}

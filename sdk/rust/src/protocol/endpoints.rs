@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use etcd_client::{Config, Dial};
+use dial::{Dial, Tls};
 use http::{HeaderValue, Uri};
 use http_body_util::Full;
 use hyper::client::conn::http1;
@@ -31,13 +31,14 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    fn parse(text: &str, config: &Config) -> Result<Self> {
-        let default = if config.tls.is_some() {
-            "https"
-        } else {
-            "http"
-        };
+    fn parse(text: &str, tls: Option<&Tls>) -> Result<Self> {
+        let default = if tls.is_some() { "https" } else { "http" };
         let (scheme, rest) = text.split_once("://").unwrap_or((default, text));
+        if scheme == "http" && tls.is_some() {
+            return Err(Error::Invalid(format!(
+                "{text} would send requests in clear text: use https://, or remove the TLS settings"
+            )));
+        }
         let wrong = || Error::Invalid(format!("{text:?} is not like http://HOST:PORT"));
         let is_socket = matches!(scheme, "unix" | "unixs");
         let location = if is_socket { "localhost" } else { rest };
@@ -50,7 +51,7 @@ impl Endpoint {
             _ => format!("{scheme}://{host}"),
         };
         Ok(Self {
-            dial: Dial::to(&url, config, &["http/1.1"]).map_err(Error::invalid)?,
+            dial: Dial::to(&url, tls, &["http/1.1"]).map_err(Error::invalid)?,
             url,
             host: host.as_str().parse().map_err(|_| wrong())?,
             prefix: uri.path().trim_end_matches('/').to_owned(),
@@ -108,14 +109,13 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    pub(super) fn new(config: &Config) -> Result<Self> {
-        let all: Vec<_> = config
-            .endpoints
+    pub(super) fn new(endpoints: &[String], tls: Option<&Tls>) -> Result<Self> {
+        let all: Vec<_> = endpoints
             .iter()
             .flat_map(|list| list.split(','))
             .map(str::trim)
             .filter(|text| !text.is_empty())
-            .map(|text| Endpoint::parse(text, config).map(Arc::new))
+            .map(|text| Endpoint::parse(text, tls).map(Arc::new))
             .collect::<Result<_>>()?;
         if all.is_empty() {
             return Err(Error::invalid("no endpoints are given"));

@@ -1,13 +1,14 @@
-//! Keeps a session alive with keepalives and its stream, and notices its deadline.
+//! Keeps a session alive with keepalives, notices its deadline, and follows its stream.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::uptime;
+use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use http::Method;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::endpoints::Route;
 use super::request::{ATTEMPT_TIMEOUT, Request};
 use super::session::Session;
 use super::stream::Lines;
@@ -16,58 +17,52 @@ use super::transport::Failure;
 use crate::error::{Error, Result};
 
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Timers stand still while the machine is suspended, and a new stream can shorten the lease.
-const SLEEP_MAX: Duration = Duration::from_millis(400);
+const GRANT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MISSED: &str = "no member renewed the session in time";
 
 impl Session {
     /// Returns why an opened session has ended. Reads the clock, because timers are late after a
     /// pause of the process.
     pub(crate) fn check(&self) -> Result<()> {
-        if self.until_deadline().is_zero() {
-            self.ending
-                .end(Error::lost("no member renewed the session in time"));
+        if !self.lease.lock().holds(uptime()) {
+            self.ending.end(Error::lost(MISSED));
         }
         self.ending.check()
     }
 
-    fn until_deadline(&self) -> Duration {
-        self.lease.lock().deadline().saturating_sub(uptime())
+    /// Whether the client has given the session up, although the members may still have it.
+    pub(super) fn has_missed_deadline(&self) -> bool {
+        matches!(self.ending.check(), Err(Error::LockLost(reason)) if reason == MISSED)
     }
 
-    pub(super) async fn watch_deadline(&self) -> Result<()> {
+    /// Sends keepalives until the session ends, and returns the cause.
+    pub(super) async fn keep_alive(&self) -> Result<()> {
         loop {
             self.check()?;
-            self.lease.lock().note_running(uptime());
-            sleep(self.until_deadline().min(SLEEP_MAX)).await;
+            let deadline = self.lease.lock().deadline();
+            if let Some(sent) = timeout_at_uptime(deadline, self.renew_when_due()).await {
+                self.lease.lock().confirm(sent, uptime());
+            }
         }
     }
 
-    pub(super) async fn renew_when_due(&self) -> Infallible {
+    async fn renew_when_due(&self) -> Duration {
+        let lease = *self.lease.lock();
+        sleep_until_uptime(lease.renewal()).await;
         let mut backoff = Backoff::background();
         loop {
-            let wait = self.lease.lock().renewal().saturating_sub(uptime());
-            if !wait.is_zero()
-                && timeout(wait.min(SLEEP_MAX), self.renew_now.notified())
-                    .await
-                    .is_err()
-            {
-                continue; // Heartbeats may have moved the time.
-            }
             // The other half of the time is for another member.
-            match self
-                .renew(ATTEMPT_TIMEOUT.min(self.until_deadline() / 2))
-                .await
-            {
-                Ok(()) => backoff.reset(),
-                Err(error) => {
-                    self.report(&error);
-                    backoff.wait().await;
-                }
+            let half = lease.deadline().saturating_sub(uptime()) / 2;
+            match self.renew(ATTEMPT_TIMEOUT.min(half)).await {
+                Ok(sent) => return sent,
+                Err(error) => self.report(&error),
             }
+            backoff.wait().await;
         }
     }
 
-    pub(super) async fn renew(&self, attempt_timeout: Duration) -> Result<()> {
+    /// Returns the uptime at which the confirmed attempt was sent.
+    pub(super) async fn renew(&self, attempt_timeout: Duration) -> Result<Duration> {
         let request = Request {
             attempt_timeout,
             ..self.request(Method::POST, "/keepalive")
@@ -77,41 +72,48 @@ impl Session {
             .send(request)
             .await
             .map_err(|error| self.note_end(error))?;
-        self.lease.lock().last_keepalive = response.sent_at;
-        Ok(())
+        Ok(response.sent_at)
     }
 
-    /// Keeps the stream open. A failover does not abort it: that would start the disconnect grace.
+    /// Keeps the stream open.
     pub(super) async fn follow_events(self: &Arc<Self>) -> Infallible {
         let mut backoff = Backoff::up_to(RECONNECT_BACKOFF_MAX);
         loop {
-            if let Err(Failure::Final(error)) = self.read_events(&mut backoff).await {
-                self.report(&self.note_end(error));
+            let route = self.transport.endpoints.current();
+            tokio::select! {
+                ended = self.read_events(&mut backoff) => {
+                    if let Err(Failure::Final(error)) = ended {
+                        self.report(&self.note_end(error));
+                    }
+                }
+                () = self.follow_failover(&route) => {}
             }
-            // The grace may have begun some time ago.
-            self.renew_now.notify_one();
             backoff.wait().await;
+        }
+    }
+
+    /// Returns when the stream must move to another endpoint. With a disconnect grace it never
+    /// moves, because its end would start the grace. Waiters then also poll for their grants.
+    async fn follow_failover(&self, route: &Route) {
+        route.left.cancelled().await;
+        if self.transport.options.disconnect_grace.is_none() {
+            return;
+        }
+        loop {
+            if self.ledger.lock().has_waiters() {
+                self.reconcile_soon.notify_one();
+            }
+            sleep(GRANT_POLL_INTERVAL).await;
         }
     }
 
     async fn read_events(self: &Arc<Self>, backoff: &mut Backoff) -> Result<Infallible, Failure> {
         let silence_max = self.lease.lock().silence_max();
-        // The grace counts again, since a member may now open a stream that breaks unnoticed.
-        let attach = || {
-            self.lease.lock().last_heartbeat.get_or_insert_with(uptime);
-        };
         let request = self.request(Method::GET, "/events");
-        let mut lines = Lines::open(&self.transport, request, silence_max, attach).await?;
+        let mut lines = Lines::open(&self.transport, request, silence_max).await?;
         loop {
             let event = lines.next(&self.transport).await?;
-            // After a pause of the process, the line may be old.
-            self.check()?;
             backoff.reset();
-            if event.is_farewell() {
-                self.lease.lock().last_heartbeat = None;
-            } else {
-                self.lease.lock().note_line(uptime());
-            }
             if let Err(error) = self.handle_event(&event) {
                 self.report(&error);
             }

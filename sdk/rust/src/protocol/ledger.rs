@@ -30,6 +30,10 @@ impl Ledger {
         !self.claims.contains_key(resource) && !self.retired.contains(resource)
     }
 
+    pub(super) fn has_waiters(&self) -> bool {
+        self.claims.values().any(|claim| claim.token().is_none())
+    }
+
     /// Whether a caller's lock set has this lock. A member can list the locks of a set that changes
     /// during its read.
     pub(super) fn is_in_set(&self, lock: &Resource) -> bool {

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use etcd_client::{Config, Tls, Token, host_name};
+use dial::{Credentials, Tls, Token, host_name};
 
 use super::diagnostics::Diagnostics;
 
 pub(crate) struct Options {
-    /// Endpoints, TLS and credentials.
-    pub(crate) connection: Config,
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) user: Option<Credentials>,
+    pub(crate) token: Option<Token>,
     pub(crate) namespace: Option<String>,
     pub(crate) name: String,
     pub(crate) ttl: Duration,
@@ -19,22 +21,21 @@ pub(crate) struct Options {
 
 impl Options {
     pub(crate) fn new(variable: fn(&str) -> Option<String>) -> Self {
-        let endpoints = variable("QUORATE").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let non_empty = |name| variable(name).filter(|value| !value.is_empty());
+        let endpoints = non_empty("QUORATE").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
         Self {
-            connection: Config {
-                token: variable("QUORATE_TOKEN").map(Token::from),
-                tls: variable("QUORATE_CA_FILE").map(|file| Tls {
-                    trusted_ca: Some(file.into()),
-                    ..Tls::default()
-                }),
-                // The timeout of the attempt covers the connection.
-                connect_timeout: Duration::MAX,
-                ..Config::at([endpoints])
-            },
-            namespace: variable("QUORATE_NAMESPACE"),
+            endpoints: vec![endpoints],
+            tls: non_empty("QUORATE_CA_FILE").map(|file| Tls {
+                trusted_ca: Some(file.into()),
+                ..Tls::default()
+            }),
+            user: None,
+            // An empty token must become an error, not a request without a token.
+            token: variable("QUORATE_TOKEN").map(Token::from),
+            namespace: non_empty("QUORATE_NAMESPACE"),
             name: host_name(),
             ttl: Duration::from_secs(10),
-            disconnect_grace: Some(Duration::from_secs(5)),
+            disconnect_grace: None,
             timeout: Duration::from_secs(30),
             diagnostics: Diagnostics::default(),
         }

@@ -1,16 +1,18 @@
 //! A session owns claims and deliveries. It ends in the client before any member can end it.
 
+use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcd_client::uptime;
+use dial::{timeout_at_uptime, uptime};
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::diagnostics::State;
 use super::encoding::millis;
@@ -31,10 +33,13 @@ pub(crate) struct Session {
     pub(crate) ledger: Mutex<Ledger>,
     pub(crate) lease: Mutex<Lease>,
     pub(crate) reconcile_soon: Notify,
-    pub(super) renew_now: Notify,
+    /// Has a token for each claim and each delivery that the program uses.
+    pub(crate) holders: TaskTracker,
     pub(super) transport: Arc<Transport>,
     unused: Notify,
     opened: CancellationToken,
+    /// Cancelled when the session has ended, and no longer waits for its holders.
+    pub(super) drained: CancellationToken,
     pub(super) closed: CancellationToken,
 }
 
@@ -47,10 +52,11 @@ impl Session {
             ledger: Mutex::default(),
             lease: Mutex::new(Lease::new(options.ttl, options.disconnect_grace, uptime())),
             reconcile_soon: Notify::new(),
-            renew_now: Notify::new(),
+            holders: TaskTracker::new(),
             transport,
             unused: Notify::new(),
             opened: CancellationToken::new(),
+            drained: CancellationToken::new(),
             closed: CancellationToken::new(),
         })
     }
@@ -129,12 +135,15 @@ impl Session {
     /// Opens the session, keeps it until it ends or `life` is cancelled, and deletes it.
     pub(super) async fn run(self: Arc<Self>, life: CancellationToken) {
         let _closed = self.closed.drop_guard_ref();
+        let drained = self.drained.drop_guard_ref();
+        // The stream stays open for the holders, because its end would start the disconnect grace.
+        let mut events = Box::pin(self.follow_events());
         tokio::select! {
             biased;
             _ = self.ending.wait() => {}
             () = life.cancelled() => self.ending.end(Error::Closed),
             () = self.end_when_unused() => {}
-            Err(error) = Box::pin(self.keep()) => self.ending.end(error),
+            Err(error) = Box::pin(self.keep(&mut events)) => self.ending.end(error),
         }
         if !self.opened.is_cancelled() {
             return;
@@ -143,22 +152,36 @@ impl Session {
             tracing::warn!(session = self.id, reason, "session lost");
             self.transport.options.diagnostics.set_state(State::Lost);
         }
+        if self.has_missed_deadline() {
+            life.run_until_cancelled(self.wait_for_holders()).await;
+        }
+        drop(events);
+        drop(drained);
         let _ = timeout(self.transport.options.ttl, Box::pin(self.delete())).await;
     }
 
-    async fn keep(self: &Arc<Self>) -> Result<()> {
+    async fn keep(self: &Arc<Self>, events: impl Future<Output = Infallible>) -> Result<()> {
         self.put().await?;
         // The lease counts from the first attempt, so a slow opening has used it up.
         if uptime() > self.lease.lock().renewal() {
-            self.renew(ATTEMPT_TIMEOUT).await?;
+            let sent = self.renew(ATTEMPT_TIMEOUT).await?;
+            let options = &self.transport.options;
+            *self.lease.lock() = Lease::new(options.ttl, options.disconnect_grace, sent);
         }
         self.opened.cancel();
         tokio::select! {
-            result = self.watch_deadline() => result,
-            never = self.renew_when_due() => match never {},
-            never = self.follow_events() => match never {},
+            biased;
+            result = self.keep_alive() => result,
+            never = events => match never {},
             never = self.reconcile_when_due() => match never {},
         }
+    }
+
+    /// Gives holders the rest of the TTL to stop. A deletion would let their successors in at once.
+    async fn wait_for_holders(&self) {
+        self.holders.close();
+        let end = self.lease.lock().end_of_ttl();
+        timeout_at_uptime(end, self.holders.wait()).await;
     }
 
     async fn put(&self) -> Result<()> {

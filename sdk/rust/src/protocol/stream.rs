@@ -40,7 +40,7 @@ pub struct Event {
 
 impl Event {
     /// Whether the member ends the stream in order, and expects a new one.
-    pub(super) fn is_farewell(&self) -> bool {
+    fn is_farewell(&self) -> bool {
         matches!(self.name.as_str(), "goaway" | "auth-expired")
     }
 }
@@ -54,19 +54,16 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Opens a stream. Calls `on_connect` before a member can see the request.
     pub(super) async fn open(
         transport: &Transport,
         request: Request,
         silence_max: Duration,
-        on_connect: impl FnOnce(),
     ) -> Result<Self, Failure> {
         request.validity.clone()?;
         let request = request.header("accept", "application/x-ndjson");
         let route = transport.endpoints.current();
         let open = Box::pin(async {
             let mut connection = transport.connect(&route).await?;
-            on_connect();
             transport.open(&route, &mut connection, &request).await
         });
         let response = timeout(silence_max, open)
@@ -157,7 +154,7 @@ impl Subscription {
     ) -> Result<Vec<Event>, Failure> {
         let mut lines = match take(&mut self.lines) {
             Some(lines) => lines,
-            None => Lines::open(transport, self.request.clone(), SILENCE_MAX, || ()).await?,
+            None => Lines::open(transport, self.request.clone(), SILENCE_MAX).await?,
         };
         self.has_begun = true;
         let mut events = Vec::new();

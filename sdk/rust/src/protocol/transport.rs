@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd_client::{Credentials, seconds, uptime};
+use dial::{Credentials, uptime};
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{HeaderValue, Method, StatusCode};
@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::diagnostics::{State, start_span};
+use super::encoding::parse_seconds;
 use super::endpoints::{Connection, Endpoints, Route, SHORT_REQUESTS_MAX};
 use super::options::Options;
 use super::request::{Request, Response, parse, unexpected};
@@ -53,7 +54,7 @@ pub(crate) struct Transport {
 impl Transport {
     pub(super) fn new(options: Options) -> Result<Self> {
         Ok(Self {
-            endpoints: Endpoints::new(&options.connection)?,
+            endpoints: Endpoints::new(&options.endpoints, options.tls.as_ref())?,
             options,
             short_requests: Semaphore::new(SHORT_REQUESTS_MAX),
             token: Mutex::default(),
@@ -235,7 +236,7 @@ impl Transport {
             if head.status.is_server_error() {
                 self.fail(route, problem);
             }
-            return Failure::Transient(seconds(&document["retry_after"]));
+            return Failure::Transient(parse_seconds(&document["retry_after"]));
         }
         self.options.diagnostics.set_state(State::Connected);
         match code {
@@ -259,8 +260,7 @@ impl Transport {
         if let Some(token) = self.token.lock().clone() {
             return Ok(token);
         }
-        let config = &self.options.connection;
-        let token = match (&config.user, &config.token) {
+        let token = match (&self.options.user, &self.options.token) {
             (Some(user), _) => self.log_in(route, user).await?,
             (None, Some(source)) => source
                 .fetch()

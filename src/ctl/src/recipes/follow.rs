@@ -6,8 +6,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use client::{BoxError, Error, Method};
+use dial::host_name;
+use etcd_client::escaped;
 use etcd_client::http::StatusCode;
-use etcd_client::{escaped, host_name};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;

@@ -1,6 +1,7 @@
 //! Commands `lock` and `elect` in a namespace. They use the SDK, so they need only the scopes of a
 //! service. `keys/lock.rs` has those of etcdctl and `--raw`.
 
+use std::ffi::OsString;
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
@@ -19,10 +20,10 @@ pub(crate) async fn lock(
     context: &Context,
     name: &str,
     ttl_secs: i64,
-    command: &[String],
+    command: &[OsString],
 ) -> Result<(), Exit> {
     let client = connect(context, ttl_secs).await?;
-    let result = hold(context, || client.lock(name), "", command).await;
+    let result = hold(context, || client.lock(name), b"", command).await;
     client.close_within(Duration::ZERO).await;
     result
 }
@@ -32,7 +33,7 @@ pub(crate) async fn campaign(
     context: &Context,
     name: &str,
     ttl_secs: i64,
-    value: &str,
+    value: &[u8],
 ) -> Result<(), Exit> {
     let client = connect(context, ttl_secs).await?;
     let result = hold(
@@ -68,11 +69,8 @@ async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {
     let ttl @ 1.. = u64::try_from(ttl_secs).unwrap_or(0) else {
         return Err(Exit::bad_args("--ttl is at least 1"));
     };
-    // A command outlives a kill of this program, so the lock must not end with the connection.
-    let mut builder = context
-        .sdk_builder()
-        .ttl(Duration::from_secs(ttl))
-        .disconnect_grace(None);
+    // A command outlives a kill of this program, so the session has no disconnect grace.
+    let mut builder = context.sdk_builder().ttl(Duration::from_secs(ttl));
     if let Some(name) = &context.claim_flags.client {
         builder = builder.name(name);
     }
@@ -90,8 +88,8 @@ async fn check_connection(client: &Quorate) -> Result<(), Exit> {
 async fn hold(
     context: &Context,
     acquire: impl Fn() -> Acquire,
-    value: &str,
-    command: &[String],
+    value: &[u8],
+    command: &[OsString],
 ) -> Result<(), Exit> {
     let mut interrupts = Interrupts::watch()?;
     let held = tokio::select! {
@@ -101,7 +99,7 @@ async fn hold(
     if let Some((program, arguments)) = command.split_first() {
         return run(Command::new(program).args(arguments), &held).await;
     }
-    show_claim(context, held.key(), value.as_bytes(), held.token())?;
+    show_claim(context, held.key(), value, held.token())?;
     if stderr().is_terminal() {
         eprintln!("held until you press Ctrl-C");
     }

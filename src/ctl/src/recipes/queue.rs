@@ -1,19 +1,22 @@
 //! Command `queue`: sends messages, and receives them with a visibility timeout. While a command
 //! handles a message, this program renews the delivery.
 
+use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::process::Stdio;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use etcd_client::http::Method;
 use etcd_client::{escaped, seconds};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 
+use crate::argument;
 use crate::child_process::ChildProcess;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -59,9 +62,9 @@ pub(crate) async fn run(context: &Context, task: &Queue) -> Result<(), Exit> {
 }
 
 /// Returns the message from the argument, or without an argument from stdin.
-fn content(word: Option<&str>) -> Result<Vec<u8>, Exit> {
+fn content(word: Option<&OsStr>) -> Result<Vec<u8>, Exit> {
     if let Some(word) = word {
-        return Ok(word.into());
+        return Ok(argument::bytes(word).into());
     }
     let mut message = Vec::new();
     std::io::stdin()
@@ -96,12 +99,13 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
         });
     };
     let claim = plain(&delivery["claim"]);
+    // The response may have been long on its way, so only a keepalive gives a safe deadline.
+    let sent = renew(context, &delivery, uptime()).await?;
     let mut running = start(program, arguments, &delivery)?;
     let worked = tokio::select! {
         worked = work(&mut running, &delivery) => worked,
-        lost = keep(context, &delivery) => {
-            // The delivery lasts for half of its deadline after that.
-            running.stop(seconds(&delivery["client_deadline"]) / 2).await;
+        (lost, free_in) = keep(context, &delivery, sent) => {
+            running.stop(free_in).await;
             return Err(lost);
         }
     };
@@ -114,7 +118,7 @@ async fn take(context: &Context, flags: &Take) -> Result<(), Exit> {
     }
 }
 
-fn start(program: &str, arguments: &[String], delivery: &Value) -> Result<ChildProcess, Exit> {
+fn start(program: &OsStr, arguments: &[OsString], delivery: &Value) -> Result<ChildProcess, Exit> {
     let mut command = Command::new(program);
     command
         .args(arguments)
@@ -141,26 +145,37 @@ async fn work(running: &mut ChildProcess, delivery: &Value) -> Result<(), Exit> 
     tokio::join!(written, running.wait()).1
 }
 
-/// Renews the delivery until it is lost, and returns the reason. A failed keepalive is repeated,
-/// because another member may soon be the leader.
-async fn keep(context: &Context, delivery: &Value) -> Exit {
-    let path = format!("sessions/{}/keepalive", plain(&delivery["session"]));
-    let deadline = seconds(&delivery["client_deadline"]);
-    let mut alive_until = Instant::now() + deadline;
+/// Renews the delivery until it is lost. Returns the reason, and the time until it can expire.
+async fn keep(context: &Context, delivery: &Value, mut sent: Duration) -> (Exit, Duration) {
     loop {
-        let sent = Instant::now();
-        match timeout_at(alive_until, call(context, Method::POST, &path, None)).await {
-            Ok(Ok(_)) => {
-                alive_until = sent + deadline;
-                sleep(seconds(&delivery["keepalive_interval"])).await;
-            }
-            Ok(Err(lost)) if lost.is_absent() => return lost,
-            Ok(Err(_)) => sleep(RETRY_BACKOFF).await,
-            Err(_elapsed) => {
-                return Exit::failed("no member responds: the message can be taken again");
+        sleep_until_uptime(sent + seconds(&delivery["keepalive_interval"])).await;
+        match renew(context, delivery, sent).await {
+            Ok(newer) => sent = newer,
+            Err(lost) => {
+                let expiry = sent + seconds(&delivery["ttl"]);
+                return (lost, expiry.saturating_sub(uptime()));
             }
         }
     }
+}
+
+/// Repeats a keepalive until the client deadline, which counts from the uptime `since`. Returns the
+/// uptime at which the confirmed one was sent.
+async fn renew(context: &Context, delivery: &Value, since: Duration) -> Result<Duration, Exit> {
+    let path = format!("sessions/{}/keepalive", plain(&delivery["session"]));
+    let attempts = async {
+        loop {
+            let sent = uptime();
+            match call(context, Method::POST, &path, None).await {
+                Ok(_) => return Ok(sent),
+                Err(lost) if lost.is_absent() => return Err(lost),
+                Err(_) => sleep(RETRY_BACKOFF).await,
+            }
+        }
+    };
+    timeout_at_uptime(since + seconds(&delivery["client_deadline"]), attempts)
+        .await
+        .ok_or_else(|| Exit::failed("no member responds: the message can be taken again"))?
 }
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {

@@ -3,6 +3,7 @@
 
 mod mock;
 
+mod leases;
 mod parts;
 mod retries;
 mod tls;

@@ -1,56 +1,13 @@
-//! Tests of the parser for endpoints, of ranges and namespaces, and of the order in which members
-//! get requests.
+//! Tests of ranges and namespaces, and of the order in which members get requests.
 
 use bytes::Bytes;
 
+use crate::Config;
 use crate::balance::Balance;
 use crate::namespace::Namespace;
 use crate::request::{
     create_revision_is, delete_prefix, get, get_prefix, prefix_end, put, then_delete, then_put, txn,
 };
-use crate::url::{Scheme, Url};
-use crate::{Config, Error};
-
-fn parse(text: &str) -> Result<(String, u16, bool), Error> {
-    Url::parse(text, Scheme::Http).map(|url| (url.host, url.port, url.is_tls))
-}
-
-#[test]
-fn endpoints_are_taken_as_etcd_tools_write_them() {
-    assert_eq!(
-        parse("127.0.0.1:2379"),
-        Ok(("127.0.0.1".to_owned(), 2379, false))
-    );
-    assert_eq!(
-        parse("http://a.example:1"),
-        Ok(("a.example".to_owned(), 1, false))
-    );
-    assert_eq!(
-        parse("https://a.example:1/"),
-        Ok(("a.example".to_owned(), 1, true))
-    );
-    assert_eq!(parse("[::1]:2379"), Ok(("::1".to_owned(), 2379, false)));
-    assert!(Url::parse("a:1", Scheme::Https).unwrap().is_tls);
-    assert_eq!(
-        Url::parse("[::1]:1", Scheme::Https)
-            .unwrap()
-            .origin()
-            .unwrap(),
-        "https://[::1]:1"
-    );
-    for wrong in [
-        "",
-        "a",
-        "a:b",
-        ":1",
-        "ftp://a:1",
-        "http://a:1/path",
-        "a:70000",
-        "a b:1",
-    ] {
-        assert!(matches!(parse(wrong), Err(Error::Config(_))), "{wrong:?}");
-    }
-}
 
 #[test]
 fn a_prefix_ends_before_the_next_one() {

@@ -143,12 +143,6 @@ impl DisconnectGrace {
         self.is_waived = true;
     }
 
-    /// Grace period in seconds after the last stream has closed.
-    #[must_use]
-    pub const fn seconds(&self) -> i64 {
-        self.seconds
-    }
-
     /// Whether a session that was shortened to `remaining` seconds may have been shortened by
     /// another stream of it.
     #[must_use]

@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection};
-use recipes::{OpenChosenSession, OpenSession, SessionOutcome, SessionRecord, contender_key};
+use recipes::{
+    OpenChosenSession, OpenSession, SESSION_BOUND, SessionOutcome, SessionRecord, contender_key,
+};
 use state::LeaseInfo;
 
 use crate::claims::claim_outcome::Session;
@@ -11,6 +13,9 @@ use crate::claims::claim_request::SessionRequest;
 use crate::claims::session_feed::SessionFeed;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::Sessions;
+
+/// Bound of the read of a record, with a reserve for its key.
+const RECORD_KIB_MAX: usize = 2 * SESSION_BOUND.bytes / 1024;
 
 impl Sessions<'_> {
     /// Opens a session: a lease with this id, or with a new one, and a record of it.
@@ -183,6 +188,24 @@ impl Sessions<'_> {
             read => read?,
         };
         Ok(read.kvs.pop().filter(|kv| kv.lease == lease))
+    }
+
+    /// Reads the record of a session from the local state, without a check of rights. `None` if the
+    /// lease has no such key, or if its value is far larger than a record.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Fault`]: this member cannot read its store; retry at another member.
+    pub fn local_record(self, lease: LeaseId, key: Bytes) -> Result<Option<KeyValue>, Error> {
+        let request = RangeRequest::new(KeyRange::Single(key));
+        let read = self
+            .handle
+            .context()
+            .reader
+            .range_within(&request, RECORD_KIB_MAX)?;
+        Ok(read
+            .and_then(|mut read| read.kvs.pop())
+            .filter(|kv| kv.lease == lease))
     }
 
     /// Opens a feed of a session. It begins at a revision before the response.

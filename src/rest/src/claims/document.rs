@@ -148,7 +148,7 @@ impl ClaimDocument {
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: SessionId::of(claim.lease).to_string(),
-            lifetime: Lifetime::of_named(rest, caller, claim.lease),
+            lifetime: Lifetime::of_named(rest, caller, &resource.namespace, claim.lease),
             mode,
             permits: record.permits,
             locks: locks_of(resource, &record),

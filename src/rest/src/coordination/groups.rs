@@ -283,7 +283,7 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
-        lifetime: Lifetime::of_key(&rest, &kv),
+        lifetime: Lifetime::of_key(&rest, &group.namespace, &kv),
         resource: group.url(),
         revision: revision.get(),
     };

@@ -267,7 +267,7 @@ impl Party {
             arrived,
             session: session.map(|lease| SessionId::of(lease).to_string()),
             lifetime: session
-                .map(|lease| Lifetime::of_named(rest, caller, lease))
+                .map(|lease| Lifetime::of_named(rest, caller, &barrier.namespace, lease))
                 .unwrap_or_default(),
             resource: barrier.url(),
             revision: revision.get(),

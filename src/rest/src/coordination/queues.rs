@@ -475,7 +475,7 @@ pub(crate) async fn take(
                 attempt,
                 token: hold.create_revision.get(),
                 session: SessionId::of(hold.lease).to_string(),
-                lifetime: Lifetime::of_key(&rest, &hold),
+                lifetime: Lifetime::of_key(&rest, &queue.namespace, &hold),
                 revision: revision.get(),
             };
             let location = format!(

@@ -199,7 +199,7 @@ impl Candidacy {
             position: (!leads).then(|| claim.ahead()),
             leader,
             session: SessionId::of(claim.lease).to_string(),
-            lifetime: Lifetime::of_named(rest, caller, claim.lease),
+            lifetime: Lifetime::of_named(rest, caller, &election.namespace, claim.lease),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: election.url(),
             revision: claim.revision.get(),

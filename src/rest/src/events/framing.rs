@@ -283,8 +283,8 @@ pub(crate) struct Heartbeat {
     expires_at: Option<Instant>,
     /// The client's permissions, a range, and the rights that the client needs there.
     permission: Option<(PermissionWatch, KeyRange, PermissionCheck)>,
-    /// Whether the stream ends at a stale replica. That of a session does not: `goaway` would tell
-    /// its client that no disconnect grace begins.
+    /// Whether the stream ends at a stale replica. That of a session does not: after `goaway`, the
+    /// death of its client would start no disconnect grace.
     needs_current_data: bool,
     beats: Interval,
 }

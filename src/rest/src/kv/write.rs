@@ -173,7 +173,7 @@ async fn put_expiring(
         .await;
     match put.map_err(Problem::of_write)? {
         (revision, ttl, PutExpiringOutcome::Written { is_new }) => {
-            Ok((revision, is_new, Lifetime::of_ttl(ttl).ttl))
+            Ok((revision, is_new, Lifetime::new(ttl, None).ttl))
         }
         (revision, _, PutExpiringOutcome::Conflict { current }) => {
             Err(conflict("the key", current, revision))

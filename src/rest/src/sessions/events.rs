@@ -46,7 +46,6 @@ use crate::sessions::claims::{
     CLAIMS_MAX, SessionClaim, SessionClaimState, claimed_resources, is_limit,
 };
 use crate::sessions::notice::{Notice, NoticeKind};
-use crate::sessions::record::Lifetime;
 use crate::sessions::{Session, SessionState, find_record, not_found};
 use crate::state::Rest;
 
@@ -107,17 +106,17 @@ pub(crate) struct SessionEnded {
 ///
 /// Events: `session` is the first one, with all current `claims`; a claim that is missing there is
 /// lost. After changes: `queued`, `granted`, `lost` and `revoke-requested`. `ended` is the last
-/// one. The stream sends a blank line every `keepalive_interval`, every quarter of the
-/// `disconnect_grace`, and at least every 10 s. It follows at most 6,000 claims. With
-/// authentication, only root can exceed that number.
+/// one. The stream sends a blank line every third of the TTL, and at least every 10 s. It follows
+/// at most 6,000 claims. With authentication, only root can exceed that number.
 ///
 /// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream
 /// reads this claim again every 5 s. When the queue is short enough, it sends `queued` or
 /// `granted`.
 ///
-/// The stream does not keep the session alive: send keepalives as well. After the end of its last
-/// stream, a session with a `disconnect_grace` lives only for that time. With authentication, only
-/// the streams of the session's owner start or delay this time.
+/// The stream does not keep the session alive, and its lines do not move the `client_deadline`:
+/// send keepalives as well. After the end of its last stream, a session with a `disconnect_grace`
+/// lives only for that time. With authentication, only the streams of the session's owner start or
+/// delay this time.
 #[utoipa::path(
     get,
     path = "/sessions/{id}/events",
@@ -177,13 +176,7 @@ pub(crate) async fn follow(
         // send a keepalive within the grace.
         grace.renew().await;
     }
-    let session = Session::of(
-        &rest,
-        id,
-        record,
-        Lifetime::of_ttl(info.ttl),
-        rest.handle.revision(),
-    );
+    let session = Session::of(&rest, id, record, Some(info.ttl), rest.handle.revision());
     let own = KeyRange::Single(namespace.session_record(id));
     let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
     let heartbeat = if caller.owns(&info.owner) {
@@ -405,23 +398,16 @@ impl SessionEvents {
         Ok(())
     }
 
-    /// Sets the interval of blank lines, so that the client notices a dead connection in time. The
-    /// connection may break only on the member's side, and then the grace has begun.
+    /// Sets the interval of blank lines, so that the client notices a dead connection.
     fn set_interval(&mut self) {
-        let seconds =
-            |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(1).max(1));
         if let Some(ttl) = self
             .rest
             .handle
             .leases()
             .ttl_for(&self.caller, self.id.lease())
         {
-            let of_grace = self
-                .grace
-                .as_ref()
-                .map(|grace| seconds(grace.seconds()) / 4);
-            self.heartbeat
-                .limit_heartbeat_interval(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
+            let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1));
+            self.heartbeat.limit_heartbeat_interval(ttl / 3);
         }
     }
 

@@ -134,7 +134,7 @@ async fn keep_one_alive(
         }
     };
     let (state, ttl) = match renewed.await {
-        Ok(Some(ttl)) => (KeepaliveState::Alive, Lifetime::of_ttl(ttl).ttl),
+        Ok(Some(ttl)) => (KeepaliveState::Alive, Lifetime::new(ttl, None).ttl),
         // Sessions that the caller may not renew do not exist for it.
         Ok(None) | Err(Error::Rejected(Rejection::PermissionDenied)) => {
             (KeepaliveState::NotFound, None)

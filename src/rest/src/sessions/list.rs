@@ -17,7 +17,7 @@ use crate::request::query::Query;
 use crate::request::range::after;
 use crate::request::reply::reply;
 use crate::sessions::Session;
-use crate::sessions::record::{Lifetime, SessionRecord, lifetimes, remaining};
+use crate::sessions::record::{SessionRecord, lifetimes, remaining};
 use crate::state::Rest;
 
 /// Maximum number of ids in one request.
@@ -168,13 +168,7 @@ async fn show_some(
         let record = record
             .filter(|kv| kv.lease == id.lease())
             .map(|kv| SessionRecord::of(&kv));
-        let session = Session::of(
-            rest,
-            id,
-            record.unwrap_or_default(),
-            Lifetime::of_ttl(ttl),
-            revision,
-        );
+        let session = Session::of(rest, id, record.unwrap_or_default(), Some(ttl), revision);
         items.push(Session {
             expires_in: lifetime.flatten().map(remaining),
             ..session
@@ -229,7 +223,7 @@ pub(crate) fn session_of(
         rest,
         id,
         SessionRecord::of(kv),
-        Lifetime::of_key(rest, kv),
+        rest.handle.leases().ttl_of_key(kv),
         revision,
     ))
 }

@@ -100,12 +100,12 @@ pub(crate) struct KeepaliveRequest {
 }
 
 impl Session {
-    /// The session with this record.
+    /// The session with this record. It has no TTL if it has just ended.
     pub(crate) fn of(
         rest: &Rest,
         id: SessionId,
         record: SessionRecord,
-        lifetime: Lifetime,
+        ttl_s: Option<i64>,
         revision: Revision,
     ) -> Self {
         let seconds = |seconds| ApiDuration::from(Duration::from_secs(seconds));
@@ -113,7 +113,9 @@ impl Session {
             id: id.to_string(),
             name: record.name,
             labels: record.labels,
-            lifetime,
+            lifetime: ttl_s
+                .map(|ttl| Lifetime::new(ttl, record.disconnect_grace_s))
+                .unwrap_or_default(),
             disconnect_grace: record.disconnect_grace_s.map(seconds),
             lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
             epoch: rest.epoch().to_string(),
@@ -159,13 +161,7 @@ pub(crate) async fn create(
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", url::of_namespace(&namespace));
-    let session = Session::of(
-        &rest,
-        id,
-        record,
-        Lifetime::of_ttl(opened.ttl),
-        opened.revision,
-    );
+    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
     Ok(reply(
         StatusCode::CREATED,
         opened.revision,
@@ -236,13 +232,7 @@ pub(crate) async fn open(
             return Err(conflict(id));
         }
     }
-    let session = Session::of(
-        &rest,
-        id,
-        record,
-        Lifetime::of_ttl(opened.ttl),
-        opened.revision,
-    );
+    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
     Ok(reply(status, opened.revision, [], &session))
 }
 
@@ -282,7 +272,7 @@ pub(crate) async fn show(
         .await;
     let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let revision = rest.handle.revision();
-    let lifetime = Lifetime::of_key(&rest, &kv);
+    let ttl = rest.handle.leases().ttl_of_key(&kv);
     let (expires_in, claims, deliveries) = tokio::join!(
         expires_in(&rest, &kv),
         claims_of(rest.latest(&caller), &namespace, id),
@@ -290,7 +280,7 @@ pub(crate) async fn show(
     );
     let session = Session {
         expires_in,
-        ..Session::of(&rest, id, SessionRecord::of(&kv), lifetime, revision)
+        ..Session::of(&rest, id, SessionRecord::of(&kv), ttl, revision)
     };
     let state = SessionState {
         session,
@@ -365,7 +355,7 @@ pub(crate) async fn keep_alive(
         StatusCode::OK,
         rest.handle.revision(),
         [],
-        &Lifetime::of_ttl(ttl),
+        &Lifetime::read(&rest, &namespace, id.lease(), ttl),
     ))
 }
 

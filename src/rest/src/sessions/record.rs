@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{Identity, KeyValue, LeaseId};
 use node::LeaseLifetime;
+use recipes::names::{Namespace, SessionId};
 use recipes::{LockDelay, SESSION_BOUND};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -27,11 +28,12 @@ pub(crate) struct Lifetime {
     /// Lifetime of the session without a keepalive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ttl: Option<ApiDuration>,
-    /// Recommended interval of keepalives.
+    /// Recommended interval of keepalives: half of `client_deadline`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keepalive_interval: Option<ApiDuration>,
     /// Time after which the client must consider the session lost, counted from the moment when it
-    /// *sent* its last acknowledged keepalive.
+    /// *sent* its last acknowledged keepalive. It is 2/3 of the TTL, and at most 5/6 of the
+    /// `disconnect_grace`. A grace of 0 counts as 1 s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_deadline: Option<ApiDuration>,
 }
@@ -78,36 +80,57 @@ impl SessionRecord {
 }
 
 impl Lifetime {
-    /// The lifetime for a TTL in seconds. A client that loses two keepalives in a row still sends
-    /// the third one in time. It gives the session up a third of the TTL before the server does, as
-    /// a reserve for slow messages and for clocks with different speeds.
-    pub(crate) fn of_ttl(seconds: i64) -> Self {
-        let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-        let third = Duration::from_millis(ttl.as_secs().saturating_mul(1000) / 3);
+    /// The lifetime for a TTL and a disconnect grace in seconds. A stream can break unnoticed
+    /// directly after a keepalive, so the grace counts from there too. The client gives the session
+    /// up before the server does, as a reserve to stop its work and for clocks with different
+    /// speeds.
+    pub(crate) fn new(ttl_s: i64, grace_s: Option<u64>) -> Self {
+        let ttl_s = u64::try_from(ttl_s).unwrap_or(0);
+        let by_ttl = ttl_s.saturating_mul(1000) / 3;
+        let by_grace = grace_s.map_or(u64::MAX, |grace| grace.max(1).saturating_mul(5000) / 12);
+        let interval = Duration::from_millis(by_ttl.min(by_grace));
         Self {
-            ttl: Some(ttl.into()),
-            keepalive_interval: Some(third.into()),
-            client_deadline: Some((2 * third).into()),
+            ttl: Some(Duration::from_secs(ttl_s).into()),
+            keepalive_interval: Some(interval.into()),
+            client_deadline: Some((2 * interval).into()),
         }
+    }
+
+    /// The lifetime of a session with this TTL, and with the grace in its record. It is empty if
+    /// the store cannot be read, because a deadline without the grace could be too long.
+    pub(crate) fn read(rest: &Rest, namespace: &Namespace, lease: LeaseId, ttl_s: i64) -> Self {
+        let key = namespace.session_record(SessionId::of(lease));
+        let Ok(record) = rest.handle.sessions().local_record(lease, key) else {
+            return Self::default();
+        };
+        Self::new(
+            ttl_s,
+            record.and_then(|kv| SessionRecord::of(&kv).disconnect_grace_s),
+        )
     }
 
     /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty
     /// if the caller may not read it.
-    pub(crate) fn of_named(rest: &Rest, caller: &Identity, lease: LeaseId) -> Self {
+    pub(crate) fn of_named(
+        rest: &Rest,
+        caller: &Identity,
+        namespace: &Namespace,
+        lease: LeaseId,
+    ) -> Self {
         rest.handle
             .leases()
             .ttl_for(caller, lease)
-            .map(Self::of_ttl)
+            .map(|ttl| Self::read(rest, namespace, lease, ttl))
             .unwrap_or_default()
     }
 
     /// The lifetime of the session of a key that the caller may read or use. It is empty if the key
     /// has left the session.
-    pub(crate) fn of_key(rest: &Rest, kv: &KeyValue) -> Self {
+    pub(crate) fn of_key(rest: &Rest, namespace: &Namespace, kv: &KeyValue) -> Self {
         rest.handle
             .leases()
             .ttl_of_key(kv)
-            .map(Self::of_ttl)
+            .map(|ttl| Self::read(rest, namespace, kv.lease, ttl))
             .unwrap_or_default()
     }
 }
@@ -154,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_client_gives_up_before_the_server_does() {
-        let lifetime = serde_json::to_value(Lifetime::of_ttl(10)).unwrap();
+        let lifetime = serde_json::to_value(Lifetime::new(10, None)).unwrap();
         assert_eq!(
             lifetime,
             serde_json::json!({
@@ -163,6 +186,14 @@ mod tests {
                 "client_deadline": "6.666s"
             })
         );
+    }
+
+    #[test]
+    fn a_grace_limits_the_deadline() {
+        for (grace, deadline) in [(0, "0.832s"), (1, "0.832s"), (6, "5s"), (10, "6.666s")] {
+            let lifetime = serde_json::to_value(Lifetime::new(10, Some(grace))).unwrap();
+            assert_eq!(lifetime["client_deadline"], deadline);
+        }
     }
 
     #[test]

@@ -35,7 +35,8 @@ pub(crate) struct SessionRequest {
     pub(crate) labels: Option<BTreeMap<String, String>>,
     /// Lifetime after the end of the session's last event stream, unless a keepalive or a new
     /// stream follows: `0s` to the TTL, in whole seconds. Without it, the end of a stream does not
-    /// matter.
+    /// matter. A grace shortens `client_deadline`. With `0s`, the next holder can start before the
+    /// client notices its loss.
     pub(crate) disconnect_grace: Option<ApiDuration>,
     /// Time for which the session's locks stay taken after it has expired, because its client may
     /// only be paused: up to `60s`, in whole seconds. Released locks, and locks of a closed

@@ -452,7 +452,7 @@ async fn an_open_stream_does_not_keep_its_session_alive() {
 
 /// The heartbeat lets a client notice a dead stream in time.
 #[tokio::test]
-async fn a_stream_beats_every_keepalive_interval() {
+async fn a_stream_beats_within_the_ttl() {
     let member = RestMember::start().await;
     let session = open(member.client, r#"{"ttl":"3s"}"#).await;
     let path = format!("/v1/sessions/{session}/events");

@@ -15,6 +15,43 @@ async fn open(client: Client, document: &str) -> String {
 }
 
 #[tokio::test]
+async fn each_client_deadline_counts_the_disconnect_grace() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let settings = r#"{"ttl":"5m","disconnect_grace":"6s"}"#;
+    let session = client.post("/v1/sessions", settings).await.expect(201);
+    let id = session["id"].as_str().unwrap().to_owned();
+    let mut documents = vec![
+        session,
+        client.get(&format!("/v1/sessions/{id}")).await.expect(200),
+        client.get("/v1/sessions").await.expect(200)["items"][0].clone(),
+    ];
+    client.post("/v1/queues/a/messages", "{}").await.expect(201);
+    let take = json!({ "session": id }).to_string();
+    for (path, body, status) in [
+        (format!("/v1/sessions/{id}/keepalive").as_str(), "", 200),
+        ("/v1/ns/other/locks/a/claims", settings, 201),
+        ("/v1/queues/a/claims", take.as_str(), 201),
+    ] {
+        documents.push(client.post(path, body).await.expect(status));
+    }
+    for (path, body, status) in [
+        ("locks/a/claims", "", 201),
+        ("elections/a/candidates", "", 201),
+        ("groups/a/members", "", 201),
+        ("double-barriers/a/parties", r#"{"parties":2}"#, 202),
+    ] {
+        let response = client.put(&format!("/v1/{path}/{id}"), body).await;
+        documents.push(response.expect(status));
+    }
+    for document in documents {
+        assert_eq!(document["client_deadline"], "5s", "{document}");
+        assert_eq!(seconds(&document["keepalive_interval"]), 2.5, "{document}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_session_is_opened_shown_and_closed() {
     let member = RestMember::start().await;
     let client = member.client;

@@ -382,6 +382,25 @@ fn an_absurd_ttl_is_held() {
     assert!(table.lifetime(id(1), start).unwrap().remaining > 1_000_000_000);
 }
 
+/// A client counts its disconnect grace from a keepalive that may have crossed the shortening.
+#[test]
+fn a_shortening_leaves_its_whole_time_after_a_keepalive_also_at_the_next_leader() {
+    let start = Instant::now();
+    let sent = after(start, 10);
+    let mut leader = leading(start);
+    let mut follower = LeaseTable::default();
+    leader.grant(id(1), 60, start);
+    follower.grant(id(1), 60, start);
+    assert_eq!(leader.renew(id(1), sent), Renewal::Renewed { ttl: 60 });
+    for table in [&mut leader, &mut follower] {
+        table.checkpoint(id(1), 5, sent);
+        table.shorten(id(1), 5, sent);
+    }
+    follower.promote(after(sent, 1), GRACE, |_| String::new());
+    assert_eq!(leader.next_deadline(), Some(after(sent, 5)));
+    assert_eq!(follower.next_deadline(), Some(after(sent, 5) + GRACE));
+}
+
 #[test]
 fn a_shortened_lease_ends_sooner_unless_it_is_renewed() {
     let start = Instant::now();

@@ -1,30 +1,40 @@
 //! Opens connections to members: over TCP or a Unix socket, with or without TLS.
 
-use std::future::Future;
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Uri;
-use hyper_util::rt::TokioIo;
 use tls::{Client, Connector, Policy, ServerName, Trust};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tower_service::Service;
 
+use crate::ConfigError;
 use crate::url::{Scheme, Url};
-use crate::{Config, Error, Tls};
+
+/// Settings of TLS for connections to members. Files are in PEM format.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tls {
+    /// CA certificates for the certificates of members. None: those that this machine trusts.
+    pub trusted_ca: Option<PathBuf>,
+    /// Certificate and key of this client, for servers that require client certificates.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// Name that the certificates of members must contain, instead of the endpoint's host.
+    pub server_name: Option<String>,
+    /// Accepts any certificate. An attacker on the network can then read and change all traffic.
+    pub skip_verify: bool,
+}
 
 /// Byte stream of a connection, with or without TLS.
 pub trait Pipe: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Pipe for T {}
 
-/// Connector for one endpoint. It ignores the address that tonic passes to it.
+/// Connector for one endpoint.
 #[derive(Clone, Debug)]
 pub struct Dial {
-    pub(crate) url: Url,
+    url: Url,
+    origin: Uri,
     /// None if the endpoint has no TLS.
     tls: Option<Connector>,
     server_name: Option<String>,
@@ -33,37 +43,49 @@ pub struct Dial {
 
 impl Dial {
     /// Prepares connections to `endpoint`. `protocols` are the names of the application protocols
-    /// in TLS (ALPN).
+    /// in TLS (ALPN). With `settings`, an endpoint without a scheme means `https`.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`]: the endpoint or a file for TLS is invalid.
+    /// The endpoint or a file for TLS is invalid.
     pub fn to(
         endpoint: &str,
-        config: &Config,
+        settings: Option<&Tls>,
         protocols: &'static [&'static str],
-    ) -> Result<Self, Error> {
-        let default = if config.tls.is_some() {
+    ) -> Result<Self, ConfigError> {
+        let default = if settings.is_some() {
             Scheme::Https
         } else {
             Scheme::Http
         };
         let url = Url::parse(endpoint, default)?;
-        let settings = config.tls.clone().unwrap_or_default();
+        let settings = settings.cloned().unwrap_or_default();
         let tls = url
             .is_tls
             .then(|| connector(&settings, protocols))
             .transpose()?;
         Ok(Self {
+            origin: url.origin()?,
             url,
             tls,
             server_name: settings.server_name,
-            timeout: config.connect_timeout,
+            timeout: Duration::MAX,
         })
     }
 
-    /// Connects within the timeout. tonic's own connect timeout is not used, because its error
-    /// looks like the loss of an open connection.
+    /// Limits each connection attempt. The default is no limit.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Returns the scheme and the authority for requests.
+    #[must_use]
+    pub const fn origin(&self) -> &Uri {
+        &self.origin
+    }
+
+    /// Connects within the timeout.
     ///
     /// # Errors
     ///
@@ -103,7 +125,7 @@ impl Dial {
 }
 
 /// Makes the client side of TLS from the settings.
-fn connector(settings: &Tls, protocols: &'static [&'static str]) -> Result<Connector, Error> {
+fn connector(settings: &Tls, protocols: &'static [&'static str]) -> Result<Connector, ConfigError> {
     let trust = match &settings.trusted_ca {
         _ if settings.skip_verify => Trust::AnyServer,
         Some(path) => Trust::CaCertificates(path.clone()),
@@ -115,20 +137,5 @@ fn connector(settings: &Tls, protocols: &'static [&'static str]) -> Result<Conne
         policy: Policy::default(),
         protocols,
     };
-    Connector::new(client).map_err(|error| Error::Config(error.to_string()))
-}
-
-impl Service<Uri> for Dial {
-    type Response = TokioIo<Box<dyn Pipe>>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let dial = self.clone();
-        Box::pin(async move { dial.connect().await.map(TokioIo::new) })
-    }
+    Connector::new(client).map_err(|error| ConfigError(error.to_string()))
 }

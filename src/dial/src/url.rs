@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 
-use crate::Error;
+use crate::ConfigError;
 
 /// Address of a member, and whether connections to it have TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,9 +18,9 @@ pub(crate) struct Url {
 
 impl Url {
     /// Parses an endpoint. `default` is the scheme of an endpoint without one.
-    pub(crate) fn parse(text: &str, default: Scheme) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, default: Scheme) -> Result<Self, ConfigError> {
         let wrong = || {
-            Error::Config(format!(
+            ConfigError(format!(
                 "{text:?} is not an endpoint: it has the form HOST:PORT or http[s]://HOST:PORT"
             ))
         };
@@ -54,7 +54,7 @@ impl Url {
     }
 
     /// Returns the scheme and the authority for requests.
-    pub(crate) fn origin(&self) -> Result<Uri, Error> {
+    pub(crate) fn origin(&self) -> Result<Uri, ConfigError> {
         let scheme = if self.is_tls { "https" } else { "http" };
         let host = if self.host.contains(':') {
             format!("[{}]", self.host)
@@ -63,7 +63,7 @@ impl Url {
         };
         format!("{scheme}://{host}:{}", self.port)
             .parse()
-            .map_err(|_| Error::Config(format!("{host:?} is not the name of a host")))
+            .map_err(|_| ConfigError(format!("{host:?} is not the name of a host")))
     }
 }
 
@@ -72,4 +72,50 @@ impl Url {
 pub(crate) enum Scheme {
     Http,
     Https,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<(String, u16, bool), ConfigError> {
+        Url::parse(text, Scheme::Http).map(|url| (url.host, url.port, url.is_tls))
+    }
+
+    #[test]
+    fn endpoints_are_taken_as_etcd_tools_write_them() {
+        assert_eq!(
+            parse("127.0.0.1:2379"),
+            Ok(("127.0.0.1".to_owned(), 2379, false))
+        );
+        assert_eq!(
+            parse("http://a.example:1"),
+            Ok(("a.example".to_owned(), 1, false))
+        );
+        assert_eq!(
+            parse("https://a.example:1/"),
+            Ok(("a.example".to_owned(), 1, true))
+        );
+        assert_eq!(parse("[::1]:2379"), Ok(("::1".to_owned(), 2379, false)));
+        assert!(Url::parse("a:1", Scheme::Https).unwrap().is_tls);
+        assert_eq!(
+            Url::parse("[::1]:1", Scheme::Https)
+                .unwrap()
+                .origin()
+                .unwrap(),
+            "https://[::1]:1"
+        );
+        for wrong in [
+            "",
+            "a",
+            "a:b",
+            ":1",
+            "ftp://a:1",
+            "http://a:1/path",
+            "a:70000",
+            "a b:1",
+        ] {
+            assert!(matches!(parse(wrong), Err(ConfigError(_))), "{wrong:?}");
+        }
+    }
 }

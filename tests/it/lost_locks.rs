@@ -1,0 +1,119 @@
+//! `lock` loses its network. Its program must end before the next holder starts, even if it ignores
+//! SIGTERM.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::server::{Server, fresh};
+
+/// Time limit of a test. It is far longer than necessary.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The deadline comes 5 s before the expiry, and the program gets SIGKILL after 3 of them.
+const TTL: &str = "--ttl=15";
+
+/// Prints its process id, reports SIGTERM, and continues as long as its parent lives.
+const STUBBORN: &str = "trap 'echo TERM' TERM; echo $$; while kill -0 $PPID; do sleep 1; done";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    Lasts,
+    EndsAfterDeadline,
+}
+
+#[tokio::test]
+async fn a_program_ends_before_its_session_expires() {
+    check_both_apis(Outage::Lasts).await;
+}
+
+#[tokio::test]
+async fn a_program_keeps_its_lock_if_the_network_returns_after_the_deadline() {
+    check_both_apis(Outage::EndsAfterDeadline).await;
+}
+
+async fn check_both_apis(outage: Outage) {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let both = futures::future::join(
+        check_hand_off(&server, &["job"], outage),
+        check_hand_off(&server, &["--raw", "job"], outage),
+    );
+    timeout(TIMEOUT, both).await.expect("the locks pass on");
+}
+
+async fn check_hand_off(server: &Server, name: &[&str], outage: Outage) {
+    let (network, is_up) = watch::channel(true);
+    let proxy = start_proxy(server, is_up).await;
+    let mut holder = lock(&proxy, name, STUBBORN);
+    let mut lines = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
+    let mut line = async || lines.next_line().await.expect("text").expect("a line");
+    let pid = line().await;
+    let probe = format!("if kill -0 {pid} 2>/dev/null; then echo overlap; else echo alone; fi");
+    let next = lock(&server.url, name, &probe);
+
+    network.send_replace(false);
+    assert_eq!(line().await, "TERM");
+    network.send_replace(outage == Outage::EndsAfterDeadline);
+    let output = next.wait_with_output().await.expect("an end");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "alone\n",
+        "{name:?}"
+    );
+
+    network.send_replace(true);
+    let status = holder.wait().await.expect("an end");
+    assert_eq!(status.code(), Some(125), "{name:?}");
+}
+
+fn lock(endpoint: &str, name: &[&str], script: &str) -> Child {
+    Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .args(["lock", TTL])
+        .args(name)
+        .args(["sh", "-c", script])
+        .env("ETCDCTL_ENDPOINTS", endpoint)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("the binary starts")
+}
+
+/// Starts a TCP proxy that holds all bytes back while the network is down. Returns its address.
+async fn start_proxy(server: &Server, is_up: watch::Receiver<bool>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("an address");
+    let target = server.url.trim_start_matches("http://").to_owned();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let member = TcpStream::connect(&target).await.expect("a member");
+            let (from_client, to_client) = client.into_split();
+            let (from_member, to_member) = member.into_split();
+            tokio::spawn(forward(from_client, to_member, is_up.clone()));
+            tokio::spawn(forward(from_member, to_client, is_up.clone()));
+        }
+    });
+    address.to_string()
+}
+
+async fn forward(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut is_up: watch::Receiver<bool>,
+) {
+    let mut buffer = vec![0; 4096];
+    loop {
+        let length = from.read(&mut buffer).await.unwrap_or(0);
+        let is_over = is_up.wait_for(|is_up| *is_up).await.is_err() || length == 0;
+        if is_over || to.write_all(&buffer[..length]).await.is_err() {
+            return;
+        }
+    }
+}
