@@ -17,6 +17,7 @@ mod process_setup;
 mod restore_flags;
 mod runtime;
 mod snapshot_command;
+mod snapshot_sink;
 mod snapshot_source;
 mod telemetry;
 
@@ -42,7 +43,9 @@ fn main() -> ExitCode {
         if arguments[0] != ctl::ETCDCTL {
             misspellings::print_warnings();
         }
-        return ctl::main(arguments);
+        return ctl::main(arguments, |snapshot| {
+            Box::pin(snapshot_sink::store(snapshot))
+        });
     }
     // This does not apply to clients: `lock` and `watch` run commands, which would inherit the
     // umask.

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use client::{Builder, Quorate};
 use etcd_client::Client;
 
+use crate::cluster::snapshot::SnapshotSink;
 use crate::exit::Exit;
 use crate::flags::ClaimFlags;
 use crate::namespace::Namespace;
@@ -20,6 +21,7 @@ pub(crate) struct Context {
     /// Namespace of locks and elections. None for etcdctl.
     pub(crate) namespace: Option<Namespace>,
     pub(crate) claim_flags: ClaimFlags,
+    pub(crate) snapshot_sink: SnapshotSink,
     /// Only commands for the recipes need it.
     pub(crate) sdk: OnceLock<Quorate>,
 }

@@ -6,6 +6,7 @@
 //! `tests/it/etcdctl.rs` of the whole project compares the two. This crate parses arguments and
 //! prints responses. [`client`] sends the requests.
 
+mod argument;
 mod exit;
 mod flags;
 mod interrupts;
@@ -31,6 +32,7 @@ mod show;
 mod spinner;
 mod stdout;
 
+pub use cluster::snapshot::{SnapshotSink, SnapshotToSave};
 pub use flags::{ETCDCTL, command_at, commands};
 pub use run::{is_command, main};
 pub use show::table;

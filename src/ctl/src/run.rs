@@ -1,6 +1,7 @@
 //! Entry point of the command line: parses the arguments, connects the client, runs the command,
 //! and returns the exit code.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
@@ -8,6 +9,7 @@ use clap::error::ErrorKind;
 use etcd_client::Client;
 
 use crate::access::{auth, role, token, user};
+use crate::cluster::snapshot::SnapshotSink;
 use crate::cluster::{check, endpoint, maintenance, member, snapshot, status};
 use crate::connect;
 use crate::context::Context;
@@ -38,11 +40,12 @@ pub fn is_command(word: &str) -> bool {
 
 /// Runs the command in `arguments`. The first of them is the name of the program in messages.
 #[must_use]
-pub fn main(arguments: Vec<String>) -> ExitCode {
+pub fn main(arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
     let name = arguments.first().cloned().unwrap_or_default();
+    let name = name.to_string_lossy();
     let done = parse(&name, arguments).and_then(|ctl| {
         let passes_on = ctl.passes_on_exit_code();
-        execute(&name, ctl).map_err(|exit| {
+        execute(&name, ctl, snapshot_sink).map_err(|exit| {
             if passes_on {
                 exit.with_child_process()
             } else {
@@ -61,7 +64,7 @@ pub fn main(arguments: Vec<String>) -> ExitCode {
     }
 }
 
-fn parse(name: &str, arguments: Vec<String>) -> Result<Ctl, Exit> {
+fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     let refused = |error: clap::Error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             // If stdout is closed, no one reads the help.
@@ -76,6 +79,7 @@ fn parse(name: &str, arguments: Vec<String>) -> Result<Ctl, Exit> {
         with_command_first(arguments),
     )
     .map_err(refused)?;
+    connect::check_tls_flags(&matches)?;
     Ctl::of(&matches).map_err(|error| Exit::failed(error.to_string()))
 }
 
@@ -121,7 +125,7 @@ fn error_message(error: &clap::Error, name: &str) -> String {
     }
 }
 
-fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
+fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit> {
     let Ctl {
         global,
         command,
@@ -155,6 +159,7 @@ fn execute(name: &str, ctl: Ctl) -> Result<(), Exit> {
                 namespace,
                 claim_flags,
                 is_etcdctl: name == ETCDCTL,
+                snapshot_sink,
                 sdk: Default::default(),
             },
             command,

@@ -78,6 +78,8 @@ pub fn router(
             .as_ref()
             .map(api::SecretKey::bytes),
     );
+    // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
+    // it again on demand.
     let Routes {
         operations, lists, ..
     } = api_routes();

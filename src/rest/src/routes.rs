@@ -4,37 +4,38 @@
 use std::collections::BTreeMap;
 
 use api::Callers;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::Response;
+use axum::routing::{MethodFilter, on};
 use futures::future::BoxFuture;
 use recipes::ResourceKind;
 use serde_json::{Map, Value};
-use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{self, PathItem};
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
+use utoipa::openapi::{OpenApi, RefOr};
 
 use crate::request::resource::Resource;
 use crate::state::{ReadAt, Rest};
 
-/// A router that also collects the OpenAPI document.
-pub(crate) type Router = OpenApiRouter<Rest>;
+/// A router whose handlers get the state of this API.
+pub(crate) type Router = axum::Router<Rest>;
 
 /// A handler together with its extractors.
 pub(crate) type HandlerFn = fn(Request, Rest) -> BoxFuture<'static, Response>;
 
 /// The result of [`routes!`]: handlers, each with its description and its callers.
-type Handlers = Vec<(UtoipaMethodRouter<Rest>, HandlerFn, Callers)>;
+type Handlers = Vec<(OpenApi, HandlerFn, Callers)>;
 
 /// Reads the fields of a resource in the list of its kind. `None` if the list does not have the
 /// resource.
 pub(crate) type ReadFields =
     fn(ReadAt<'_>, Resource) -> BoxFuture<'_, Result<Option<Map<String, Value>>, node::Error>>;
 
-/// Routes, the callers of their operations, and the lists among them.
+/// Routes, their description, the callers of their operations, and the lists among them.
 #[derive(Default)]
 pub(crate) struct Routes {
     pub(crate) router: Router,
+    pub(crate) description: OpenApi,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
 }
@@ -85,9 +86,11 @@ impl Operations {
 impl Routes {
     /// Adds the result of [`routes!`].
     pub(crate) fn routes(mut self, handlers: Handlers) -> Self {
-        for ((schemas, mut paths, router), handler, callers) in handlers {
-            for (path, item) in &mut paths.paths {
+        for (mut description, handler, callers) in handlers {
+            for (path, item) in &mut description.paths.paths {
                 for (method, operation) in operations(item) {
+                    let call = move |State(rest), request| handler(request, rest);
+                    self.router = self.router.route(path, on(method_filter(&method), call));
                     self.operations.0.push(Operation {
                         method,
                         path: path.clone(),
@@ -101,7 +104,7 @@ impl Routes {
                     });
                 }
             }
-            self.router = self.router.routes((schemas, paths, router));
+            self.description.merge(description);
         }
         self
     }
@@ -112,6 +115,7 @@ impl Routes {
         self.lists.extend(other.lists);
         Self {
             router: self.router.merge(other.router),
+            description: self.description.merge_from(other.description),
             ..self
         }
     }
@@ -128,6 +132,7 @@ impl Routes {
         self.lists.extend(other.lists);
         Self {
             router: self.router.nest(prefix, other.router),
+            description: self.description.nest(prefix, other.description),
             ..self
         }
     }
@@ -142,16 +147,28 @@ impl Routes {
 }
 
 /// The operations of one path: the handler and the callers of each.
+///
+/// Routers get a [`HandlerFn`], so that axum's generic services are compiled once for all handlers.
 macro_rules! routes {
     ($($($handler:ident)::+ => $callers:ident),+ $(,)?) => {
         vec![$({
+            #[derive(::utoipa::OpenApi)]
+            #[openapi(paths($($handler)::+))]
+            struct Description;
+
             let handler: $crate::routes::HandlerFn =
                 |request, rest| ::axum::handler::Handler::call($($handler)::+, request, rest);
-            (::utoipa_axum::routes!($($handler)::+), handler, ::api::Callers::$callers)
+            let description = <Description as ::utoipa::OpenApi>::openapi();
+            (description, handler, ::api::Callers::$callers)
         }),+]
     };
 }
 pub(crate) use routes;
+
+/// The method of an operation, as the router takes it.
+pub(crate) fn method_filter(method: &Method) -> MethodFilter {
+    MethodFilter::try_from(method.clone()).expect("the method is a standard one")
+}
 
 /// The kind of the resource `{name}` in the path of a route.
 fn kind_in(path: &str) -> Option<ResourceKind> {

@@ -2,12 +2,11 @@
 //! target. A file gets its name only when it is complete and its checksum is right. The name `-`
 //! means the standard output.
 
-use std::path::Path;
-
 use anyhow::ensure;
-use backup::{Location, Parts, Target};
 use bytes::Bytes;
 use etcd_client::Snapshot;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use sha2::{Digest, Sha256};
@@ -23,6 +22,23 @@ use crate::stdout::write;
 const BLOCK_BYTES: u64 = 512;
 
 const CHECKSUM_BYTES: usize = 32;
+
+/// Stores the snapshot of `snapshot save`, and returns its location for the output.
+///
+/// The program supplies it, because only the server's code can verify a backup for a target.
+pub type SnapshotSink = fn(SnapshotToSave<'_>) -> BoxFuture<'_, anyhow::Result<String>>;
+
+/// The input of a [`SnapshotSink`].
+pub struct SnapshotToSave<'a> {
+    /// A path or URL, as the user wrote it.
+    pub path: &'a str,
+    /// Whether the sink may replace an existing file.
+    pub overwrite: bool,
+    /// Requests the snapshot from a member. Its parts end with an error if the checksum is wrong.
+    pub download: BoxFuture<'a, Result<Parts, etcd_client::Error>>,
+}
+
+type Parts = BoxStream<'static, anyhow::Result<Bytes>>;
 
 pub(crate) async fn save(
     context: &Context,
@@ -47,53 +63,21 @@ pub(crate) async fn save(
         }
         return Ok(());
     }
-    let overwrite = overwrite || context.is_etcdctl;
+    let snapshot = SnapshotToSave {
+        path,
+        overwrite: overwrite || context.is_etcdctl,
+        download: Box::pin(request(context, is_serializable)),
+    };
     // Ending in order deletes the temporary file.
     let mut interrupts = Interrupts::watch()?;
     let file = tokio::select! {
-        file = Box::pin(store(context, path, is_serializable, overwrite)) => file.map_err(exit_of)?,
+        file = (context.snapshot_sink)(snapshot) => file.map_err(exit_of)?,
         _ = interrupts.next() => return Err(Exit::interrupted("the snapshot was not saved")),
     };
     write(format!("Snapshot saved at {file}\n").as_bytes())
 }
 
-/// Returns the location of the new file.
-async fn store(
-    context: &Context,
-    path: &str,
-    is_serializable: bool,
-    overwrite: bool,
-) -> anyhow::Result<Location> {
-    let location = Location::parse(path)?;
-    if path.ends_with('/') || location.path().is_some_and(Path::is_dir) {
-        let target = Target::read(&location).await?;
-        let backup = target
-            .add(request(context, is_serializable).await?, false)
-            .await?;
-        return Ok(target.file_of(&backup));
-    }
-    // An object with the name of a target would hide its backups from a restore.
-    ensure!(
-        location.path().is_some()
-            || !Target::read(&location)
-                .await
-                .is_ok_and(|target| !target.backups().is_empty()),
-        "{location} has backups: to add one, end the URL with /"
-    );
-    ensure!(
-        overwrite || !location.exists().await?,
-        "{location} exists: --overwrite replaces it"
-    );
-    location
-        .write(request(context, is_serializable).await?)
-        .await?;
-    Ok(location)
-}
-
-async fn request(
-    context: &Context,
-    is_serializable: bool,
-) -> Result<Parts<'static>, etcd_client::Error> {
+async fn request(context: &Context, is_serializable: bool) -> Result<Parts, etcd_client::Error> {
     let snapshot = if is_serializable {
         context.client.serializable_snapshot().await?
     } else {

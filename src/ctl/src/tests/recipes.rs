@@ -30,6 +30,7 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
         namespace,
         claim_flags: ClaimFlags::default(),
         is_etcdctl: false,
+        snapshot_sink: |_| unreachable!("these tests save no snapshot"),
         sdk: Default::default(),
     }
 }

@@ -12,7 +12,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::handler::Handler;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, MethodRouter};
+use axum::routing::MethodRouter;
 use futures::future::BoxFuture;
 use node::recording_waits;
 
@@ -20,7 +20,7 @@ use crate::events::framing::keep_with_stream;
 use crate::locks::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
 use crate::problem::{Kind, Problem};
-use crate::routes::{HandlerFn, Operation, Operations, Routes, Rules};
+use crate::routes::{HandlerFn, Operation, Operations, Routes, Rules, method_filter};
 use crate::state::Rest;
 
 /// A handler inside the layers.
@@ -41,9 +41,8 @@ struct Route {
 /// The router of `operations` and of `others`, whose speed matters less.
 pub(crate) fn router(rest: Rest, operations: Operations, others: Routes) -> Router {
     let state = Arc::new((rest.clone(), others.operations));
-    // This drops the OpenAPI document. Few members are ever asked for it, so `/openapi.json` builds
-    // it again on demand.
-    let mut router = Router::<Rest>::from(others.router)
+    let mut router = others
+        .router
         .method_not_allowed_fallback(envelope::method_not_allowed)
         .layer(from_fn_with_state(state, serve_other))
         .with_state(rest.clone());
@@ -75,8 +74,7 @@ fn methods(route: &Arc<Route>, operations: Vec<Operation>) -> MethodRouter {
         |request, rest| Handler::call(envelope::method_not_allowed, request, rest);
     let mut methods = MethodRouter::new().fallback(layered(not_allowed, None));
     for operation in operations {
-        let method =
-            MethodFilter::try_from(operation.method).expect("the method is a standard one");
+        let method = method_filter(&operation.method);
         methods = methods.on(method, layered(operation.handler, Some(operation.rules)));
     }
     // Otherwise axum would convert the handler into a service for each request.

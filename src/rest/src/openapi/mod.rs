@@ -1,6 +1,6 @@
 //! The OpenAPI 3.1 document of the REST API, which members serve at `/openapi.json`.
 //!
-//! The router collects operations and schemas from the handlers. This module adds what operations
+//! The routes collect operations and schemas from the handlers. This module adds what operations
 //! have in common, and examples. `openapi/openapi.json` is the golden file (`make openapi`), so
 //! every change of the API appears in a diff.
 
@@ -35,7 +35,7 @@ use crate::lists::events::{ListChange, ListPart};
 use crate::locks::events::{LockFree, LockHeld, LockQueue};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{self, ProblemDocument};
-use crate::routes::{Operations, Router, Routes, operations};
+use crate::routes::{Operations, Routes, operations};
 use crate::sessions::events::{LostClaim, RevokeRequested, SessionEnded};
 
 /// The default server. Only the pages about problems and the public keys of fencing tokens have
@@ -113,7 +113,7 @@ struct OrderedDocument {
 
 /// The document of `routes` as JSON, with the operations in the order of their declaration.
 pub(crate) fn render(routes: Routes) -> String {
-    let document = document(routes.router, &routes.operations);
+    let document = document(routes.description, &routes.operations);
     let mut head = fields(serde_json::to_value(document).expect("the document is JSON"));
     let paths = in_order(head.remove("paths").unwrap_or_default(), &routes.operations);
     serde_json::to_string_pretty(&OrderedDocument { head, paths }).expect("the document is JSON")
@@ -121,8 +121,8 @@ pub(crate) fn render(routes: Routes) -> String {
 }
 
 /// The complete document.
-fn document(router: Router, operations: &Operations) -> OpenApi {
-    let mut api = Router::with_openapi(head()).merge(router).into_openapi();
+fn document(description: OpenApi, operations: &Operations) -> OpenApi {
+    let mut api = head().merge_from(description);
     finish(&mut api, operations);
     api
 }
@@ -339,7 +339,7 @@ mod tests {
 
     pub(super) fn document() -> OpenApi {
         let routes = all_routes();
-        super::document(routes.router, &routes.operations)
+        super::document(routes.description, &routes.operations)
     }
 
     /// Compares a file of the repository with its generated text. `make openapi` writes the text

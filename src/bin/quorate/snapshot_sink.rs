@@ -1,0 +1,36 @@
+//! Where `snapshot save` puts a snapshot: in a file, in an object, or among the backups of a target.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use backup::{Location, Target};
+use ctl::SnapshotToSave;
+
+/// Downloads and stores a snapshot. Returns the location of the new file.
+pub(crate) async fn store(snapshot: SnapshotToSave<'_>) -> Result<String> {
+    let SnapshotToSave {
+        path,
+        overwrite,
+        download,
+    } = snapshot;
+    let location = Location::parse(path)?;
+    if path.ends_with('/') || location.path().is_some_and(Path::is_dir) {
+        let target = Target::read(&location).await?;
+        let backup = target.add(download.await?, false).await?;
+        return Ok(target.file_of(&backup).to_string());
+    }
+    // An object with the name of a target would hide its backups from a restore.
+    ensure!(
+        location.path().is_some()
+            || !Target::read(&location)
+                .await
+                .is_ok_and(|target| !target.backups().is_empty()),
+        "{location} has backups: to add one, end the URL with /"
+    );
+    ensure!(
+        overwrite || !location.exists().await?,
+        "{location} exists: --overwrite replaces it"
+    );
+    location.write(download.await?).await?;
+    Ok(location.to_string())
+}
