@@ -12,6 +12,8 @@ OR_SKIP := || [ $$? = 77 ]
 NEXTEST ?= $(shell $(WITH_TOOLS) command -v cargo-nextest)
 # With `-p`, Cargo would select other features, and compile the dependencies again.
 WORKSPACE := --workspace --locked
+# The program raises its own limit of open files. A store inside a test needs the same.
+WITH_FILES := ulimit -Sn hard;
 # Features that only the campaigns build.
 FEATURES := --features seeded-bugs,next-release
 
@@ -50,9 +52,9 @@ test-program:
 
 test-run:
 ifneq ($(NEXTEST),)
-	"$(NEXTEST)" nextest run $(WORKSPACE)
+	$(WITH_FILES) "$(NEXTEST)" nextest run $(WORKSPACE)
 else
-	$(CARGO) test $(WORKSPACE) --tests --no-fail-fast -- --test-threads 6
+	$(WITH_FILES) $(CARGO) test $(WORKSPACE) --tests --no-fail-fast -- --test-threads 6
 endif
 
 test-doc:
