@@ -4,6 +4,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -22,6 +23,9 @@ const TTL: &str = "--ttl=15";
 /// Prints its process id, reports SIGTERM, and continues as long as its parent lives.
 const STUBBORN: &str = "trap 'echo TERM' TERM; echo $$; while kill -0 $PPID; do sleep 1; done";
 
+/// Ends at SIGTERM, but has a child process that does not.
+const STUBBORN_CHILD: &str = "(trap '' TERM; echo started; sleep 40; echo survived); true";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outage {
     Lasts,
@@ -38,6 +42,39 @@ async fn a_program_keeps_its_lock_if_the_network_returns_after_the_deadline() {
     check_both_apis(Outage::EndsAfterDeadline).await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_children_of_a_script_end_with_it_in_a_terminal() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let (network, is_up) = watch::channel(true);
+    let proxy = start_proxy(&server, is_up).await;
+    let terminal = std::fs::File::open("/dev/ptmx").expect("a terminal");
+    let mut holder = lock(&proxy, &["job"], STUBBORN_CHILD, Stdio::from(terminal));
+    let mut lines = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
+    let first = lines.next_line().await.expect("text");
+    assert_eq!(first.as_deref(), Some("started"));
+
+    network.send_replace(false);
+    let last = timeout(TIMEOUT, lines.next_line()).await.expect("an end");
+    assert_eq!(last.expect("text"), None);
+}
+
+#[tokio::test]
+async fn the_children_of_a_script_end_with_it_after_sigterm() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let mut holder = lock(&server.url, &["job"], STUBBORN_CHILD, Stdio::null());
+    let mut lines = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
+    let first = lines.next_line().await.expect("text");
+    assert_eq!(first.as_deref(), Some("started"));
+
+    let pid = holder.id().expect("it runs").cast_signed();
+    kill_process(Pid::from_raw(pid).expect("a process id"), Signal::TERM).expect("a signal");
+    let last = timeout(TIMEOUT, lines.next_line()).await.expect("an end");
+    assert_eq!(last.expect("text"), None);
+}
+
 async fn check_both_apis(outage: Outage) {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
@@ -51,12 +88,12 @@ async fn check_both_apis(outage: Outage) {
 async fn check_hand_off(server: &Server, name: &[&str], outage: Outage) {
     let (network, is_up) = watch::channel(true);
     let proxy = start_proxy(server, is_up).await;
-    let mut holder = lock(&proxy, name, STUBBORN);
+    let mut holder = lock(&proxy, name, STUBBORN, Stdio::null());
     let mut lines = BufReader::new(holder.stdout.take().expect("stdout is piped")).lines();
     let mut line = async || lines.next_line().await.expect("text").expect("a line");
     let pid = line().await;
     let probe = format!("if kill -0 {pid} 2>/dev/null; then echo overlap; else echo alone; fi");
-    let next = lock(&server.url, name, &probe);
+    let next = lock(&server.url, name, &probe, Stdio::null());
 
     network.send_replace(false);
     assert_eq!(line().await, "TERM");
@@ -73,13 +110,13 @@ async fn check_hand_off(server: &Server, name: &[&str], outage: Outage) {
     assert_eq!(status.code(), Some(125), "{name:?}");
 }
 
-fn lock(endpoint: &str, name: &[&str], script: &str) -> Child {
+fn lock(endpoint: &str, name: &[&str], script: &str, stdin: Stdio) -> Child {
     Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["lock", TTL])
         .args(name)
         .args(["sh", "-c", script])
         .env("ETCDCTL_ENDPOINTS", endpoint)
-        .stdin(Stdio::null())
+        .stdin(stdin)
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
