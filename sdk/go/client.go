@@ -40,7 +40,10 @@ func New(options ...Option) (*Client, error) {
 	if o.grace != nil && *o.grace > o.ttl {
 		o.grace = &o.ttl
 	}
-	if o.isTokenEmpty && o.user == "" {
+	if o.user != nil && *o.user == "" {
+		return nil, invalid("the user name is empty")
+	}
+	if o.isTokenEmpty && o.user == nil {
 		return nil, invalid("QUORATE_TOKEN is empty: set it to an access token, or unset it")
 	}
 	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError}

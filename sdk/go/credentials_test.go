@@ -71,3 +71,9 @@ func TestEmptyTokenIsAnError(t *testing.T) {
 		wantError(t, requestWith(t, quorate.WithToken(source)), want)
 	}
 }
+
+func TestEmptyUserDoesNotSelectTheToken(t *testing.T) {
+	t.Setenv("QUORATE_TOKEN", "of-root")
+	_, err := quorate.New(quorate.WithPassword("", "secret"))
+	wantError(t, err, quorate.ErrInvalid)
+}

@@ -18,8 +18,8 @@ type clientOptions struct {
 	namespace    string
 	name         string
 	token        func(context.Context) (string, error)
-	isTokenEmpty bool // The source is QUORATE_TOKEN, which has no value.
-	user         string
+	isTokenEmpty bool    // The source is QUORATE_TOKEN, which has no value.
+	user         *string // nil for none
 	password     string
 	caFile       string
 	roundTripper http.RoundTripper
@@ -93,10 +93,10 @@ func WithToken(token func(context.Context) (string, error)) Option {
 	}
 }
 
-// WithPassword logs in as a user of the cluster.
+// WithPassword logs in as a user of the cluster. An empty name is [ErrInvalid].
 func WithPassword(user, password string) Option {
 	return func(o *clientOptions) {
-		o.user = user
+		o.user = &user
 		o.password = password
 	}
 }

@@ -66,9 +66,9 @@ func newTransport(o clientOptions, observer *observer) (*transport, error) {
 		shortRequests: make(permits, maxShortRequests),
 		observer:      observer,
 	}
-	if o.user != "" {
+	if o.user != nil {
 		t.credentials.source = func(ctx context.Context) (string, error) {
-			return t.logIn(ctx, o.user, o.password)
+			return t.logIn(ctx, *o.user, o.password)
 		}
 	}
 	return t, nil

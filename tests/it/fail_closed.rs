@@ -52,6 +52,17 @@ fn an_empty_credential_does_not_fall_back_to_another() {
         .succeeds();
 }
 
+#[test]
+fn no_command_uses_clear_text_despite_a_ca() {
+    let (folder, _data) = fresh();
+    for line in [
+        "get k --cacert=ca.pem --endpoints=https://127.0.0.1:2,http://127.0.0.1:1",
+        "make-mirror --dest-cacert=ca.pem http://127.0.0.1:1",
+    ] {
+        quorate(folder.path(), line).fails_with("http://127.0.0.1:1 is clear text");
+    }
+}
+
 #[tokio::test]
 async fn a_page_reads_nothing_after_dns_rebinding() {
     let (_folder, data) = fresh();

@@ -7,12 +7,14 @@ import pytest
 from quorate_client import Quorate
 
 
-def test_an_empty_token_does_not_select_the_variable(
+def test_an_empty_credential_does_not_select_the_variable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("QUORATE_TOKEN", "of-root")
     with pytest.raises(ValueError, match="empty"):
         Quorate(token="")
+    with pytest.raises(ValueError, match="empty"):
+        Quorate(user="", password="secret")
 
 
 def test_a_tls_context_refuses_http() -> None:

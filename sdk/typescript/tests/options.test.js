@@ -11,8 +11,9 @@ beforeEach(() => {
 
 afterEach(() => jest.restoreAllMocks());
 
-test("an empty token does not select the variable", () => {
+test("an empty credential does not select the variable", () => {
   expect(() => new Quorate({ token: "" })).toThrow("empty");
+  expect(() => new Quorate({ user: "" })).toThrow("empty");
 });
 
 test("TLS options refuse http", () => {

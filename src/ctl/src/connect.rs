@@ -35,6 +35,22 @@ pub(crate) fn check_tls_flags(matches: &ArgMatches) -> Result<(), Exit> {
     Ok(())
 }
 
+/// Refuses an `http://` endpoint if the client has a TLS setting, as the SDKs do. etcdctl sends its
+/// credentials there in clear text.
+pub(crate) fn refuse_clear_text(config: &Config) -> Result<(), Exit> {
+    let plain = config
+        .endpoints
+        .iter()
+        .find(|endpoint| endpoint.starts_with("http://"));
+    match plain {
+        Some(endpoint) if config.tls.is_some() => Err(Exit::bad_args(format!(
+            "the endpoint {endpoint} is clear text: use https://, or remove the TLS settings, \
+             such as --cacert and QUORATE_CA_FILE"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the settings of the client for a command.
 pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit> {
     let unhurried = matches!(command, Command::Snapshot(_));

@@ -150,6 +150,9 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
     let done = runtime.block_on(async {
         let out = Printer::new(&global.write_out, global.hex)?;
         let config = connect::config(&global, &command)?;
+        if name != ETCDCTL {
+            connect::refuse_clear_text(&config)?;
+        }
         let client = Client::new(config.clone()).map_err(Exit::from)?;
         let done = dispatch(
             Context {

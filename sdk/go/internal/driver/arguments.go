@@ -15,11 +15,13 @@ func (c *call) open() (err error) {
 	options := []quorate.Option{
 		quorate.WithEndpoints(c.Endpoints...),
 		quorate.WithNamespace(c.Namespace),
-		quorate.WithPassword(c.User, c.Password),
 		quorate.WithStateHook(func(state quorate.State) { c.emit("state", fields{"state": state}) }),
 	}
 	if c.Name != "" {
 		options = append(options, quorate.WithName(c.Name))
+	}
+	if c.User != "" {
+		options = append(options, quorate.WithPassword(c.User, c.Password))
 	}
 	if c.CA != "" {
 		options = append(options, quorate.WithCAFile(c.CA))

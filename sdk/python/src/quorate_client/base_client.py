@@ -72,6 +72,8 @@ class BaseClient(ABC):
         check_seconds(ttl=ttl, disconnect_grace=disconnect_grace, timeout=timeout)
         if (tls and ca_file) or (token and user):
             raise ValueError("give only one of tls and ca_file, and of token and user")
+        if user == "":
+            raise ValueError("user is empty; fill it in, or leave it out")
         if token is None and not user:
             token = os.environ.get("QUORATE_TOKEN")
         if isinstance(token, str) and not token.strip():

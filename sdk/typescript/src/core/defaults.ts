@@ -23,6 +23,9 @@ export function withDefaults(options: ClientOptions): Options {
     if (options.token && options.user) {
         throw new TypeError("give only one of token and user");
     }
+    if (options.user === "") {
+        throw new TypeError("user is empty; fill it in, or leave it out");
+    }
     const { ttlMs = 10_000, disconnectGraceMs, timeoutMs = 30_000 } = options;
     checkDurations({ ttlMs, disconnectGraceMs, timeoutMs });
     const { env } = process;

@@ -34,7 +34,11 @@ struct Mirror<'a> {
 }
 
 pub(crate) async fn run(context: &Context, flags: &MakeMirror) -> Result<(), Exit> {
-    let destination = Client::new(connect::destination(&context.config, flags)?)?;
+    let destination = connect::destination(&context.config, flags)?;
+    if !context.is_etcdctl {
+        connect::refuse_clear_text(&destination)?;
+    }
+    let destination = Client::new(destination)?;
     if flags.no_dest_prefix && !flags.dest_prefix.is_empty() {
         return Err(Exit::bad_args(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one.",

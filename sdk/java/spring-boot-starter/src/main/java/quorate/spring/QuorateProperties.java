@@ -64,6 +64,7 @@ public record QuorateProperties(
     Assert.isTrue(
         token == null || !token.isBlank(),
         "quorate.token is empty: set it to an access token, or remove it");
+    Assert.isTrue(!"".equals(user), "quorate.user is empty: set it to a name, or remove it");
     Quorate.Builder builder = Quorate.builder();
     ifSet(endpoints, list -> builder.endpoints(list.toArray(String[]::new)));
     ifSet(namespace, builder::namespace);

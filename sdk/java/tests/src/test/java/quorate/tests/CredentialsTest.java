@@ -53,9 +53,10 @@ class CredentialsTest extends MemberFixture {
     }
   }
 
-  @Test
-  void anEmptyTokenPropertyIsAnError() {
-    var source = new MapConfigurationPropertySource(Map.of("quorate.token", ""));
+  @ParameterizedTest
+  @ValueSource(strings = {"quorate.token", "quorate.user"})
+  void anEmptyCredentialPropertyIsAnError(String property) {
+    var source = new MapConfigurationPropertySource(Map.of(property, ""));
     var properties = new Binder(source).bindOrCreate("quorate", QuorateProperties.class);
     assertThrows(IllegalArgumentException.class, properties::toBuilder);
   }
