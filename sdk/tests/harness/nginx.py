@@ -1,4 +1,7 @@
-"""nginx as a load balancer. Only its user, files and ports differ from the defaults."""
+"""nginx as a load balancer. It passes `Host` on, as docs/access/browser.md asks.
+
+Otherwise only its user, files and ports differ from the defaults.
+"""
 
 import grp
 import os
@@ -22,6 +25,7 @@ http {{
     upstream backends {{ {servers} }}
     server {{
         listen 127.0.0.1:{port};
+        proxy_set_header Host $http_host;
         location / {{ proxy_pass http://backends; }}
     }}
 }}
