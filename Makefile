@@ -97,8 +97,10 @@ lint: ## Runs the next four targets
 lint-format: ## Checks the format of the Rust code
 	$(CARGO) fmt --all --check
 
-lint-clippy: ## Runs clippy on the default build
+# Users build the SDK without the features that the server turns on.
+lint-clippy: ## Runs clippy on the default build, and on the Rust SDK alone
 	$(CARGO) clippy $(WORKSPACE) --all-targets -- -D warnings
+	$(CARGO) clippy --locked -p quorate-client -- -D warnings
 
 # rustdoc needs a check of our crates without clippy anyway, so that check has the features. With
 # the examples, rustdoc shares its dependencies with both checks.
@@ -108,7 +110,7 @@ lint-rustdoc: ## Type-checks the features of the campaigns, and runs rustdoc
 
 lint-other: ## Checks the dependencies, the console, scripts, the chart and the workflows
 	tests/deny.sh bans licenses sources
-	tests/lint-web.sh
+	tests/lint-web.sh $(OR_SKIP)
 	tests/lint-shell.sh $(OR_SKIP)
 	tests/lint-deploy.sh $(OR_SKIP)
 
