@@ -192,7 +192,7 @@ bench: bench-build ## Measures the distributed program beside etcd, and writes b
 	$(if $(PROGRAM),,$(CARGO) build --profile dist)
 	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
 
-bench-summary: PROFILES = release
+bench-summary: PROFILES = dist
 bench-summary: bench-build ## Repeats the README's figures and chart, in bench/summary; takes PROFILES (release, dist) and ARGS
 	$(if $(filter dist,$(PROFILES)),$(CARGO) build --profile dist)
 	"$(TARGET_DIR)/release/bench" --summary --servers etcd,quorate \
