@@ -21,7 +21,18 @@ jobs:
       fail-fast: false
       matrix:
         campaign:
-          [macos, upgrade, round-trip, scenarios, restarts, kills, overload, soak, fuzz, sim, bugs]
+          - macos
+          - upgrade
+          - round-trip
+          - scenarios
+          - restarts
+          - kills
+          - overload
+          - soak
+          - wan
+          - fuzz
+          - sim
+          - bugs
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/setup

@@ -115,6 +115,13 @@ pub(crate) fn render(results: &Results, scope: Scope) -> String {
     text
 }
 
+/// Returns the end of a report that `make wan` has written (`bench/wan/report.py`), or "".
+pub(crate) fn wan_section(report: &str) -> &str {
+    report
+        .find("\n## Slow networks, disks and DNS\n")
+        .map_or("", |start| &report[start..])
+}
+
 fn introduction(results: &Results, scope: Scope) -> String {
     let (command, method) = match scope {
         Scope::Whole | Scope::Chosen => ("make bench", "README.md"),

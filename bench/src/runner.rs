@@ -116,8 +116,10 @@ impl Run {
 
     fn write(&self, build: &Build, results: &Results) -> anyhow::Result<()> {
         results.write(&build.out.join("results.json"))?;
-        let report = report::render(results, self.scope);
-        Ok(std::fs::write(build.out.join("REPORT.md"), report)?)
+        let path = build.out.join("REPORT.md");
+        let previous = std::fs::read_to_string(&path).unwrap_or_default();
+        let report = report::render(results, self.scope) + report::wan_section(&previous);
+        Ok(std::fs::write(path, report)?)
     }
 
     fn iterations(&self) -> usize {

@@ -22,6 +22,9 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
 #[test]
 fn a_run_measures_what_responds_reports_what_does_not_and_leaves_no_data() {
     let directory = tempfile::tempdir().unwrap();
+    let wan = "\n## Slow networks, disks and DNS\n\nA table of `make wan`.\n";
+    std::fs::create_dir(directory.path().join("out")).unwrap();
+    std::fs::write(directory.path().join("out/REPORT.md"), wan).unwrap();
     let output = bench(
         directory.path(),
         &[
@@ -55,6 +58,7 @@ fn a_run_measures_what_responds_reports_what_does_not_and_leaves_no_data() {
     );
 
     let report = std::fs::read_to_string(directory.path().join("out/REPORT.md")).unwrap();
+    assert!(report.ends_with(wan), "{report}");
     assert!(report.contains("| put-64 | baseline |"), "{report}");
     assert!(
         report.contains("- put-64, quorate: failed: quorate cannot be run"),

@@ -16,7 +16,8 @@ newest) version=3.7.4 ;;
 esac
 folder=$tools/etcd-$1
 
-if ! "$folder/etcd" --version 2>/dev/null | grep -qx "etcd Version: $version"; then
+# In a pipe, grep's early exit could fail etcd, and cause a needless build.
+if ! grep -qx "etcd Version: $version" <("$folder/etcd" --version 2>/dev/null); then
     command -v go >/dev/null || { echo "etcd $version cannot be built without Go" >&2; exit 1; }
     echo "building etcd $version" >&2
     mkdir -p "$folder"

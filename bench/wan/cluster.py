@@ -1,0 +1,148 @@
+"""Members of Quorate or etcd with default flags, and a gRPC client for each."""
+
+import asyncio
+import itertools
+import os
+import signal
+import subprocess
+import time
+from contextlib import suppress
+
+import grpc
+
+rpc, services = grpc.protos_and_services("etcd/rpc.proto")
+v3lock, lock_services = grpc.protos_and_services("etcd/v3lock.proto")
+
+REQUEST_TIMEOUT_S = 15
+# A cluster that makes no progress for this long has failed.
+PROGRESS_TIMEOUT_S = 45
+# gRPC's default backoff would hide when a restarted member returns.
+CHANNEL_OPTIONS = [
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 100),
+    ("grpc.enable_http_proxy", 0),
+]
+
+
+class Failure(Exception):
+    """The cluster did not do what a row demands."""
+
+
+class Member:
+    """A process, with its log and its data below the working directory."""
+
+    def __init__(self, program, network, host, sync_ms):
+        self.name = f"m{host}"
+        self.endpoint = f"{network.client_address(host)}:2379"
+        urls = {n: f"http://{network.peer_name(n)}:2380" for n in network.hosts}
+        self.command = [
+            *network.prefix(host),
+            *(_slow_syncs(sync_ms) if sync_ms else []),
+            program,
+            f"--name={self.name}",
+            f"--data-dir=data/{self.name}",
+            f"--listen-client-urls=http://{self.endpoint}",
+            f"--advertise-client-urls=http://{self.endpoint}",
+            f"--listen-peer-urls=http://{network.peer_address(host)}:2380",
+            f"--initial-advertise-peer-urls={urls[host]}",
+            "--initial-cluster=" + ",".join(f"m{n}={url}" for n, url in urls.items()),
+        ]
+        channel = grpc.aio.insecure_channel(self.endpoint, CHANNEL_OPTIONS)
+        self.kv = services.KVStub(channel)
+        self.leases = services.LeaseStub(channel)
+        self.locks = lock_services.LockStub(channel)
+        self.maintenance = services.MaintenanceStub(channel)
+
+    def start(self):
+        with open(f"{self.name}.log", "a") as log:
+            self.process = subprocess.Popen(
+                self.command, stdout=log, stderr=log, start_new_session=True
+            )
+
+    def kill(self):
+        self.signal(signal.SIGKILL)
+
+    def restart(self):
+        """Starts a killed member again."""
+        self.process.wait()
+        self.start()
+
+    def signal(self, number):
+        # The group also has strace.
+        os.killpg(self.process.pid, number)
+
+    async def put(self, key=b"key", size=256):
+        request = rpc.PutRequest(key=key, value=os.urandom(size))
+        await self.kv.Put(request, timeout=REQUEST_TIMEOUT_S)
+
+    async def status(self):
+        request = rpc.StatusRequest()
+        return await self.maintenance.Status(request, timeout=REQUEST_TIMEOUT_S)
+
+
+async def start(members):
+    """Starts a new cluster, and waits until each member serves writes."""
+    for member in members:
+        member.start()
+    # Creating a store takes many syncs.
+    await next_write(members, "after the start", timeout_s=2 * PROGRESS_TIMEOUT_S)
+    for member in members:
+        await next_write([member], f"at {member.name} after the start")
+
+
+async def roles(members):
+    """Waits until all members name the same leader. Returns it and the followers."""
+    deadline = time.monotonic() + PROGRESS_TIMEOUT_S
+    while time.monotonic() < deadline:
+        statuses = {member: await member.status() for member in members}
+        named = {status.leader for status in statuses.values()}
+        for member, status in statuses.items():
+            if named == {status.header.member_id}:
+                return member, [other for other in members if other is not member]
+        await asyncio.sleep(0.1)
+    raise Failure(f"no leader within {PROGRESS_TIMEOUT_S} s")
+
+
+async def term(members):
+    return max([(await member.status()).raftTerm for member in members])
+
+
+async def next_write(members, when, interval_s=0.05, timeout_s=PROGRESS_TIMEOUT_S):
+    """Returns the seconds until a put succeeds at one of these members.
+
+    A new put begins after each interval, or after 2 % of the elapsed time if that is
+    more. Earlier puts stay pending, so no timeout of the client shapes the result.
+    """
+    began = time.monotonic()
+    written = asyncio.get_running_loop().create_future()
+
+    async def attempt(member):
+        with suppress(grpc.RpcError):
+            await member.put()
+            if not written.done():
+                written.set_result(time.monotonic() - began)
+
+    attempts = []
+    for member in itertools.cycle(members):
+        elapsed = time.monotonic() - began
+        if written.done() or elapsed > timeout_s:
+            break
+        attempts.append(asyncio.create_task(attempt(member)))
+        await asyncio.wait([written], timeout=max(interval_s, 0.02 * elapsed))
+    for task in attempts:
+        task.cancel()
+    if not written.done():
+        raise Failure(f"no write within {timeout_s} s {when}")
+    return written.result()
+
+
+def _slow_syncs(sync_ms):
+    # With seccomp, strace stops the member only for these calls.
+    return [
+        "strace",
+        "--follow-forks",
+        "--seccomp-bpf",
+        "--output=/dev/null",
+        "--trace=fsync,fdatasync",
+        f"--inject=fsync,fdatasync:delay_enter={sync_ms}ms",
+    ]

@@ -1,0 +1,46 @@
+"""The conditions of `make wan`. Each one lasts from the start of a cluster to its end."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from latency import latency
+from network import Link
+from scenarios import large_put, leader_frozen, leader_killed, liveness
+
+
+@dataclass(frozen=True)
+class Row:
+    condition: str
+    scenario: Callable
+    link: Link | None = None
+    sync_ms: int = 0
+    dns_s: float = 0
+    sizes: tuple[int, ...] = (3, 5)
+
+
+# The slowest rows begin first.
+ROWS = {
+    "sync-300": Row("syncs of 300 ms", liveness, sync_ms=300),
+    "sync-160": Row("syncs of 160 ms", liveness, sync_ms=160),
+    "dns": Row("DNS of 5 s", liveness, dns_s=5),
+    "rtt-300": Row("RTT 300 ms", liveness, Link(300)),
+    "rtt-80": Row("RTT 80 ms", liveness, Link(80)),
+    "loss": Row(
+        "RTT 80 ± 20 ms, 1 % loss", liveness, Link(80, jitter_ms=10, loss=0.01)
+    ),
+    "large-put": Row(
+        "uplinks of 5 Mbit/s, RTT 30 ms", large_put, Link(30, mbit_per_s=5), sizes=(3,)
+    ),
+    "latency": Row("RTT 30 ms, 64 clients", latency, Link(30)),
+    "killed": Row("loopback", leader_killed),
+    "frozen": Row("loopback", leader_frozen),
+}
+
+# Scenarios run in turn, each with this many clusters at once. Most clusters only wait.
+CLUSTERS_AT_ONCE = {
+    liveness: 12,
+    large_put: 2,
+    latency: 1,
+    leader_killed: 2,
+    leader_frozen: 4,
+}

@@ -1,0 +1,89 @@
+"""What a trial does with a running cluster.
+
+A scenario yields the name and the value of each figure, and raises `Failure` if the
+cluster is not live. `scale` multiplies its durations and repetitions.
+"""
+
+import asyncio
+import math
+import random
+import signal
+import time
+from statistics import median
+
+from cluster import Failure, next_write, roles, term
+
+LIGHT_LOAD_S = 120
+LIGHT_PUTS_PER_S = 5
+KILLS = 11
+# Both servers draw a random timeout, so this median needs many samples.
+FREEZES = 41
+
+
+async def liveness(members, scale):
+    first_term = await term(members)
+    failed_puts = await _light_load(members, LIGHT_LOAD_S * scale)
+    elections = await term(members) - first_term
+    yield "elections", elections
+    yield "failed puts", failed_puts
+    leader, followers = await roles(members)
+    leader.kill()
+    yield "next write, s", await next_write(followers, "after the leader's kill")
+    leader.restart()
+    yield "return, s", await next_write([leader], "at the restarted member")
+    if elections or failed_puts:
+        raise Failure(f"{elections} elections and {failed_puts} failed puts")
+
+
+async def large_put(members, scale):
+    leader, _ = await roles(members)
+    first_term = await term(members)
+    began = time.monotonic()
+    await leader.put(b"large", 1_400_000)
+    yield "put of 1.4 MB, s", time.monotonic() - began
+    yield "next write, s", await next_write([leader], "after the large put")
+    failed_puts = await _light_load(members, 10 * scale)
+    yield "failed puts", failed_puts
+    yield "elections", await term(members) - first_term
+    if failed_puts:
+        raise Failure(f"{failed_puts} small puts failed after the large one")
+
+
+async def leader_killed(members, scale):
+    outages = [
+        await _outage(members, signal.SIGKILL) for _ in range(math.ceil(KILLS * scale))
+    ]
+    yield "next write after kill -9", 1000 * median(outages)
+
+
+async def leader_frozen(members, scale):
+    outages = [
+        await _outage(members, signal.SIGSTOP)
+        for _ in range(math.ceil(FREEZES * scale))
+    ]
+    yield "next write after SIGSTOP", 1000 * median(outages)
+
+
+async def _light_load(members, duration_s):
+    """Puts at each member in turn, in an open loop. Returns the number of failures."""
+    puts = []
+    for number in range(math.ceil(duration_s * LIGHT_PUTS_PER_S)):
+        puts.append(asyncio.create_task(members[number % len(members)].put()))
+        await asyncio.sleep(1 / LIGHT_PUTS_PER_S)
+    outcomes = await asyncio.gather(*puts, return_exceptions=True)
+    return sum(outcome is not None for outcome in outcomes)
+
+
+async def _outage(members, stop):
+    """Returns the seconds from a signal for the leader until the next write."""
+    # The signal comes at a random point between two heartbeats of a settled leader.
+    await asyncio.sleep(random.uniform(1.0, 1.2))
+    leader, followers = await roles(members)
+    leader.signal(stop)
+    outage_s = await next_write(followers, f"after {stop.name}", interval_s=0.002)
+    if stop == signal.SIGKILL:
+        leader.restart()
+    else:
+        leader.signal(signal.SIGCONT)
+    await next_write([leader], "at the former leader")
+    return outage_s

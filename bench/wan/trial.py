@@ -1,0 +1,90 @@
+"""One row on one cluster. `Trial.run` executes this file in new namespaces."""
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+import grpc
+from cluster import Failure, Member, start
+from network import Network
+from rows import ROWS
+
+# No process of a trial outlives it or its parent, and no port is open to the machine.
+ISOLATED = [
+    "setpriv",
+    "--pdeathsig=KILL",
+    "unshare",
+    "--map-root-user",
+    "--net",
+    "--pid",
+    "--mount-proc",
+    "--kill-child",
+]
+RESULT = "result.json"
+
+
+@dataclass
+class Trial:
+    row: str
+    size: int
+    server: str
+    program: str
+    scale: float
+    # A shell takes the place of the scenario.
+    is_manual: bool
+    figures: dict[str, float] = field(default_factory=dict)
+    failure: str | None = None
+
+    @property
+    def name(self):
+        return f"{self.row}-{self.size}-{self.server}"
+
+    def run(self, output):
+        """Returns the trial with its results. Its logs stay in `output/NAME`."""
+        folder = output / self.name
+        shutil.rmtree(folder, ignore_errors=True)
+        (folder / "data").mkdir(parents=True)
+        command = [*ISOLATED, sys.executable, __file__, json.dumps(asdict(self))]
+        try:
+            subprocess.run(command, cwd=folder, check=True)
+        finally:
+            shutil.rmtree(folder / "data")
+        return Trial(**json.loads((folder / RESULT).read_text()))
+
+
+def main():
+    trial = Trial(**json.loads(sys.argv[1]))
+    row = ROWS[trial.row]
+    # This forks, so it must come before gRPC starts its threads.
+    network = Network(trial.size, row.link, row.dns_s)
+    try:
+        asyncio.run(_measure(trial, row, network))
+    except Failure as failure:
+        trial.failure = str(failure)
+    except grpc.RpcError as error:
+        trial.failure = f"a request failed: {error.details()}"
+    Path(RESULT).write_text(json.dumps(asdict(trial)))
+
+
+async def _measure(trial, row, network):
+    members = [
+        Member(trial.program, network, host, row.sync_ms) for host in network.hosts
+    ]
+    await start(members)
+    if trial.is_manual:
+        endpoints = ",".join(f"http://{member.endpoint}" for member in members)
+        variables = os.environ | {"ENDPOINTS": endpoints}
+        shell = await asyncio.create_subprocess_exec("bash", "+m", env=variables)
+        await shell.wait()
+        return
+    async for name, value in row.scenario(members, trial.scale):
+        trial.figures[name] = value
+
+
+if __name__ == "__main__":
+    main()
