@@ -1,11 +1,15 @@
-//! A disk that does not respond, for a running process. strace delays its system calls.
+//! A disk that responds late or never, for a running process. strace delays its system calls.
 
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use crate::prerequisites::is_available;
 
 /// A stall. It ends on drop, which must come before the test waits for the process.
-pub(crate) struct StalledDisk(Child);
+pub(crate) struct StalledDisk {
+    strace: Child,
+    pid: u32,
+}
 
 impl StalledDisk {
     /// Whether strace may attach to other processes.
@@ -20,20 +24,36 @@ impl StalledDisk {
 
     /// Delays these system calls of a process by five minutes. The stall begins a moment later.
     pub(crate) fn of(pid: u32, calls: &str) -> Self {
+        Self::with_delay(pid, calls, Duration::from_secs(300))
+    }
+
+    /// As [`Self::of`], with this delay for each call.
+    pub(crate) fn with_delay(pid: u32, calls: &str, delay: Duration) -> Self {
+        let delay_ms = delay.as_millis();
         let strace = Command::new("strace")
             .args(["--follow-forks", "--output=/dev/null"])
             .arg(format!("--attach={pid}"))
             .arg(format!("--trace={calls}"))
-            .arg(format!("--inject={calls}:delay_enter=300s"))
+            .arg(format!("--inject={calls}:delay_enter={delay_ms}ms"))
             .stderr(Stdio::null())
-            .spawn();
-        Self(strace.expect("strace starts"))
+            .spawn()
+            .expect("strace starts");
+        Self { strace, pid }
+    }
+
+    /// Whether strace has attached to each thread of the process.
+    pub(crate) fn has_begun(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid));
+        threads.expect("a running process").flatten().all(|thread| {
+            std::fs::read_to_string(thread.path().join("status"))
+                .is_ok_and(|status| !status.contains("TracerPid:\t0\n"))
+        })
     }
 }
 
 impl Drop for StalledDisk {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.strace.kill();
+        let _ = self.strace.wait();
     }
 }

@@ -48,7 +48,9 @@ mod refusals;
 mod replicas;
 mod restarts;
 mod service_tokens;
+mod slowness;
 mod snapshots;
 mod tools;
 #[cfg(feature = "next-release")]
 mod upgrades;
+mod zones;
