@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"os"
 	"sync"
 	"time"
 )
@@ -46,6 +47,9 @@ func New(options ...Option) (*Client, error) {
 	if o.isTokenEmpty && o.user == nil {
 		return nil, invalid("QUORATE_TOKEN is empty: set it to an access token, or unset it")
 	}
+	if value := os.Getenv(inOrderVariable); value != "" && value != "true" && value != "false" {
+		return nil, invalid("%s must be true or false", inOrderVariable)
+	}
 	observer := &observer{logger: o.logger, onState: o.onState, onError: o.onError}
 	transport, err := newTransport(o, observer)
 	if err != nil {
@@ -55,6 +59,9 @@ func New(options ...Option) (*Client, error) {
 	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
 	c.life, c.endLife = context.WithCancelCause(context.Background())
 	c.intake, c.stopIntake = context.WithCancelCause(c.life)
+	if o.endpointsInOrder {
+		go transport.failBack(c.intake)
+	}
 	return c, nil
 }
 

@@ -32,7 +32,7 @@ type configOptions struct {
 func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = true } }
 
 // Cache keeps the last accepted release, without secrets, in a file that processes can share.
-// [Config] starts from it if no member responds within a second, or if the program refuses the
+// [Config] starts from it if no member responds within 3 s, or if the program refuses the
 // live release. A fault of the file is only logged.
 func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // cachedStartTimeout is how long a start waits for a member if the cache could serve it.
-const cachedStartTimeout = time.Second
+const cachedStartTimeout = minCallTime
 
 type release struct {
 	Version int64                            `json:"version"`

@@ -17,12 +17,15 @@ type endpoints struct {
 	current atomic.Pointer[route]
 }
 
-// A route is the use of one endpoint, until it fails. Long polls and streams end with it.
+// A route is the use of one endpoint, until a failover or a failback.
 type route struct {
 	index int
 	url   string
-	ctx   context.Context
+	ctx   context.Context // ends long polls, when the endpoint fails
 	end   context.CancelCauseFunc
+
+	streams    context.Context // ends with ctx, and at a failback
+	endStreams context.CancelCauseFunc
 }
 
 func parseEndpoints(o clientOptions) (*endpoints, error) {
@@ -46,7 +49,11 @@ func parseEndpoints(o clientOptions) (*endpoints, error) {
 		}
 		e.urls = append(e.urls, strings.TrimRight(text, "/"))
 	}
-	e.current.Store(e.newRoute(rand.N(len(e.urls))))
+	first := 0
+	if !o.endpointsInOrder {
+		first = rand.N(len(e.urls))
+	}
+	e.current.Store(e.newRoute(first))
 	return e, nil
 }
 
@@ -56,7 +63,14 @@ func (e *endpoints) leave(failed *route) bool {
 	return e.current.CompareAndSwap(failed, e.newRoute((failed.index+1)%len(e.urls)))
 }
 
+// returnTo moves to an earlier endpoint. It returns false if a failover has come first.
+func (e *endpoints) returnTo(index int, from *route) bool {
+	defer from.endStreams(errMoved)
+	return e.current.CompareAndSwap(from, e.newRoute(index))
+}
+
 func (e *endpoints) newRoute(index int) *route {
 	ctx, end := context.WithCancelCause(context.Background())
-	return &route{index: index, url: e.urls[index], ctx: ctx, end: end}
+	streams, endStreams := context.WithCancelCause(ctx)
+	return &route{index: index, url: e.urls[index], ctx: ctx, end: end, streams: streams, endStreams: endStreams}
 }

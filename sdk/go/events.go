@@ -73,7 +73,7 @@ func (s *subscription) run(ctx context.Context) error {
 
 func (s *subscription) connect(ctx context.Context) error {
 	route := s.transport.endpoints.current.Load()
-	ctx, cancel := bind(ctx, route.ctx)
+	ctx, cancel := bind(ctx, route.streams)
 	defer cancel()
 	var pending []Event
 	source := stream{route: route, path: s.path, cursor: s.cursor, silence: streamSilence}

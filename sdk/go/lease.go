@@ -97,18 +97,18 @@ func (s *session) renewWhenDue() error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	// The other half of the time is for another member.
-	sent, err := s.keepAlive(min(lease.untilDeadline(now)/2, firstAttemptTimeout))
+	sent, err := s.keepAlive(time.Now().Add(lease.untilDeadline(now)))
 	if err == nil {
 		s.locked(func() { s.lease.confirm(sent, readClocks()) })
 	}
 	return err
 }
 
-// keepAlive returns when it sent the attempt that a member has confirmed.
-func (s *session) keepAlive(attemptTimeout time.Duration) (sent moment, err error) {
+// keepAlive returns when it sent the attempt that a member has confirmed. The deadline is zero
+// while the session opens.
+func (s *session) keepAlive(deadline time.Time) (sent moment, err error) {
 	r := s.request("POST", "/keepalive", nil)
-	r.attemptTimeout = attemptTimeout
+	r.sessionDeadline = deadline
 	response, err := s.client.transport.do(s.ctx, r)
 	if err != nil {
 		return moment{}, s.noteEnd(err)
@@ -141,7 +141,7 @@ func (s *session) readEvents(onLine func()) error {
 	ctx := s.inUse
 	if options.grace == nil {
 		var cancel context.CancelFunc
-		ctx, cancel = bind(s.ctx, source.route.ctx)
+		ctx, cancel = bind(s.ctx, source.route.streams)
 		defer cancel()
 	}
 	return s.client.transport.read(ctx, source, func(event Event) bool {

@@ -10,25 +10,28 @@ import (
 	"time"
 )
 
+const inOrderVariable = "QUORATE_ENDPOINTS_IN_ORDER"
+
 // An Option replaces a default of [New].
 type Option func(*clientOptions)
 
 type clientOptions struct {
-	endpoints    []string
-	namespace    string
-	name         string
-	token        func(context.Context) (string, error)
-	isTokenEmpty bool    // The source is QUORATE_TOKEN, which has no value.
-	user         *string // nil for none
-	password     string
-	caFile       string
-	roundTripper http.RoundTripper
-	ttl          time.Duration
-	grace        *time.Duration // nil for none
-	timeout      time.Duration
-	logger       *slog.Logger
-	onState      func(State)
-	onError      func(error)
+	endpoints        []string
+	endpointsInOrder bool
+	namespace        string
+	name             string
+	token            func(context.Context) (string, error)
+	isTokenEmpty     bool    // The source is QUORATE_TOKEN, which has no value.
+	user             *string // nil for none
+	password         string
+	caFile           string
+	roundTripper     http.RoundTripper
+	ttl              time.Duration
+	grace            *time.Duration // nil for none
+	timeout          time.Duration
+	logger           *slog.Logger
+	onState          func(State)
+	onError          func(error)
 }
 
 func defaultOptions() clientOptions {
@@ -42,6 +45,7 @@ func defaultOptions() clientOptions {
 		timeout:   30 * time.Second,
 		logger:    slog.Default(),
 	}
+	o.endpointsInOrder = os.Getenv(inOrderVariable) == "true"
 	if token, isSet := os.LookupEnv("QUORATE_TOKEN"); isSet {
 		o.token = func(context.Context) (string, error) { return os.Getenv("QUORATE_TOKEN"), nil }
 		o.isTokenEmpty = strings.TrimSpace(token) == ""
@@ -70,6 +74,13 @@ func (o clientOptions) hasTLSSetting() bool {
 // with CAs or a client certificate.
 func WithEndpoints(endpoints ...string) Option {
 	return func(o *clientOptions) { o.endpoints = endpoints }
+}
+
+// WithEndpointsInOrder makes the client begin at the first endpoint instead of a random one. It
+// fails over in the listed order, and returns to an earlier endpoint about 10 seconds after that is
+// ready again. The default is QUORATE_ENDPOINTS_IN_ORDER ("true" or "false"), or else false.
+func WithEndpointsInOrder(inOrder bool) Option {
+	return func(o *clientOptions) { o.endpointsInOrder = inOrder }
 }
 
 // WithNamespace sets the namespace of all calls except those of [KV]. The default is

@@ -228,7 +228,7 @@ func (s *session) open() error {
 	}
 	// The lease counts from the first attempt, so a slow opening has used it up.
 	if lease.untilKeepalive(readClocks()) <= 0 {
-		sent, err := s.keepAlive(firstAttemptTimeout)
+		sent, err := s.keepAlive(time.Time{})
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,12 @@ const (
 	maxProblemBytes     = 1 << 20
 )
 
+// Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
+const (
+	firstKeepaliveShare = 0.5
+	retryKeepaliveShare = 0.75
+)
+
 var errSilent = errors.New("the endpoint did not respond in time")
 
 // A transport sends requests, and retries them at all endpoints until their context ends.
@@ -114,12 +120,14 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 	endSpan := startSpan(ctx, r.method, absolutePath(t.namespace, r.path), r.header)
 	defer func() { endSpan(err) }()
 
-	r.attemptTimeout = cmp.Or(r.attemptTimeout, firstAttemptTimeout)
+	r.attemptTimeout = firstAttemptTimeout
+	share := firstKeepaliveShare
 	delays := backoff{limit: maxRequestBackoff}
 	hasNewToken := false
 	var failure *transientError
 	for ctx.Err() == nil {
-		response, err = t.attempt(ctx, r, body)
+		response, err = t.attempt(ctx, r.limitAttempt(share), body)
+		share = retryKeepaliveShare
 		switch {
 		case err == nil:
 			response.isRetried = failure != nil

@@ -23,14 +23,13 @@ impl Quorate {
     /// Makes a client with the defaults of [`Self::builder`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the environment names a wrong endpoint or TLS file, or an empty
-    /// token.
+    /// [`Error::Invalid`] if a variable has a wrong value, such as an empty token.
     pub fn new() -> Result<Self> {
         Self::builder().build()
     }
 
-    /// Begins with the variables `QUORATE`, `QUORATE_NAMESPACE`, `QUORATE_TOKEN` and
-    /// `QUORATE_CA_FILE`.
+    /// Begins with the variables `QUORATE`, `QUORATE_ENDPOINTS_IN_ORDER`, `QUORATE_NAMESPACE`,
+    /// `QUORATE_TOKEN` and `QUORATE_CA_FILE`.
     pub fn builder() -> Builder {
         Builder(Options::new(|name| std::env::var(name).ok()))
     }
@@ -66,6 +65,14 @@ impl Builder {
     /// `127.0.0.1:2379`.
     pub fn endpoints(mut self, endpoints: impl IntoIterator<Item: Into<String>>) -> Self {
         self.0.endpoints = endpoints.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Begins at the first endpoint instead of a random one, and fails over in the listed order.
+    /// The client returns to an earlier endpoint about 10 seconds after that is ready again. The
+    /// default is false.
+    pub fn endpoints_in_order(mut self, in_order: bool) -> Self {
+        self.0.endpoints_in_order = in_order;
         self
     }
 
@@ -150,9 +157,10 @@ impl Builder {
     ///
     /// # Errors
     /// [`Error::Invalid`] for a wrong endpoint or TLS file, an `http://` endpoint together with
-    /// TLS settings, an empty token, and a TTL below one second.
+    /// TLS settings, an empty token, a wrong variable, and a TTL below one second.
     pub fn build(self) -> Result<Quorate> {
         let mut options = self.0;
+        options.validity.clone()?;
         if options.ttl < Duration::from_secs(1) {
             return Err(Error::invalid("the TTL is at least one second"));
         }

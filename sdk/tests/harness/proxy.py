@@ -29,6 +29,7 @@ class Action(Enum):
     DROP_RESPONSE = auto()  # The member executes it, and the connection closes.
     DELAY = auto()  # As FAIL, but the member gets it later, at `Fault.end`.
     HANG = auto()  # No response comes. No member sees the request.
+    SLOW = auto()  # The member gets it after `Fault.seconds`.
 
 
 @dataclass
@@ -54,6 +55,7 @@ class Fault:
     skip: int = 0
     times: float = 1
     member: Member | None = None
+    seconds: float = 0
     status: int = 502
     code: str | None = None  # With a code, the error looks like that of a member.
     hits: list = field(default_factory=list)
@@ -106,7 +108,12 @@ class Proxy:
         self.peak_connections = 0
         self._prefix = prefix
         self._faults = [
-            Fault(Action.FAIL, rf"^\w+ (?!{prefix}/v)", times=float("inf"), status=404)
+            Fault(
+                Action.FAIL,
+                rf"^\w+ (?!{prefix}/(v|readyz))",
+                times=float("inf"),
+                status=404,
+            )
         ]
         self._connections = set()
         self._listeners = {
@@ -216,6 +223,8 @@ class Proxy:
         elif action is Action.DROP_REQUEST:
             connection.close()
         elif action is not Action.HANG:
+            if action is Action.SLOW:
+                await asyncio.sleep(fault.seconds)
             connection.drops_response = action is Action.DROP_RESPONSE
             await connection.forward(request)
 

@@ -40,6 +40,18 @@ def program(sdk):
 
 
 @pytest.fixture
+def start_driver(request, pool, program):
+    """Starts a driver with these environment variables, and without a client."""
+
+    def start(**variables):
+        driver = pool.start(program, variables)
+        request.addfinalizer(driver.process.end)
+        return driver
+
+    return start
+
+
+@pytest.fixture
 def new_proxy(cluster):
     with ExitStack() as proxies:
         yield lambda: proxies.enter_context(closing(Proxy(cluster)))

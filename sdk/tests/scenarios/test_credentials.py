@@ -27,18 +27,6 @@ def eavesdropper():
         yield eavesdropper
 
 
-@pytest.fixture
-def start_driver(request, pool, program):
-    """Starts a driver with these environment variables, and without a client."""
-
-    def start(**variables):
-        driver = pool.start(program, variables)
-        request.addfinalizer(driver.process.end)
-        return driver
-
-    return start
-
-
 def assert_sends_only_tls(client, eavesdropper):
     def attempt():
         client.do("counter_get", name="x").expect("error")

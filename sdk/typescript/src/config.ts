@@ -6,7 +6,7 @@ import { segment, withQuery } from "./core/endpoints.js";
 import { Reporter } from "./core/report.js";
 import { Request } from "./core/request.js";
 import { Service } from "./core/service.js";
-import { type Limit, POLL_MS, RESPONSE_MS, within } from "./core/time.js";
+import { type Limit, POLL_MS, SHORTEST_CALL_MS, within } from "./core/time.js";
 import { formatDuration, messageOf } from "./core/values.js";
 import { ConfigError, Unavailable } from "./errors.js";
 import { bind, hiddenSecret, type Model, type Values } from "./model.js";
@@ -33,7 +33,7 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
     secrets?: boolean;
     /**
      * A file for the last good release, without secrets. A start uses it if no
-     * member responds within 1 s, or if the live release is refused.
+     * member responds within 3 s, or if the live release is refused.
      */
     cache?: string;
     /** Follows this label in place of `live`. */
@@ -118,7 +118,11 @@ export class Follower<M extends Model> extends Service {
         const limit = this.context.limit(this.options);
         if (!cached) return this.#fetch(limit);
         try {
-            return await this.#fetch(within(RESPONSE_MS, limit.signal));
+            const briefMs = Math.min(
+                SHORTEST_CALL_MS,
+                this.context.options.timeoutMs,
+            );
+            return await this.#fetch(within(briefMs, limit.signal));
         } catch (error) {
             if (!(error instanceof Unavailable)) throw error;
         }

@@ -24,6 +24,13 @@ export interface ClientOptions {
      * `http://` is a `TypeError`.
      */
     endpoints?: string | readonly string[];
+    /**
+     * Begins at the first endpoint instead of a random one, and fails over in the
+     * listed order. The client returns to an earlier endpoint about 10 s after that
+     * is ready again. Default: `QUORATE_ENDPOINTS_IN_ORDER` (`true` or `false`),
+     * else false.
+     */
+    endpointsInOrder?: boolean;
     /** Default: `QUORATE_NAMESPACE`, else that of the token, else `default`. */
     namespace?: string;
     /**

@@ -61,6 +61,7 @@ class Command {
     }
     q = new Quorate({
       endpoints,
+      endpointsInOrder: fields.endpoints_in_order,
       namespace,
       name,
       user,

@@ -86,6 +86,7 @@ mod tests {
             "QUORATE_NAMESPACE",
             "QUORATE_TOKEN",
             "QUORATE_CA_FILE",
+            "QUORATE_ENDPOINTS_IN_ORDER",
             "QUORATE_USER",
             "QUORATE_SERVICE_HOST",
             "QUORATE_SERVICE_PORT_CLIENT",

@@ -20,6 +20,9 @@ func (c *call) open() (err error) {
 	if c.Name != "" {
 		options = append(options, quorate.WithName(c.Name))
 	}
+	if c.EndpointsInOrder != nil {
+		options = append(options, quorate.WithEndpointsInOrder(*c.EndpointsInOrder))
+	}
 	if c.User != "" {
 		options = append(options, quorate.WithPassword(c.User, c.Password))
 	}

@@ -35,13 +35,14 @@ type command struct {
 	TTL, Timeout, Delay                        seconds
 	Wait, Drain                                *seconds
 
-	DisconnectGrace *seconds `json:"disconnect_grace"`
-	HoldAtMost      seconds  `json:"hold_at_most"`
-	IdempotencyKey  string   `json:"idempotency_key"`
-	IfRevision      *int64   `json:"if_revision"`
-	MaxAttempts     int      `json:"max_attempts"`
-	TimeZone        string   `json:"time_zone"`
-	TokenFile       string   `json:"token_file"`
+	DisconnectGrace  *seconds `json:"disconnect_grace"`
+	EndpointsInOrder *bool    `json:"endpoints_in_order"`
+	HoldAtMost       seconds  `json:"hold_at_most"`
+	IdempotencyKey   string   `json:"idempotency_key"`
+	IfRevision       *int64   `json:"if_revision"`
+	MaxAttempts      int      `json:"max_attempts"`
+	TimeZone         string   `json:"time_zone"`
+	TokenFile        string   `json:"token_file"`
 }
 
 // A call is a command, and what it has made for later commands with its id.

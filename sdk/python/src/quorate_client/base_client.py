@@ -23,6 +23,7 @@ class BaseClient(ABC):
         self,
         endpoints: str | Sequence[str] | None = None,
         *,
+        endpoints_in_order: bool | None = None,
         namespace: str | None = None,
         token: str | Callable[[], str | Awaitable[str]] | None = None,
         user: str | None = None,
@@ -42,6 +43,10 @@ class BaseClient(ABC):
             endpoints: All members, as a list or with commas. Default: the variable
                 `QUORATE`, else `127.0.0.1:2379`. With a CA file or `tls`, an endpoint
                 without a scheme uses `https`. Otherwise it uses `http`.
+            endpoints_in_order: Begins at the first endpoint instead of a random one,
+                and fails over in the listed order. The client returns to an earlier
+                endpoint about 10 seconds after that is ready again. Default:
+                `QUORATE_ENDPOINTS_IN_ORDER` (`true` or `false`), else false.
             namespace: Default: `QUORATE_NAMESPACE`, else that of the access token,
                 else `default`.
             token: An access token, or a function that returns one. The client calls
@@ -80,6 +85,11 @@ class BaseClient(ABC):
             raise ValueError("token or QUORATE_TOKEN is empty; fill it in, or unset it")
         if endpoints is None:
             endpoints = os.environ.get("QUORATE") or "127.0.0.1:2379"
+        in_order = os.environ.get("QUORATE_ENDPOINTS_IN_ORDER") or "false"
+        if in_order not in ("true", "false"):
+            raise ValueError("QUORATE_ENDPOINTS_IN_ORDER must be true or false")
+        if endpoints_in_order is None:
+            endpoints_in_order = in_order == "true"
         ca_file = ca_file or os.environ.get("QUORATE_CA_FILE")
         members = parse_endpoints(endpoints, has_tls=bool(tls or ca_file))
         if not tls and any(member.scheme == "https" for member in members):
@@ -88,6 +98,7 @@ class BaseClient(ABC):
             disconnect_grace = min(disconnect_grace, ttl)
         options = Options(
             endpoints=members,
+            endpoints_in_order=endpoints_in_order,
             namespace=namespace or os.environ.get("QUORATE_NAMESPACE"),
             token=token,
             user=user,

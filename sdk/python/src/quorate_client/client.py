@@ -282,7 +282,7 @@ class Quorate(BaseClient):
                 stay, and a rollout counts a failure.
             secrets: Reads secrets too.
             cache: A file for the last good release, without secrets. A start uses it
-                if no member responds within 1 s, or if the live release is refused.
+                if no member responds within 3 s, or if the live release is refused.
             label: Follows this label in place of `live`.
             cluster: Puts the environment `ENV.CLUSTER` on top.
             layers: The environments to merge, lowest first.

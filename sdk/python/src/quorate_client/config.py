@@ -13,7 +13,7 @@ from ._core.context import Context
 from ._core.diagnostics import log
 from ._core.endpoints import segment, with_query
 from ._core.report import Reporter
-from ._core.retry import POLL_SECONDS, RESPONSE_SECONDS
+from ._core.retry import POLL_SECONDS, SHORTEST_CALL_SECONDS
 from ._core.runtime import clock
 from ._core.service import Service
 from ._core.transport import Request
@@ -155,7 +155,7 @@ class _Follower(Service):
         if not cached:
             return await self._fetch(deadline)
         with suppress(Unavailable):
-            return await self._fetch(clock() + RESPONSE_SECONDS)
+            return await self._fetch(min(clock() + SHORTEST_CALL_SECONDS, deadline))
         if not (refusal := await self._try_apply(cached)):
             return None
         try:
@@ -237,7 +237,7 @@ class _Follower(Service):
         try:
             if self._reporter.result:
                 with suppress(QuorateError):
-                    await self._reporter.send(clock() + RESPONSE_SECONDS)
+                    await self._reporter.send(clock() + SHORTEST_CALL_SECONDS)
         finally:
             await self._reporter.finish()
 

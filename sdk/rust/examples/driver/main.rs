@@ -78,6 +78,7 @@ fn builder(command: &Command) -> Builder {
     for field in command.fields() {
         let text = command.text(field);
         builder = match field {
+            "endpoints_in_order" => builder.endpoints_in_order(command.get(field) == Some(true)),
             "namespace" => builder.namespace(text),
             "name" => builder.name(text),
             "ttl" => builder.ttl(command.duration(field)),

@@ -15,10 +15,10 @@ use super::status::Reporter;
 use crate::error::{Error, Result};
 use crate::protocol::context::Context;
 use crate::protocol::request::Request;
-use crate::protocol::time::{Backoff, POLL_MAX};
+use crate::protocol::time::{Backoff, CALL_TIME_MIN, POLL_MAX};
 
 /// How long a start waits for a member if the cache could serve it.
-const CACHED_START: Duration = Duration::from_secs(1);
+const CACHED_START: Duration = CALL_TIME_MIN;
 
 type Accept = Box<dyn FnMut(&Release) -> Result<(), String> + Send>;
 
@@ -105,7 +105,7 @@ impl Follower {
         let Some(cached) = cached else {
             return self.update(Duration::ZERO, timeout).await;
         };
-        let reason = match self.update(Duration::ZERO, CACHED_START).await {
+        let reason = match self.update(Duration::ZERO, CACHED_START.min(timeout)).await {
             Err(error @ (Error::Unavailable { .. } | Error::Config(_))) => error,
             result => return result,
         };

@@ -66,7 +66,7 @@ impl<T> Follow<T> {
     }
 
     /// Keeps the last accepted release, without secrets, in a file that processes can share. The
-    /// call starts from it if no member responds within a second, or if the program refuses the
+    /// call starts from it if no member responds within 3 s, or if the program refuses the
     /// live release. The client only logs a fault of the file.
     pub fn cache(mut self, file: impl Into<PathBuf>) -> Self {
         self.selection.cache = Some(file.into());

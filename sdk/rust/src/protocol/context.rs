@@ -48,9 +48,10 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(options: Options) -> Result<Self> {
+        let intake = CancellationToken::new();
         Ok(Self {
-            transport: Arc::new(Transport::new(options)?),
-            intake: CancellationToken::new(),
+            transport: Arc::new(Transport::new(options, intake.clone())?),
+            intake,
             life: CancellationToken::new(),
             work: TaskTracker::new(),
             gates: Gates::default(),

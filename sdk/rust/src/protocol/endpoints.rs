@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use super::options::Options;
 use crate::error::{Error, Result};
 
 pub(super) const SHORT_REQUESTS_MAX: usize = 64;
@@ -59,10 +60,13 @@ impl Endpoint {
     }
 }
 
-/// The use of an endpoint until the next failover, which also drops its idle connections.
+/// The use of an endpoint until a failover or a failback, which also drops its idle connections.
 pub(super) struct Route {
     index: usize,
     pub(super) endpoint: Arc<Endpoint>,
+    /// Cancelled when the endpoint fails. Long polls then move.
+    pub(super) failed: CancellationToken,
+    /// Also cancelled at a failback. Streams then move.
     pub(super) left: CancellationToken,
     /// Why the client left the route before this one.
     pub(super) last_failure: String,
@@ -71,10 +75,12 @@ pub(super) struct Route {
 
 impl Route {
     fn new(all: &[Arc<Endpoint>], index: usize, last_failure: String) -> Arc<Self> {
+        let failed = CancellationToken::new();
         Arc::new(Self {
             index,
             endpoint: all[index].clone(),
-            left: CancellationToken::new(),
+            left: failed.child_token(),
+            failed,
             last_failure,
             idle: Mutex::default(),
         })
@@ -109,18 +115,24 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    pub(super) fn new(endpoints: &[String], tls: Option<&Tls>) -> Result<Self> {
-        let all: Vec<_> = endpoints
+    pub(super) fn new(options: &Options) -> Result<Self> {
+        let all: Vec<_> = options
+            .endpoints
             .iter()
             .flat_map(|list| list.split(','))
             .map(str::trim)
             .filter(|text| !text.is_empty())
-            .map(|text| Endpoint::parse(text, tls).map(Arc::new))
+            .map(|text| Endpoint::parse(text, options.tls.as_ref()).map(Arc::new))
             .collect::<Result<_>>()?;
         if all.is_empty() {
             return Err(Error::invalid("no endpoints are given"));
         }
-        let first = Route::new(&all, rand::random_range(0..all.len()), String::new());
+        let index = if options.endpoints_in_order {
+            0
+        } else {
+            rand::random_range(0..all.len())
+        };
+        let first = Route::new(&all, index, String::new());
         Ok(Self {
             all,
             current: Mutex::new(first),
@@ -139,7 +151,25 @@ impl Endpoints {
         }
         let failure = format!("{}: {reason}", route.endpoint.url);
         *current = Route::new(&self.all, (route.index + 1) % self.all.len(), failure);
-        route.left.cancel();
+        route.failed.cancel();
+        true
+    }
+
+    /// Returns new routes to the endpoints that are listed before that of `route`.
+    pub(super) fn before(&self, route: &Route) -> Vec<Arc<Route>> {
+        (0..route.index)
+            .map(|index| Route::new(&self.all, index, route.last_failure.clone()))
+            .collect()
+    }
+
+    /// Moves to an earlier endpoint. Returns false if a failover has come first.
+    pub(super) fn return_to(&self, earlier: &Arc<Route>, from: &Route) -> bool {
+        let mut current = self.current.lock();
+        if from.left.is_cancelled() {
+            return false;
+        }
+        *current = earlier.clone();
+        from.left.cancel();
         true
     }
 }

@@ -9,7 +9,7 @@ use http::Method;
 use tokio::time::sleep;
 
 use super::endpoints::Route;
-use super::request::{ATTEMPT_TIMEOUT, Request};
+use super::request::Request;
 use super::session::Session;
 use super::stream::Lines;
 use super::time::Backoff;
@@ -51,9 +51,7 @@ impl Session {
         sleep_until_uptime(lease.renewal()).await;
         let mut backoff = Backoff::background();
         loop {
-            // The other half of the time is for another member.
-            let half = lease.deadline().saturating_sub(uptime()) / 2;
-            match self.renew(ATTEMPT_TIMEOUT.min(half)).await {
+            match self.renew(Some(lease.deadline())).await {
                 Ok(sent) => return sent,
                 Err(error) => self.report(&error),
             }
@@ -62,9 +60,9 @@ impl Session {
     }
 
     /// Returns the uptime at which the confirmed attempt was sent.
-    pub(super) async fn renew(&self, attempt_timeout: Duration) -> Result<Duration> {
+    pub(super) async fn renew(&self, session_deadline: Option<Duration>) -> Result<Duration> {
         let request = Request {
-            attempt_timeout,
+            session_deadline,
             ..self.request(Method::POST, "/keepalive")
         };
         let response = self

@@ -5,6 +5,7 @@ pub(crate) mod context;
 pub(crate) mod diagnostics;
 pub(crate) mod encoding;
 mod endpoints;
+mod failback;
 mod gates;
 mod keepalive;
 mod lease;

@@ -5,9 +5,13 @@ use std::time::Duration;
 use dial::{Credentials, Tls, Token, host_name};
 
 use super::diagnostics::Diagnostics;
+use crate::error::{Error, Result};
 
 pub(crate) struct Options {
     pub(crate) endpoints: Vec<String>,
+    pub(crate) endpoints_in_order: bool,
+    /// The builder returns this error of a variable.
+    pub(crate) validity: Result<()>,
     pub(crate) tls: Option<Tls>,
     pub(crate) user: Option<Credentials>,
     pub(crate) token: Option<Token>,
@@ -23,8 +27,13 @@ impl Options {
     pub(crate) fn new(variable: fn(&str) -> Option<String>) -> Self {
         let non_empty = |name| variable(name).filter(|value| !value.is_empty());
         let endpoints = non_empty("QUORATE").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
+        let in_order = non_empty("QUORATE_ENDPOINTS_IN_ORDER")
+            .map_or(Ok(false), |value| value.parse())
+            .map_err(|_| Error::invalid("QUORATE_ENDPOINTS_IN_ORDER must be true or false"));
         Self {
             endpoints: vec![endpoints],
+            endpoints_in_order: matches!(in_order, Ok(true)),
+            validity: in_order.map(drop),
             tls: non_empty("QUORATE_CA_FILE").map(|file| Tls {
                 trusted_ca: Some(file.into()),
                 ..Tls::default()

@@ -97,6 +97,8 @@ pub(crate) struct Request {
     /// How long the member may wait.
     pub(crate) poll: Duration,
     pub(crate) attempt_timeout: Duration,
+    /// For a keepalive, the uptime at which the session is lost.
+    pub(crate) session_deadline: Option<Duration>,
     /// A burst of other requests must not delay this one.
     pub(crate) is_urgent: bool,
 }
@@ -111,6 +113,7 @@ impl Request {
             validity: Ok(()),
             poll: Duration::ZERO,
             attempt_timeout: ATTEMPT_TIMEOUT,
+            session_deadline: None,
             is_urgent: false,
         };
         if request.method == Method::POST {

@@ -18,7 +18,7 @@ use super::diagnostics::State;
 use super::encoding::millis;
 use super::lease::Lease;
 use super::ledger::Ledger;
-use super::request::{ATTEMPT_TIMEOUT, Request, Resource, Response};
+use super::request::{Request, Resource, Response};
 use super::time::{Backoff, Ending, RELEASE_WAIT};
 use super::transport::Transport;
 use crate::error::{Error, Problem, Result};
@@ -164,7 +164,7 @@ impl Session {
         self.put().await?;
         // The lease counts from the first attempt, so a slow opening has used it up.
         if uptime() > self.lease.lock().renewal() {
-            let sent = self.renew(ATTEMPT_TIMEOUT).await?;
+            let sent = self.renew(None).await?;
             let options = &self.transport.options;
             *self.lease.lock() = Lease::new(options.ttl, options.disconnect_grace, sent);
         }

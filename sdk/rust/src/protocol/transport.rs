@@ -1,6 +1,7 @@
 //! Sends requests, and retries them at all endpoints until the caller drops the future.
 
 use std::io::ErrorKind;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,10 +16,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::diagnostics::{State, start_span};
 use super::encoding::parse_seconds;
 use super::endpoints::{Connection, Endpoints, Route, SHORT_REQUESTS_MAX};
+use super::failback;
 use super::options::Options;
 use super::request::{Request, Response, parse, unexpected};
 use super::time::Backoff;
@@ -27,6 +30,9 @@ use crate::error::{Error, Problem, Result};
 pub(super) const SILENT: &str = "the endpoint did not respond in time";
 const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+// Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
+const FIRST_KEEPALIVE_SHARE: f64 = 0.5;
+const RETRY_KEEPALIVE_SHARE: f64 = 0.75;
 
 /// Why an attempt failed.
 pub(super) enum Failure {
@@ -43,7 +49,11 @@ impl From<Error> for Failure {
 
 pub(crate) struct Transport {
     pub(crate) options: Options,
-    pub(super) endpoints: Endpoints,
+    pub(super) endpoints: Arc<Endpoints>,
+    /// The first failover starts the task, because a client can be built outside a runtime.
+    failback: Once,
+    /// Cancelled when the shutdown begins.
+    intake: CancellationToken,
     short_requests: Semaphore,
     /// The access token, until a member refuses it. It is empty without credentials.
     token: Mutex<Option<String>>,
@@ -52,9 +62,11 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(super) fn new(options: Options) -> Result<Self> {
+    pub(super) fn new(options: Options, intake: CancellationToken) -> Result<Self> {
         Ok(Self {
-            endpoints: Endpoints::new(&options.endpoints, options.tls.as_ref())?,
+            endpoints: Arc::new(Endpoints::new(&options)?),
+            failback: Once::new(),
+            intake,
             options,
             short_requests: Semaphore::new(SHORT_REQUESTS_MAX),
             token: Mutex::default(),
@@ -78,7 +90,13 @@ impl Transport {
         let mut backoff = Backoff::up_to(BACKOFF_MAX);
         let mut has_new_token = false;
         let mut is_retried = false;
+        let mut share = FIRST_KEEPALIVE_SHARE;
         loop {
+            if let Some(deadline) = request.session_deadline {
+                let limit = deadline.saturating_sub(uptime()).mul_f64(share);
+                request.attempt_timeout = request.attempt_timeout.min(limit);
+                share = RETRY_KEEPALIVE_SHARE;
+            }
             match self.attempt(&mut request).await {
                 Ok(response) => {
                     return Ok(Response {
@@ -109,7 +127,7 @@ impl Transport {
         let limit = request.attempt_timeout.saturating_add(request.poll);
         let result = tokio::select! {
             result = timeout(limit, self.exchange(&route, request)) => result,
-            () = route.left.cancelled(), if is_poll => Ok(Err(Failure::Transient(Duration::ZERO))),
+            () = route.failed.cancelled(), if is_poll => Ok(Err(Failure::Transient(Duration::ZERO))),
         };
         result.unwrap_or_else(|_elapsed| {
             request.attempt_timeout = (request.attempt_timeout * 2).min(ATTEMPT_TIMEOUT_MAX);
@@ -251,6 +269,12 @@ impl Transport {
         if self.endpoints.leave(route, &reason) {
             tracing::warn!(from = route.endpoint.url, reason, "failover");
             self.options.diagnostics.set_state(State::Suspended);
+            if self.options.endpoints_in_order {
+                self.failback.call_once(|| {
+                    let task = failback::run(Arc::downgrade(&self.endpoints));
+                    tokio::spawn(self.intake.clone().run_until_cancelled_owned(task));
+                });
+            }
         }
         Failure::Transient(Duration::ZERO)
     }

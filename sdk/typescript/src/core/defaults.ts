@@ -38,12 +38,17 @@ export function withDefaults(options: ClientOptions): Options {
             "token or QUORATE_TOKEN is empty; fill it in, or unset it",
         );
     }
+    const inOrder = env.QUORATE_ENDPOINTS_IN_ORDER || "false";
+    if (inOrder !== "true" && inOrder !== "false") {
+        throw new TypeError("QUORATE_ENDPOINTS_IN_ORDER must be true or false");
+    }
     return {
         ...options,
         urls: parseEndpoints(
             options.endpoints ?? (env.QUORATE || "127.0.0.1:2379"),
             Boolean(caFile || options.tls),
         ),
+        endpointsInOrder: options.endpointsInOrder ?? inOrder === "true",
         base: namespace ? `/v1/ns/${segment(namespace)}` : "/v1",
         token,
         tls: { ca: caFile ? readFileSync(caFile) : undefined, ...options.tls },

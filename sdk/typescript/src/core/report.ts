@@ -5,7 +5,7 @@ import { segment } from "./endpoints.js";
 import { Request } from "./request.js";
 import { Service } from "./service.js";
 import { Use } from "./session.js";
-import { clock, type Limit, RESPONSE_MS, within } from "./time.js";
+import { clock, type Limit, SHORTEST_CALL_MS, within } from "./time.js";
 import { hasCode, messageOf } from "./values.js";
 
 const NAME_RETRY_MS = 1000;
@@ -54,7 +54,7 @@ export class Reporter extends Service {
 
     /** Tries briefly to report why the service does not start. */
     async reportOnce(): Promise<void> {
-        await this.#send(within(RESPONSE_MS)).catch((error) =>
+        await this.#send(within(SHORTEST_CALL_MS)).catch((error) =>
             this.report(error),
         );
         await this.finish();

@@ -33,6 +33,10 @@ const IDLE_MS = 1000;
 const LONGEST_SILENCE_MS = 20_000;
 /** Timers stand still while the machine sleeps, so a session reads the clock. */
 const TICK_MS = 200;
+// Each attempt of a keepalive leaves time for another member. A retry may need a
+// new connection.
+const FIRST_KEEPALIVE_SHARE = 0.5;
+const RETRY_KEEPALIVE_SHARE = 0.75;
 
 /** A dedicated session has one use, and ends with it. */
 type Sharing = "shared" | "dedicated";
@@ -306,12 +310,13 @@ export class Session {
     async #keepAlive(): Promise<void> {
         const { signal } = this.#background;
         const backoff = new Backoff(500);
+        let share = FIRST_KEEPALIVE_SHARE;
         this.#isRenewing = true;
         while (this.isAlive()) {
             const request = new Request("POST", `${this.path}/keepalive`);
             try {
                 const timeoutMs = Math.max(
-                    (this.#deadline.lostAt - clock()) / 2,
+                    (this.#deadline.lostAt - clock()) * share,
                     50,
                 );
                 await this.context.transport.attempt(
@@ -324,6 +329,7 @@ export class Session {
             } catch (error) {
                 this.#handleError(error);
             }
+            share = RETRY_KEEPALIVE_SHARE;
             await sleep(backoff.next(), signal);
         }
         this.#isRenewing = false;

@@ -12,8 +12,10 @@ import { Backoff, clock, type Limit, sleep, within } from "./time.js";
 import { hasStatus, messageOf, parseDuration } from "./values.js";
 
 const ATTEMPT_MS = 3000;
+const FAILBACK_MS = 10_000;
 const PARALLEL_REQUESTS = 64;
 const LOGIN_PATH = "/v3/auth/authenticate";
+const STREAM_TYPE = "application/x-ndjson";
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN"];
 
 /** Owns the current endpoint and the access token. */
@@ -23,6 +25,8 @@ export class Transport {
     readonly #permits = new Permits(PARALLEL_REQUESTS);
     readonly #tokenPermit = new Permits(1);
     #index: number;
+    #failbackTimer?: NodeJS.Timeout;
+    #isClosed = false;
     #lastFailure = "";
     #token?: string;
 
@@ -33,7 +37,10 @@ export class Transport {
         this.#endpoints = options.urls.map(
             (url) => new Endpoint(url, options.tls),
         );
-        this.#index = randomInt(this.#endpoints.length);
+        this.#index = options.endpointsInOrder
+            ? 0
+            : randomInt(this.#endpoints.length);
+        if (options.endpointsInOrder) this.#scheduleFailback();
     }
 
     /** Retries until a member responds, the limit is over, or `check` throws. */
@@ -77,7 +84,7 @@ export class Transport {
         request: Request,
         signal?: AbortSignal,
     ): AsyncGenerator<StreamEvent<T> | undefined> {
-        request.headers.accept = "application/x-ndjson";
+        request.headers.accept = STREAM_TYPE;
         const exchange = await this.#begin(request, request.pollMs, signal);
         let refusal;
         try {
@@ -109,11 +116,13 @@ export class Transport {
     }
 
     close(): void {
+        this.#isClosed = true;
+        clearTimeout(this.#failbackTimer);
         for (const endpoint of this.#endpoints) endpoint.agent.destroy();
     }
 
     get #current(): Endpoint {
-        return this.#endpoints[this.#index % this.#endpoints.length]!;
+        return this.#endpoints[this.#index]!;
     }
 
     async #retry(
@@ -239,7 +248,7 @@ export class Transport {
     #failOver(endpoint: Endpoint, reason: string): AttemptFailed {
         const failure = `${endpoint.address}: ${reason}`;
         if (endpoint === this.#current) {
-            this.#index++;
+            this.#index = (this.#index + 1) % this.#endpoints.length;
             if (failure !== this.#lastFailure) {
                 this.diagnostics.warn(
                     `${failure}; failing over to ${this.#current.address}`,
@@ -249,6 +258,31 @@ export class Transport {
             this.diagnostics.setState("suspended");
         }
         return new AttemptFailed(failure);
+    }
+
+    #scheduleFailback(): void {
+        this.#failbackTimer = setTimeout(() => this.#failBack(), FAILBACK_MS);
+        this.#failbackTimer.unref();
+    }
+
+    /** Returns to the first ready endpoint before the current one. */
+    async #failBack(): Promise<void> {
+        const from = this.#index;
+        for (let index = 0; index < from && from === this.#index; index++) {
+            const isReady = await probe(this.#endpoints[index]!);
+            if (this.#isClosed) return;
+            if (isReady && from === this.#index) this.#returnTo(index);
+        }
+        this.#scheduleFailback();
+    }
+
+    #returnTo(index: number): void {
+        this.#index = index;
+        this.diagnostics.warn(`failing back to ${this.#current.address}`);
+        for (const exchange of this.#movable) {
+            if (exchange.request.headers.accept === STREAM_TYPE)
+                exchange.end("abort");
+        }
     }
 
     async #newToken(timeoutMs: number): Promise<string> {
@@ -265,6 +299,19 @@ export class Transport {
         const fresh = (await token()).trim();
         if (!fresh) throw new TypeError("the token function returned no token");
         return fresh;
+    }
+}
+
+async function probe(endpoint: Endpoint): Promise<boolean> {
+    const request = new Request("GET", "/readyz");
+    let exchange;
+    try {
+        exchange = new Exchange(endpoint, request, request.path, ATTEMPT_MS);
+        return (await exchange.read()).status === 200;
+    } catch {
+        return false;
+    } finally {
+        exchange?.close();
     }
 }
 

@@ -143,9 +143,11 @@ class Claim(Use):
         if not (pending := self._begin_end()):
             return
         session, request = pending
+        request.is_brief = True
         try:
             await session.try_confirm(request, clock() + RESPONSE_SECONDS)
         except BaseException as error:
+            request.is_brief = False
             self.context.runtime.spawn(self._confirm_end(session, request))
             if not isinstance(error, Exception):
                 raise

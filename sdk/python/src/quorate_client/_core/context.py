@@ -151,6 +151,7 @@ class Context:
             await self._shut_down.wait(clock() + drain + SHORTEST_CALL_SECONDS)
             return
         self.is_draining = True
+        self.transport.stop_failback()
         try:
             await self._drain(clock() + drain)
         finally:

@@ -11,6 +11,7 @@ from .endpoints import Endpoint, segment
 @dataclass(frozen=True, repr=False)
 class Options:
     endpoints: list[Endpoint]
+    endpoints_in_order: bool
     namespace: str | None
     token: str | Callable[[], object] | None
     user: str | None

@@ -25,6 +25,11 @@ if TYPE_CHECKING:
 IDLE_SECONDS = 1.0
 LONGEST_SILENCE_SECONDS = 20.0
 
+# Each attempt of a keepalive leaves time for another member. A retry may need a new
+# connection.
+FIRST_KEEPALIVE_SHARE = 0.5
+RETRY_KEEPALIVE_SHARE = 0.75
+
 TICK_SECONDS = 0.2
 """Timers stand still while the machine sleeps, so a session reads the clock often."""
 
@@ -255,15 +260,17 @@ class Session:
 
     async def _keep_alive(self) -> None:
         backoff = Backoff(longest=0.5)
+        share = FIRST_KEEPALIVE_SHARE
         while self.is_alive():
             request = Request("POST", f"{self.path}/keepalive")
             try:
-                timeout = max((self._deadline.lost_at - clock()) / 2, 0.05)
+                timeout = max((self._deadline.lost_at - clock()) * share, 0.05)
                 await self.context.transport.attempt(request, timeout)
                 self._deadline.confirm(request.sent_at)
                 return
             except Exception as error:
                 self._handle_error(error)
+            share = RETRY_KEEPALIVE_SHARE
             await self.ended.wait(clock() + backoff.next())
 
     async def _follow(self) -> None:

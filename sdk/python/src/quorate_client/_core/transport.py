@@ -6,7 +6,7 @@ import ssl
 import uuid
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from ..errors import Problem, Unavailable
 from ..raw import Response, StreamEvent
@@ -14,10 +14,11 @@ from .diagnostics import Hooks, log, traced
 from .endpoints import Endpoint
 from .options import Options
 from .retry import Backoff
-from .runtime import Event, Exchange, Runtime, clock, sleep
+from .runtime import Event, Exchange, Runtime, Task, clock, sleep
 from .values import encode, parse_duration
 
 ATTEMPT_SECONDS = 3.0
+FAILBACK_SECONDS = 10.0
 PARALLEL_REQUESTS = 64
 LOGIN_PATH = "/v3/auth/authenticate"
 
@@ -47,6 +48,8 @@ class Request:
             {name.lower(): value for name, value in headers.items()} if headers else {}
         )
         self.body: bytes | None = None
+        # The caller waits so briefly that a timeout says nothing about the member.
+        self.is_brief = False
         self.sent_at = 0.0
         self.outcome_unknown = False
         if body is not None:
@@ -70,10 +73,15 @@ class Transport:
         self._options = options
         self._hooks = hooks
         self._endpoints = deque(
-            random.sample(options.endpoints, len(options.endpoints))
+            options.endpoints
+            if options.endpoints_in_order
+            else random.sample(options.endpoints, len(options.endpoints))
         )
+        self._failback: Task | None = None
+        self._may_fail_back = options.endpoints_in_order
         self._last_failure = ""
         self._movable: dict[Exchange, Endpoint] = {}
+        self._streams: set[Exchange] = set()
         self._permits = Permits(runtime, PARALLEL_REQUESTS)
         self._token = options.token if isinstance(options.token, str) else None
         self._token_permit = Permits(runtime, 1)
@@ -133,6 +141,7 @@ class Transport:
         await self._authorize(request, request.poll)
         endpoint = self._endpoints[0]
         exchange = self._begin(request, endpoint, request.poll)
+        self._streams.add(exchange)
         try:
             status, headers = await self._send(exchange, request)
             body = b"" if status == 200 else await exchange.read()
@@ -156,6 +165,11 @@ class Transport:
             if endpoint in (None, target):
                 del self._movable[exchange]
                 exchange.abort()
+
+    def stop_failback(self) -> None:
+        self._may_fail_back = False
+        if self._failback:
+            self._failback.cancel()
 
     async def _attempt_with_permit(
         self,
@@ -192,6 +206,7 @@ class Transport:
 
     def _end(self, exchange: Exchange) -> None:
         self._movable.pop(exchange, None)
+        self._streams.discard(exchange)
         exchange.close()
 
     def _broken(
@@ -200,6 +215,8 @@ class Transport:
         request.outcome_unknown |= exchange.may_be_sent
         if request.poll and not request.pinned and exchange not in self._movable:
             return AttemptFailed("the client aborted the request")
+        if request.is_brief and isinstance(error, TimeoutError):
+            return AttemptFailed("timed out")
         failure = self._fail_over(endpoint, str(error) or type(error).__name__)
         if isinstance(error, ssl.SSLCertVerificationError):
             raise error
@@ -245,7 +262,36 @@ class Transport:
                 )
             self._last_failure = failure
             self._hooks.set_state("suspended")
+            if self._may_fail_back and not self._failback:
+                self._failback = self._runtime.spawn(self._fail_back())
         return AttemptFailed(failure)
+
+    async def _fail_back(self) -> None:
+        """Probes the earlier endpoints, until the client is at the first one."""
+        listed = self._options.endpoints
+        while self._endpoints[0] != listed[0]:
+            await sleep(self._runtime, FAILBACK_SECONDS)
+            current = self._endpoints[0]
+            for endpoint in listed[: listed.index(current)]:
+                if await self._is_ready(endpoint) and current == self._endpoints[0]:
+                    self._return_to(endpoint)
+                    break
+        self._failback = None
+
+    async def _is_ready(self, endpoint: Endpoint) -> bool:
+        probe = self._runtime.exchange(endpoint, ATTEMPT_SECONDS, is_long=False)
+        with closing(probe), suppress(OSError):
+            status, _ = await probe.send("GET", "/readyz", {}, None)
+            await probe.read()
+            return status == 200
+        return False
+
+    def _return_to(self, endpoint: Endpoint) -> None:
+        log.warning("failing back to %s", endpoint.address)
+        self._endpoints.rotate(-self._endpoints.index(endpoint))
+        for stream in self._streams & self._movable.keys():
+            del self._movable[stream]
+            stream.abort()
 
     async def _authorize(self, request: Request, timeout: float) -> None:
         if request.path == LOGIN_PATH:

@@ -9,7 +9,7 @@ import java.util.Map;
  *
  * @param secrets whether to read secrets. Default: false
  * @param cache a file for the last accepted release, without its secrets. It serves if no member
- *     responds within 1 s of the start, or if the program refuses the live release. Processes can
+ *     responds within 3 s of the start, or if the program refuses the live release. Processes can
  *     share it. Default: null
  * @param label the label to follow. Default: null, for {@code live}
  * @param cluster puts the environment {@code ENV.CLUSTER} on top. Default: null

@@ -277,6 +277,13 @@ public interface Quorate extends AutoCloseable {
     Builder endpoints(String... endpoints);
 
     /**
+     * Begins at the first endpoint instead of a random one, and fails over in the listed order. The
+     * client returns to an earlier endpoint about 10 seconds after that is ready again. Default:
+     * {@code QUORATE_ENDPOINTS_IN_ORDER} ({@code true} or {@code false}), else false.
+     */
+    Builder endpointsInOrder(boolean inOrder);
+
+    /**
      * Sets the namespace. Default: {@code QUORATE_NAMESPACE}, else that of the access token, else
      * {@code default}.
      */

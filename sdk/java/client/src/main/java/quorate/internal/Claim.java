@@ -102,6 +102,7 @@ final class Claim {
       return;
     }
     Request request = releaseRequest();
+    request.isBrief = true;
     boolean wasInterrupted = Thread.interrupted();
     try {
       if (mayExist) {
@@ -110,6 +111,7 @@ final class Claim {
       onSettled(request);
     } catch (RuntimeException e) {
       LOG.debug("The release of {} continues in the background", resource, e);
+      request.isBrief = false;
       core.background.execute(() -> settle(request));
     } finally {
       if (wasInterrupted) {

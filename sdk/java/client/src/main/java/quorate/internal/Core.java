@@ -47,8 +47,13 @@ final class Core {
       Background background) {
     this.options = options;
     this.background = background;
-    transport =
-        new Transport(endpoints, new Connections(tls, background, closed), credentials, background);
+    var connections = new Connections(tls, background, closed);
+    transport = new Transport(endpoints, connections, credentials, background);
+    if (endpoints.isInOrder) {
+      var failback = new Failback(endpoints, connections, Call.until(closing));
+      background.execute(
+          () -> background.repeat(closing, background.reporter("A failback"), failback));
+    }
   }
 
   /** Begins a call with the client's timeout. A drain lets it finish. */

@@ -16,6 +16,7 @@ import quorate.Quorate;
 /** Collects the options of a client. Programs get it from {@link Quorate#builder()}. */
 public final class DefaultBuilder implements Quorate.Builder {
   private String endpoints = variable("QUORATE").orElse("127.0.0.1:2379");
+  private boolean endpointsInOrder = isTrue("QUORATE_ENDPOINTS_IN_ORDER");
   private String namespace = variable("QUORATE_NAMESPACE").orElse(null);
   private Credentials.Source tokens;
   private Path caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
@@ -30,6 +31,12 @@ public final class DefaultBuilder implements Quorate.Builder {
   @Override
   public Quorate.Builder endpoints(String... endpoints) {
     this.endpoints = String.join(",", endpoints);
+    return this;
+  }
+
+  @Override
+  public Quorate.Builder endpointsInOrder(boolean inOrder) {
+    endpointsInOrder = inOrder;
     return this;
   }
 
@@ -112,7 +119,8 @@ public final class DefaultBuilder implements Quorate.Builder {
     return new DefaultQuorate(
         new Core(
             options,
-            new Endpoints(endpoints, namespace, sslContext != null || caFile != null),
+            new Endpoints(
+                endpoints, endpointsInOrder, namespace, sslContext != null || caFile != null),
             tls(),
             new Credentials(Objects.requireNonNullElseGet(tokens, Credentials::fromEnvironment)),
             new Background(onState, onError)));
@@ -127,6 +135,12 @@ public final class DefaultBuilder implements Quorate.Builder {
 
   private static Optional<String> variable(String name) {
     return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
+  }
+
+  private static boolean isTrue(String name) {
+    String value = variable(name).orElse("false");
+    Arguments.require(value.matches("true|false"), name + " must be true or false");
+    return value.equals("true");
   }
 
   private static String hostName() {

@@ -17,7 +17,6 @@ import quorate.UnavailableException;
 final class DefaultSettings<T> implements Settings<T> {
   private record Bound<T>(Release release, T values) {}
 
-  private static final long START_WITH_CACHE_MS = 1000;
   private static final Logger LOG = LoggerFactory.getLogger(DefaultSettings.class);
 
   private final Core core;
@@ -87,7 +86,7 @@ final class DefaultSettings<T> implements Settings<T> {
       return;
     }
     try {
-      fetch(request(), Call.within(START_WITH_CACHE_MS, stop));
+      fetch(request(), Call.within(Math.min(Call.BRIEF_MS, call.remainingMs()), stop));
     } catch (UnavailableException | ConfigException liveFailure) {
       try {
         use(cached.get());

@@ -14,12 +14,15 @@ final class Endpoints {
       Pattern.compile(
           "/(?!v1/)|/v1/(ns|kv|watch|cluster|me|namespaces|tokens|stream-tickets)($|[/?])");
 
+  final boolean isInOrder;
+
   private final List<URI> urls;
   private final String base;
   private final AtomicInteger current;
 
   /** Parses the list. With a TLS setting, all endpoints must use TLS. */
-  Endpoints(String list, String namespace, boolean hasTlsSetting) {
+  Endpoints(String list, boolean isInOrder, String namespace, boolean hasTlsSetting) {
+    this.isInOrder = isInOrder;
     urls =
         Stream.of(list.split(","))
             .map(String::strip)
@@ -28,21 +31,31 @@ final class Endpoints {
             .toList();
     Arguments.require(!urls.isEmpty(), "the client needs an endpoint");
     base = namespace == null ? "/v1/" : "/v1/" + new Resource("ns", namespace).path() + "/";
-    current = new AtomicInteger(ThreadLocalRandom.current().nextInt(urls.size()));
+    current = new AtomicInteger(isInOrder ? 0 : ThreadLocalRandom.current().nextInt(urls.size()));
   }
 
-  /** Returns the number of the current choice, which rises with each failover. */
+  /** Returns the number of the current choice, which rises with each failover and failback. */
   int current() {
     return current.get();
   }
 
   URI url(int choice) {
-    return urls.get(Math.floorMod(choice, urls.size()));
+    return urls.get(index(choice));
+  }
+
+  /** Returns the position of a choice in the list. */
+  int index(int choice) {
+    return Math.floorMod(choice, urls.size());
   }
 
   /** Moves on from a choice that has failed. Returns false if another attempt has done so. */
   boolean moveOn(int failed) {
     return current.compareAndSet(failed, failed + 1);
+  }
+
+  /** Moves to an earlier position. Returns false if a failover has come first. */
+  boolean returnTo(int index, int from) {
+    return current.compareAndSet(from, from - index(from) + urls.size() + index);
   }
 
   /** Puts a path into the client's namespace. */

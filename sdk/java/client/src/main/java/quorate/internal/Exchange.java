@@ -38,11 +38,11 @@ final class Exchange implements Response, AutoCloseable {
   private byte[] body;
   private BufferedReader lines;
 
-  Exchange(Connections connections, Endpoints endpoints, Request request, Call call) {
+  Exchange(Connections connections, Endpoints endpoints, int endpoint, Request request, Call call) {
     this.connections = connections;
     this.request = request;
     this.call = call;
-    endpoint = endpoints.current();
+    this.endpoint = endpoint;
     message =
         new HttpUriRequestBase(
             request.method, URI.create(endpoints.url(endpoint) + endpoints.resolve(request.path)));
@@ -66,7 +66,7 @@ final class Exchange implements Response, AutoCloseable {
           connections.http.executeOpen(
               new HttpHost(message.getScheme(), message.getAuthority()), message, null);
       HttpEntity entity = response.getEntity();
-      if (status() == 200 && STREAM_TYPE.equals(request.headers.get("Accept"))) {
+      if (status() == 200 && isStream()) {
         lines = new BufferedReader(new InputStreamReader(entity.getContent(), UTF_8));
         deadline = Clock.NEVER;
       } else {
@@ -100,6 +100,10 @@ final class Exchange implements Response, AutoCloseable {
   void move() {
     isMoved = true;
     close();
+  }
+
+  boolean isStream() {
+    return STREAM_TYPE.equals(request.headers.get("Accept"));
   }
 
   boolean isMoved() {

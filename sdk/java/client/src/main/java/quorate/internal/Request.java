@@ -28,6 +28,9 @@ final class Request {
   Kind kind = Kind.SHORT;
   long pollMs;
 
+  /** The caller waits so briefly that a timeout says nothing about the member. */
+  boolean isBrief;
+
   /** Whether an attempt without a response may have had an effect, or may still have one. */
   boolean isOutcomeUnknown;
 

@@ -28,6 +28,11 @@ final class Session {
   private static final int USERS_MAX = 256;
 
   private static final long KEEPALIVE_BACKOFF_MAX_MS = 400;
+
+  // Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
+  private static final double FIRST_KEEPALIVE_SHARE = 0.5;
+  private static final double RETRY_KEEPALIVE_SHARE = 0.75;
+
   private static final SecureRandom RANDOM = new SecureRandom();
   private static final Logger LOG = LoggerFactory.getLogger(Session.class);
 
@@ -267,10 +272,10 @@ final class Session {
 
   private void keepAlive() {
     Backoff backoff = new Backoff(KEEPALIVE_BACKOFF_MAX_MS);
+    double share = FIRST_KEEPALIVE_SHARE;
     while (isAlive()) {
       try {
-        // The other half of the time is for another member.
-        long timeoutMs = Math.max(1, lifetime.untilDeadlineMs() / 2);
+        long timeoutMs = Math.max(1, Math.round(share * lifetime.untilDeadlineMs()));
         lifetime.confirm(core.transport.attempt(keepalive(), Call.until(ended), timeoutMs).sentAt);
         return;
       } catch (Transport.AttemptException e) {
@@ -280,6 +285,7 @@ final class Session {
           core.background.reporter("A keepalive").accept(e);
         }
       }
+      share = RETRY_KEEPALIVE_SHARE;
       Call.awaitCleanup(deleted, Clock.now() + backoff.nextMs());
     }
   }

@@ -33,8 +33,9 @@ final class Transport {
     }
   }
 
+  static final long ATTEMPT_MS = 3000;
+
   private static final int SHORT_REQUESTS_MAX = 64;
-  private static final long ATTEMPT_MS = 3000;
   private static final long ATTEMPT_MAX_MS = 24_000;
   private static final long BACKOFF_MAX_MS = 1000;
   private static final Logger LOG = LoggerFactory.getLogger(Transport.class);
@@ -93,10 +94,11 @@ final class Transport {
     throw problem.has("code") ? memberFailure(exchange, problem) : proxyFailure(exchange);
   }
 
-  /** Fails over after a broken or silent connection, unless the client itself has moved it. */
+  /** Fails over after a broken or silent connection, unless the client itself has ended it. */
   AttemptException connectionFailure(Exchange exchange, IOException cause) {
     var failure = new AttemptException(endpoints.url(exchange.endpoint), cause, 0);
-    if (!exchange.isMoved()) {
+    boolean isCutShort = exchange.request.isBrief && cause instanceof SocketTimeoutException;
+    if (!exchange.isMoved() && !isCutShort) {
       failOver(exchange, failure);
       if (cause instanceof SocketTimeoutException) {
         moveWaitingRequests(exchange);
@@ -164,7 +166,7 @@ final class Transport {
   }
 
   private Exchange execute(Request request, Call call, long timeoutMs) throws AttemptException {
-    Exchange exchange = new Exchange(connections, endpoints, request, call);
+    Exchange exchange = new Exchange(connections, endpoints, endpoints.current(), request, call);
     try {
       exchange.execute(timeoutMs);
       return exchange;

@@ -18,6 +18,7 @@ import quorate.Quorate;
  * applies.
  *
  * @param endpoints the members
+ * @param endpointsInOrder whether the client prefers the endpoints that are listed first
  * @param namespace the namespace
  * @param name the name of this client
  * @param token an access token, which must not be empty
@@ -35,6 +36,7 @@ import quorate.Quorate;
 @ConfigurationProperties(QuorateProperties.PREFIX)
 public record QuorateProperties(
     List<String> endpoints,
+    Boolean endpointsInOrder,
     String namespace,
     String name,
     String token,
@@ -67,6 +69,7 @@ public record QuorateProperties(
     Assert.isTrue(!"".equals(user), "quorate.user is empty: set it to a name, or remove it");
     Quorate.Builder builder = Quorate.builder();
     ifSet(endpoints, list -> builder.endpoints(list.toArray(String[]::new)));
+    ifSet(endpointsInOrder, builder::endpointsInOrder);
     ifSet(namespace, builder::namespace);
     ifSet(name, builder::name);
     ifSet(token, value -> builder.token(() -> value));

@@ -260,6 +260,9 @@ public final class Driver {
     List<String> endpoints = command.get("endpoints");
     Quorate.Builder builder = Quorate.builder().endpoints(endpoints.toArray(String[]::new));
     builder.onState(state -> command.emit("state", "state", state.name().toLowerCase(Locale.ROOT)));
+    if (command.isTrue("endpoints_in_order")) {
+      builder.endpointsInOrder(true);
+    }
     command.text("namespace").ifPresent(builder::namespace);
     command.text("name").ifPresent(builder::name);
     command.duration("ttl").ifPresent(builder::ttl);

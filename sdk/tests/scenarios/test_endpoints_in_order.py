@@ -1,0 +1,86 @@
+"""A client prefers the endpoints that are listed first. Each SDK runs each scenario."""
+
+import pytest
+
+from harness.driver import Client, data
+from harness.proxy import SESSION_STREAM, Action
+from harness.waiting import eventually
+
+
+def attempts(client, proxy):
+    """Makes a call, and returns the members that its attempts went to."""
+    since = len(proxy.requests)
+    client.do("counter_add", name="x", by=1).expect("counter")
+    return [request.member for request in proxy.matching("counters/x", since)]
+
+
+@pytest.mark.parametrize("grace", [None, 300])
+def test_client_returns_to_the_first_ready_endpoint(each_sdk, api, cluster, grace):
+    first, second, third = cluster.members
+
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        key = f"{api.namespace}/{name}/key"
+        frozen = proxy.outage(Action.HANG, member=first)
+        unready = proxy.outage(Action.FAIL, member=second, status=503)
+        assert attempts(client, proxy)[:3] == [first, second, third]
+        held = client.hold(name)
+        proxy.await_success(SESSION_STREAM)
+        watch = client.do("kv_watch", prefix=key)
+        api.request("PUT", f"/v1/kv/{key}", b"before")
+        watch.expect("change", data=data("before"))
+
+        # Only probes go to these endpoints. A stall can add a failover.
+        def stays_despite_probes():
+            since = len(proxy.requests)
+            eventually(
+                lambda: any(
+                    r.member is second for r in proxy.matching("readyz", since)
+                ),
+                "a probe of the second endpoint",
+            )
+            attempts(client, proxy)
+            return all(r.member is third for r in proxy.matching("/v1/", since))
+
+        eventually(stays_despite_probes, "probes without an effect", within=3)
+
+        def is_at(member):
+            stream = proxy.await_success("/watch")
+            return stream.member is member and attempts(client, proxy) == [member]
+
+        unready.end()
+        eventually(lambda: is_at(second), "the return to the second endpoint")
+        frozen.end()
+        eventually(lambda: is_at(first), "the return to the first endpoint")
+
+        if grace:
+            assert proxy.await_success(SESSION_STREAM).member is third
+            assert proxy.await_success(SESSION_STREAM).is_open
+        else:
+            eventually(lambda: proxy.session_member() is first, "the session's stream")
+        api.request("PUT", f"/v1/kv/{key}", b"after")
+        watch.expect("change", data=data("after"))
+        held.check()
+        held.release()
+
+    each_sdk(scenario, endpoints_in_order=True, disconnect_grace=grace)
+
+
+@pytest.mark.parametrize("value", ["true", ""])
+def test_variable_selects_the_order(start_driver, api, cluster, proxy, value):
+    driver = start_driver(QUORATE_ENDPOINTS_IN_ORDER=value)
+
+    def begins_at_the_first():
+        client = Client(driver, {"endpoints": proxy.urls, "namespace": api.namespace})
+        client.opening.expect("open")
+        member = attempts(client, proxy)[0]
+        client.close()
+        return member is cluster.members[0]
+
+    assert all(begins_at_the_first() for _ in range(15)) == (value == "true")
+
+
+def test_wrong_variable_is_refused(start_driver):
+    driver = start_driver(QUORATE_ENDPOINTS_IN_ORDER="nearest")
+    error = Client(driver, {"endpoints": ["n1:2379"]}).opening.fails("Invalid")
+    assert "QUORATE_ENDPOINTS_IN_ORDER must be true or false" in error["message"]

@@ -1,0 +1,94 @@
+"""A slow member is not a dead one. Each SDK runs each scenario.
+
+A stall of the machine can use up the time that is left, so a scenario has several tries.
+"""
+
+import time
+
+import pytest
+
+from harness.proxy import Action
+from harness.waiting import eventually
+
+# TCP, TLS, the request and the quorum, with round trips of 300 ms.
+DISTANT_SECONDS = 1.2
+TRIES = 5
+
+
+def test_slow_member_beats_the_cache(each_sdk, api, tmp_path):
+    api.publish({"size": 1})
+
+    def cache(client):
+        return tmp_path / client.driver.sdk
+
+    def fill(client, _proxy):
+        client.config(cache=str(cache(client))).expect("ready")
+        eventually(cache(client).exists, "the cache file")
+        client.close()
+
+    def start(client, proxy):
+        proxy.outage(Action.SLOW, "GET .*configs", seconds=DISTANT_SECONDS)
+
+        def first_version(number):
+            copy = cache(client).with_suffix(f".{number}")
+            copy.write_bytes(cache(client).read_bytes())
+            return client.config(cache=str(copy)).expect("ready")["version"]
+
+        assert any(first_version(number) == 2 for number in range(TRIES))
+
+    each_sdk(fill)
+    api.publish({"size": 2})
+    each_sdk(start)
+
+
+def test_slow_release_causes_no_failover(each_sdk):
+    def scenario(client, proxy):
+        client.pin_session()
+        proxy.outage(Action.SLOW, "DELETE .*claims", seconds=DISTANT_SECONDS)
+
+        def stays(name):
+            client.hold(name).release()
+            client.hold(name)
+            return len({each.member for each in proxy.matching(f"locks/{name}")}) == 1
+
+        assert any(stays(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+
+    each_sdk(scenario)
+
+
+@pytest.mark.parametrize(
+    "second", [Action.HANG, Action.SLOW], ids=["frozen", "distant"]
+)
+def test_keepalive_outlasts_a_frozen_leader(each_sdk, second):
+    """The first attempt waits for the election. The next member is frozen or distant."""
+    # Twice the default TTL, and twice the 0.9 s of a request on a new TLS connection.
+    ttl = 20
+    delay = 1.8
+
+    def scenario(client, proxy):
+        def survives(name):
+            held = client.hold(name)
+            deadline = time.monotonic() + 2 / 3 * ttl
+            since = len(proxy.requests)
+            times = 1 if second is Action.HANG else float("inf")
+            faults = [
+                proxy.inject(Action.HANG, "keepalive"),
+                proxy.inject(second, "keepalive", seconds=delay, times=times),
+            ]
+
+            def is_renewed():
+                sent = proxy.matching("keepalive", since)
+                return time.monotonic() > deadline and any(
+                    r.status == 200 for r in sent
+                )
+
+            eventually(lambda: held.unread("lost") or is_renewed(), "the outcome")
+            for fault in faults:
+                fault.end()
+            held.do("check")
+            result = eventually(lambda: held.unread("holds", "error"), "the check")
+            return result[0]["is"] == "holds"
+
+        assert any(survives(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+
+    each_sdk(scenario, ttl=ttl)
