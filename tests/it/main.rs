@@ -14,6 +14,7 @@ mod cluster;
 mod command_line;
 mod diagnostics;
 mod differential;
+mod dns;
 mod documents;
 mod egress_proxy;
 mod etcdctl;

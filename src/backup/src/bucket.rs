@@ -6,8 +6,9 @@ use anyhow::{Result, anyhow};
 use bytes::BytesMut;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig};
 
 use crate::Parts;
 
@@ -25,12 +26,35 @@ pub(crate) struct Object {
     key: Path,
 }
 
+/// Resolves names by the cache of this process. `object_store` would use tokio's blocking pool, and
+/// discard a lookup that outlasts its connect timeout.
+#[derive(Debug)]
+struct CachedDns;
+
+// The builder can only replace all client options, including those from the variables.
+impl HttpConnector for CachedDns {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        ReqwestConnector::default().connect(&options.clone().with_dns_resolver(Arc::new(Self)))
+    }
+}
+
+impl DnsResolver for CachedDns {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let name = net::dns::Cache::default().name(host);
+        Box::pin(async move {
+            let addresses = name.fresh_addresses().await?;
+            Ok(addresses.iter().map(|address| address.ip()).collect())
+        })
+    }
+}
+
 impl Object {
     /// Reads the variables. Sends no request.
     pub(crate) fn new(bucket: &str, key: &str) -> Result<Self> {
         tls::install_default_provider();
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
+            .with_http_connector(CachedDns)
             .with_retry(RetryConfig {
                 max_retries: RETRIES_MAX,
                 ..RetryConfig::default()

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::connection_server::ConnectionServer;
 
-/// Maximum number of open connections of all sockets. Each member opens three.
+/// Maximum number of open connections of all sockets. Each member opens up to four.
 const CONNECTIONS_MAX: usize = 1024;
 
 /// The connections use at most one in this many of the files that the process may open.

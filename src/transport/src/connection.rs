@@ -5,6 +5,7 @@
 //! ([`CallError::Interrupted`]). It also reports the loss of a connection, so that `reconnector.rs`
 //! can decide when to connect again.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -12,7 +13,6 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::Uri;
 use http_body_util::BodyExt;
 use http_body_util::combinators::MapFrame;
 use hyper::body::{Frame, Incoming};
@@ -24,6 +24,7 @@ use tonic::body::Body;
 use tower_service::Service;
 
 use crate::multiplexer::Multiplexer;
+use crate::socket::route::Route;
 use crate::{CallError, MESSAGE_BYTES_MAX, status_details};
 
 /// Set when a connection ends, to its error if there was one.
@@ -33,7 +34,9 @@ pub(crate) type End = Arc<SetOnce<Option<String>>>;
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     requests: SendRequest<Body>,
-    origin: Uri,
+    route: Arc<Route>,
+    /// The address that was dialled; none for a Unix socket.
+    address: Option<SocketAddr>,
     opened_at: Instant,
     is_given_up: Arc<AtomicBool>,
     multiplexer: Arc<OnceLock<Multiplexer>>,
@@ -42,12 +45,18 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Wraps an open connection.
-    pub(crate) fn new(requests: SendRequest<Body>, origin: Uri, end: End) -> Self {
+    pub(crate) fn new(
+        requests: SendRequest<Body>,
+        route: Route,
+        address: Option<SocketAddr>,
+        end: End,
+    ) -> Self {
         let is_given_up = Arc::default();
         let multiplexer = Arc::default();
         Self {
             requests,
-            origin,
+            route: Arc::new(route),
+            address,
             opened_at: Instant::now(),
             is_given_up,
             multiplexer,
@@ -57,7 +66,7 @@ impl Connection {
 
     /// Returns a client for the calls of a member.
     pub(crate) fn client(&self) -> PeerClient<Self> {
-        PeerClient::with_origin(self.clone(), self.origin.clone())
+        PeerClient::with_origin(self.clone(), self.route.url.origin.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
@@ -88,6 +97,16 @@ impl Connection {
     /// Excludes the connection from new calls. Calls in progress continue.
     pub(crate) fn give_up(&self) {
         self.is_given_up.store(true, Ordering::Relaxed);
+    }
+
+    /// Looks the member's name up again in the background, and gives the connection up if the name
+    /// has moved. Another process may listen at a member's former address, and keep the connection
+    /// healthy while it refuses each call.
+    pub(crate) fn check_address(&self) {
+        self.route.refresh();
+        if self.address.is_some_and(|address| !self.route.has(address)) {
+            self.give_up();
+        }
     }
 
     /// Whether new calls need another connection.

@@ -7,7 +7,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt;
 use hyper::server::conn::http2;
@@ -21,13 +20,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::Peer;
 use crate::preface::await_preface;
 use crate::service::Service;
+use crate::socket::set_user_timeout;
 use crate::tls::explained;
-
-/// Deadline for the TLS handshake of a caller, and again for its HTTP/2 preface.
-const OPENING_DEADLINE: Duration = Duration::from_secs(5);
+use crate::{Peer, Timing};
 
 /// Maximum number of simultaneous calls on one connection.
 const STREAMS_MAX: u32 = 1024;
@@ -38,7 +35,7 @@ const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
 /// Largest frame of a request in bytes. Log entries come in bulk.
-const FRAME_BYTES_MAX: u32 = 256 * 1024;
+pub(crate) const FRAME_BYTES_MAX: u32 = 256 * 1024;
 
 /// Largest list of headers in bytes, as HTTP/2 counts them.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
@@ -48,10 +45,6 @@ const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 /// and cancel them. When it begins to serve, it finds all of them since it bound its port.
 const RESET_STREAMS_MAX: usize = 1024;
 
-/// Silence after which a connection gets a ping, and the deadline for the response.
-const PING_AFTER: Duration = Duration::from_secs(10);
-const PING_TIMEOUT: Duration = Duration::from_secs(10);
-
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Serves connections, all with the same settings. Cheap to clone.
@@ -59,13 +52,20 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) struct ConnectionServer {
     builder: http2::Builder<TokioExecutor>,
     service: Service,
+    timing: Timing,
     /// Cancelled when the member stops.
     pub(crate) stopping: CancellationToken,
     handshake_warnings: HandshakeWarnings,
 }
 
 impl ConnectionServer {
-    pub(crate) fn new(peer: watch::Receiver<Arc<dyn Peer>>, stopping: CancellationToken) -> Self {
+    pub(crate) fn new(
+        peer: watch::Receiver<Arc<dyn Peer>>,
+        stopping: CancellationToken,
+        timing: Timing,
+    ) -> Self {
+        // Only the caller knows whether a connection is for bulk.
+        let (ping_after, ping_timeout) = timing.bulk_ping();
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
@@ -75,11 +75,12 @@ impl ConnectionServer {
             .max_frame_size(FRAME_BYTES_MAX)
             .max_header_list_size(HEADERS_BYTES_MAX)
             .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
-            .keep_alive_interval(PING_AFTER)
-            .keep_alive_timeout(PING_TIMEOUT);
+            .keep_alive_interval(ping_after)
+            .keep_alive_timeout(ping_timeout);
         Self {
             builder,
-            service: Service::new(peer, stopping.clone()),
+            service: Service::new(peer, stopping.clone(), timing),
+            timing,
             stopping,
             handshake_warnings: HandshakeWarnings::default(),
         }
@@ -92,6 +93,7 @@ impl ConnectionServer {
         tls: Option<Acceptor>,
         handshake: Arc<()>,
     ) {
+        set_user_timeout(&stream, self.timing.unacknowledged());
         let served = match tls {
             Some(tls) => {
                 self.serve_secured(stream, address, tls, handshake)
@@ -113,7 +115,7 @@ impl ConnectionServer {
         handshake: Arc<()>,
     ) -> Result<(), BoxError> {
         let accepted = tokio::select! {
-            accepted = timeout(OPENING_DEADLINE, tls.accept(stream)) => accepted?,
+            accepted = timeout(self.timing.handshake(), tls.accept(stream)) => accepted?,
             () = self.stopping.cancelled() => return Ok(()),
         };
         match accepted {
@@ -132,7 +134,7 @@ impl ConnectionServer {
         handshake: Arc<()>,
     ) -> Result<(), BoxError> {
         let stream = tokio::select! {
-            stream = await_preface(stream, OPENING_DEADLINE) => stream?,
+            stream = await_preface(stream, self.timing.handshake()) => stream?,
             () = self.stopping.cancelled() => return Ok(()),
         };
         drop(handshake);

@@ -1,30 +1,28 @@
 //! Opens an HTTP/2 connection to a member. The URLs of the member are tried in order, with TLS for
-//! `https://`.
+//! `https://`. A silent URL does not hold up the next one.
 
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use net::cork::{CORKED_BYTES_MAX, cork};
+use net::dns::Cache;
+use net::race::first_success;
 use tls::{Connector, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tonic::body::Body;
 
+use crate::Timing;
 use crate::connection::{Connection, End};
-use crate::socket::connect;
+use crate::socket::route::{Route, STAGGER, within};
+use crate::socket::set_user_timeout;
 use crate::socket::url::PeerUrl;
 use crate::tls::explained;
-
-/// Deadline for the TCP connection to one URL. It is below the second after which TCP repeats a
-/// lost SYN, because a new attempt reaches a returning member sooner.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Deadline for the TLS handshake, which takes several round trips and some computation.
-const TLS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flow-control window for responses, of one stream and of the whole connection.
 const WINDOW_BYTES: u32 = 2 * 1024 * 1024;
@@ -41,18 +39,17 @@ const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 pub(crate) enum Traffic {
     /// Small calls. A ping without a prompt response shows that the connection is dead.
     Calls,
-    /// Large streams, behind which a ping may wait long. They have their own idle timeout.
+    /// Streams and large calls, behind which a ping may wait long. They have their own timeouts.
     Bulk,
 }
 
-impl Traffic {
-    /// Returns the silence after which a ping is sent, and the deadline for its response.
-    const fn keep_alive(self) -> (Duration, Duration) {
-        match self {
-            Self::Calls => (Duration::from_secs(1), Duration::from_secs(2)),
-            Self::Bulk => (Duration::from_secs(5), Duration::from_secs(15)),
-        }
-    }
+/// Settings of the connections to all members.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Settings {
+    /// TLS for URLs with `https://`.
+    pub(crate) tls: Option<Connector>,
+    pub(crate) timing: Timing,
+    pub(crate) dns: Cache,
 }
 
 /// Addresses of a member, and the settings of a connection to it.
@@ -60,88 +57,116 @@ impl Traffic {
 pub(crate) struct Endpoint {
     /// URLs, which are tried in order.
     pub(crate) urls: Vec<String>,
-    /// TLS for URLs with `https://`.
-    pub(crate) tls: Option<Connector>,
+    /// For each URL its route, or the reason why it is invalid.
+    routes: Vec<Result<Route, String>>,
+    settings: Settings,
     pub(crate) traffic: Traffic,
 }
 
 impl Endpoint {
+    pub(crate) fn new(urls: &[String], settings: &Settings, traffic: Traffic) -> Self {
+        let route = |url: &String| PeerUrl::parse(url).map(|url| Route::new(url, &settings.dns));
+        Self {
+            urls: urls.to_vec(),
+            routes: urls.iter().map(route).collect(),
+            settings: settings.clone(),
+            traffic,
+        }
+    }
+
     /// Opens a connection to the first URL that responds.
     ///
     /// # Errors
     ///
     /// No URL could be connected; the error has the reason for each. Retry after a backoff.
     pub(crate) async fn open(&self) -> Result<Connection, String> {
-        let mut reasons = Vec::new();
-        for url in &self.urls {
-            let opened = match PeerUrl::parse(url) {
-                Ok(parsed) => self.open_one(&parsed).await,
-                Err(reason) => Err(reason),
-            };
-            match opened {
-                Ok(connection) => return Ok(connection),
-                Err(reason) => reasons.push(format!("{url}: {reason}")),
-            }
+        if self.urls.is_empty() {
+            return Err("it has no URL".to_owned());
         }
-        Err(if reasons.is_empty() {
-            "it has no URL".to_owned()
-        } else {
-            reasons.join("; ")
-        })
+        let mut attempts = Vec::new();
+        for (url, route) in self.urls.iter().zip(&self.routes) {
+            attempts.push(async move {
+                let opened = match route {
+                    Ok(route) => self.open_one(route).await.inspect_err(|_| route.refresh()),
+                    Err(reason) => Err(reason.clone()),
+                };
+                opened.map_err(|reason| format!("{url}: {reason}"))
+            });
+        }
+        first_success(attempts, STAGGER)
+            .await
+            .map_err(|reasons| reasons.join("; "))
     }
 
-    /// Whether each URL refuses a connection now. Other errors and timeouts do not count.
+    /// Waits until each host has an address, or its lookup has failed.
+    pub(crate) async fn resolved(&self) {
+        let lookups: Vec<_> = self.routes.iter().flatten().map(Route::resolved).collect();
+        join_all(lookups).await;
+    }
+
+    /// The reason why [`Self::open`] has not returned yet.
+    pub(crate) fn delay(&self) -> String {
+        let mut routes = self.routes.iter().flatten();
+        match routes.find(|route| route.lacks_address()) {
+            Some(route) => format!("no address for {} from DNS yet", route.url.host),
+            None => "no connection in time".to_owned(),
+        }
+    }
+
+    /// Whether each URL refuses a connection now. Other errors and timeouts do not count. It never
+    /// waits for DNS.
     pub(crate) async fn is_refused(&self) -> bool {
-        for url in self.urls.iter().filter_map(|url| PeerUrl::parse(url).ok()) {
-            match timeout(CONNECT_TIMEOUT, connect(&url)).await {
-                Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {}
+        for route in self.routes.iter().flatten() {
+            if route.lacks_address() {
+                return false;
+            }
+            match route.connect(self.settings.timing.connect()).await {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
                 Ok(_) | Err(_) => return false,
             }
         }
         true
     }
 
-    async fn open_one(&self, url: &PeerUrl) -> Result<Connection, String> {
-        let stream = within(CONNECT_TIMEOUT, connect(url)).await?;
-        let end = Arc::default();
-        let requests = if url.is_tls() {
-            let tls = self
-                .tls
-                .as_ref()
-                .ok_or("https:// without certificates of our own")?;
-            let name = ServerName::try_from(url.host.clone()).map_err(|error| error.to_string())?;
-            let stream = within(TLS_TIMEOUT, tls.connect(name, stream))
-                .await
-                .map_err(explained)?;
-            begin_http2(stream, self.traffic, &end).await
-        } else {
-            begin_http2(stream, self.traffic, &end).await
+    async fn open_one(&self, route: &Route) -> Result<Connection, String> {
+        let timing = self.settings.timing;
+        // The other URLs are tried again only after this attempt. The lookup continues.
+        if self.routes.len() > 1 && timeout(timing.connect(), route.resolved()).await.is_err() {
+            return Err(self.delay());
+        }
+        let (stream, address) = route
+            .connect(timing.connect())
+            .await
+            .map_err(|error| error.to_string())?;
+        set_user_timeout(&stream, timing.unacknowledged());
+        let ping = match self.traffic {
+            Traffic::Calls => timing.ping(),
+            Traffic::Bulk => timing.bulk_ping(),
         };
-        Ok(Connection::new(
-            requests.map_err(|error| error.to_string())?,
-            url.origin.clone(),
-            end,
-        ))
+        let end = Arc::default();
+        let requests = if route.url.is_tls() {
+            let tls = self.settings.tls.as_ref();
+            let tls = tls.ok_or("https:// without certificates of our own")?;
+            let name =
+                ServerName::try_from(route.url.host.clone()).map_err(|error| error.to_string())?;
+            let stream = within(timing.handshake(), tls.connect(name, stream))
+                .await
+                .map_err(|error| explained(error.to_string()))?;
+            begin_http2(stream, ping, &end).await
+        } else {
+            begin_http2(stream, ping, &end).await
+        };
+        let requests = requests.map_err(|error| error.to_string())?;
+        Ok(Connection::new(requests, route.clone(), address, end))
     }
-}
-
-async fn within<T>(
-    limit: Duration,
-    step: impl Future<Output = io::Result<T>>,
-) -> Result<T, String> {
-    timeout(limit, step)
-        .await
-        .map_err(|_| "no connection in time")?
-        .map_err(|error| error.to_string())
 }
 
 async fn begin_http2(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    traffic: Traffic,
+    (ping_after, ping_timeout): (Duration, Duration),
     end: &End,
 ) -> hyper::Result<SendRequest<Body>> {
     let (stream, cork) = cork(stream, CORKED_BYTES_MAX);
-    let (ping_after, ping_timeout) = traffic.keep_alive();
     let (requests, driver) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(WINDOW_BYTES)

@@ -9,6 +9,7 @@
 
 mod error;
 mod peer;
+mod timing;
 
 mod headers;
 
@@ -52,7 +53,9 @@ pub use setup_error::SetupError;
 pub use snapshot_reader::read_snapshot;
 pub use snapshot_writer::{CHUNK_BYTES_MAX, snapshot_frames};
 pub use socket::url::unix_path;
+pub use timing::Timing;
 pub use tls::Tls;
+pub use watchdog::AppendWatchdog;
 
 /// Largest message between members in bytes: one entry of up to 64 MiB, and 1 MiB for the other
 /// fields.

@@ -12,7 +12,7 @@ use crate::accept::{accept_all, connections_max};
 use crate::connection_server::ConnectionServer;
 use crate::socket;
 use crate::socket::url::PeerUrl;
-use crate::{Peer, SetupError, Tls};
+use crate::{Peer, SetupError, Timing, Tls};
 
 /// Bound sockets that do not serve yet. Members can already connect, and wait.
 #[derive(Debug)]
@@ -20,21 +20,27 @@ pub struct Listener {
     /// Each socket with the TLS of its URL.
     sockets: Vec<(Socket, Option<Acceptor>)>,
     addresses: Vec<String>,
+    timing: Timing,
 }
 
 impl Listener {
     /// Binds the address of each URL, with TLS for `https://` and `unixs://`. Port 0 selects a free
-    /// port.
+    /// port. The deadlines of connections derive from `timing`.
     ///
     /// # Errors
     ///
     /// The first file that cannot be used, or the first URL that is invalid, or whose address
     /// cannot be bound.
-    pub async fn bind(urls: &[String], tls: Option<&Tls>) -> Result<Self, SetupError> {
+    pub async fn bind(
+        urls: &[String],
+        tls: Option<&Tls>,
+        timing: Timing,
+    ) -> Result<Self, SetupError> {
         let tls = tls.map(Tls::acceptor).transpose()?;
         let mut listener = Self {
             sockets: Vec::new(),
             addresses: Vec::new(),
+            timing,
         };
         for url in urls {
             let parsed = PeerUrl::parse(url).map_err(|reason| SetupError::Url {
@@ -97,7 +103,7 @@ impl Listener {
         stop: BoxFuture<'static, ()>,
     ) {
         let stopping = CancellationToken::new();
-        let server = ConnectionServer::new(peer, stopping.clone());
+        let server = ConnectionServer::new(peer, stopping.clone(), self.timing);
         let limit = connections_max() / self.sockets.len().max(1);
         let accepting = self
             .sockets

@@ -2,32 +2,40 @@
 
 use std::sync::Arc;
 
-use tls::Connector;
+use net::dns::Cache;
 
+use crate::endpoint::Settings;
 use crate::remote_peer::RemotePeer;
-use crate::{Dialer, Peer, SetupError, Tls};
+use crate::{Dialer, Peer, SetupError, Timing, Tls};
 
 /// Dials members over TCP or Unix sockets. By default it has no TLS, for peer URLs with `http://`.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
-    tls: Option<Connector>,
+    pub(crate) settings: Settings,
 }
 
 impl Network {
-    /// Returns a network with TLS for peer URLs with `https://`.
+    /// Returns a network whose deadlines derive from `timing`. URLs with `https://` need `tls`.
     ///
     /// # Errors
     ///
     /// [`SetupError::Tls`]: a TLS file or setting cannot be used. Show the error to the operator.
-    pub fn with_tls(tls: &Tls) -> Result<Self, SetupError> {
-        Ok(Self {
-            tls: Some(tls.connector()?),
-        })
+    pub fn new(tls: Option<&Tls>, timing: Timing) -> Result<Self, SetupError> {
+        let settings = Settings {
+            tls: tls.map(Tls::connector).transpose()?,
+            timing,
+            dns: Cache::default(),
+        };
+        Ok(Self { settings })
     }
 }
 
 impl Dialer for Network {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
-        Arc::new(RemotePeer::new(urls, self.tls.as_ref()))
+        Arc::new(RemotePeer::new(urls, &self.settings))
+    }
+
+    fn timing(&self) -> Timing {
+        self.settings.timing
     }
 }

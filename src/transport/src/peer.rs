@@ -16,7 +16,7 @@ use proto::quoratepb::{
     VoteRequest, VoteResponse,
 };
 
-use crate::{CallError, Header};
+use crate::{CallError, Header, Timing};
 
 /// Response to one call. It does not borrow the peer, so a caller can await it anywhere.
 pub type ResponseFuture<T> = BoxFuture<'static, Result<T, CallError>>;
@@ -34,6 +34,9 @@ pub fn is_commit_notice(request: &AppendRequest) -> bool {
     request.entries.is_empty() && request.header.is_none()
 }
 
+/// Largest request in bytes that shares a connection with heartbeats, reads and keepalives.
+const SMALL_BYTES_MAX: usize = 64 * 1024;
+
 /// One member as the others call it. A connection to a member implements this trait, and so does
 /// the served member. `peer.proto` describes each call.
 ///
@@ -44,7 +47,7 @@ pub fn is_commit_notice(request: &AppendRequest) -> bool {
 /// caller stops waiting anyway.
 pub trait Peer: Send + Sync + 'static {
     /// Replicates log entries. Responses come in the order of the requests. A connection ends the
-    /// call when requests are outstanding and no response has arrived for `idle`.
+    /// call when a response is `idle` late: see [`AppendWatchdog`](crate::AppendWatchdog).
     fn append(
         &self,
         _requests: Requests<AppendRequest>,
@@ -71,6 +74,13 @@ pub trait Peer: Send + Sync + 'static {
     /// Asks the member for its identity and its cluster.
     fn probe(&self, _timeout: Duration) -> ResponseFuture<ProbeResponse> {
         not_serving()
+    }
+
+    /// Completes when each name in the member's URLs has an address, or its DNS lookup has failed.
+    /// Before that, a failed call does not show that the member is absent. Only the timeouts of the
+    /// system's resolver bound the wait.
+    fn resolved(&self) -> BoxFuture<'static, ()> {
+        future::ready(()).boxed()
     }
 
     /// Completes when an open connection to the member has closed, and its port refuses a new one.
@@ -196,6 +206,15 @@ calls! {
     snapshot_progress: SnapshotProgress(SnapshotProgressRequest) -> SnapshotProgressResponse;
 }
 
+impl PeerCall {
+    /// Whether the request is above 64 KiB. Such calls have a connection of their own, so that they
+    /// do not delay the small ones.
+    #[must_use]
+    pub fn is_bulk(&self) -> bool {
+        self.encoded_len() > SMALL_BYTES_MAX
+    }
+}
+
 /// A member that is starting or stopping. It does not serve calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Absent;
@@ -211,4 +230,7 @@ pub trait Dialer: Send + Sync + 'static {
     /// Returns a connection to the member that listens on one of `urls`. Its first call opens it,
     /// and a later call opens it again after a loss. This function never waits.
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer>;
+
+    /// The deadlines for calls on this network.
+    fn timing(&self) -> Timing;
 }

@@ -77,8 +77,13 @@ impl Reconnector {
         match timeout(wait, self.attempt()).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(failed)) => Err(CallError::Unreachable(failed.reason)),
-            Err(_) => Err(CallError::Unreachable("no connection in time".to_owned())),
+            Err(_) => Err(CallError::Unreachable(self.endpoint.delay())),
         }
+    }
+
+    /// Waits until each host has an address, or its lookup has failed.
+    pub(crate) async fn resolved(&self) {
+        self.endpoint.resolved().await;
     }
 
     /// Keeps a connection open. Returns when it has closed, and the port refuses a new one.
@@ -139,16 +144,16 @@ impl Reconnector {
 
     fn begin(&self) -> Attempt {
         let endpoint = self.endpoint.clone();
-        let task = tokio::spawn(async move { endpoint.open().await });
-        async move {
-            let opened = task.await.unwrap_or_else(|error| Err(error.to_string()));
-            opened.map_err(|reason| Failed {
+        let attempt = async move {
+            endpoint.open().await.map_err(|reason| Failed {
                 reason,
                 retry_at: Instant::now() + RECONNECT_BACKOFF,
             })
-        }
-        .boxed()
-        .shared()
+        };
+        let attempt = attempt.boxed().shared();
+        // It ends also without callers, so that a later one does not take an old failure for new.
+        tokio::spawn(attempt.clone());
+        attempt
     }
 }
 

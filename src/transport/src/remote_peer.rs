@@ -1,77 +1,76 @@
-//! Calls to a member over the network: [`Peer`] on three connections.
+//! Calls to a member over the network: [`Peer`] on four connections.
 //!
-//! Replication, small calls and snapshots have a connection each. On a shared one, bulk would delay
-//! everything that is sent after it.
+//! Replication, small calls, large calls and snapshots have a connection each, from their first use
+//! on. On a shared one, bulk would delay everything that is sent after it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
 use prost::Message;
-use proto::quoratepb::peer_client::PeerClient;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, FetchRequest, ProbeRequest, ProbeResponse, SnapshotChunk,
     SnapshotResponse, multiplex_request, multiplex_response,
 };
-use tls::Connector;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, Response, Status};
 
 use crate::connection::Connection;
-use crate::endpoint::{Endpoint, Traffic};
+use crate::endpoint::{Endpoint, Settings, Traffic};
 use crate::multiplexer::Multiplexer;
 use crate::reconnector::Reconnector;
-use crate::take_until_error::take_until_error;
 use crate::watchdog::Watchdog;
 use crate::{
-    CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
-    status,
+    AppendWatchdog, CallError, MESSAGE_BYTES_MAX, Peer, PeerCall, PeerReply, Requests,
+    ResponseFuture, Responses, status,
 };
 
 /// Member at one of several URLs.
 pub(crate) struct RemotePeer {
     append: Arc<Reconnector>,
     calls: Arc<Reconnector>,
+    bulk_calls: Arc<Reconnector>,
     snapshots: Arc<Reconnector>,
+    watchdog: AppendWatchdog,
 }
-
-type Client = PeerClient<Connection>;
-
-/// Largest request in bytes that shares a stream with others.
-const SHARED_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum overhead of a request in bytes.
 const REQUEST_HEAD_BYTES_MAX: usize = 32;
 
 impl RemotePeer {
-    pub(crate) fn new(urls: &[String], tls: Option<&Connector>) -> Self {
-        let reconnector = |traffic| {
-            Arc::new(Reconnector::new(Endpoint {
-                urls: urls.to_vec(),
-                tls: tls.cloned(),
-                traffic,
-            }))
-        };
+    pub(crate) fn new(urls: &[String], settings: &Settings) -> Self {
+        let reconnector =
+            |traffic| Arc::new(Reconnector::new(Endpoint::new(urls, settings, traffic)));
         Self {
             append: reconnector(Traffic::Bulk),
             calls: reconnector(Traffic::Calls),
+            bulk_calls: reconnector(Traffic::Bulk),
             snapshots: reconnector(Traffic::Bulk),
+            watchdog: AppendWatchdog::default(),
+        }
+    }
+
+    fn reconnector(&self, traffic: Traffic) -> Arc<Reconnector> {
+        match traffic {
+            Traffic::Calls => self.calls.clone(),
+            Traffic::Bulk => self.bulk_calls.clone(),
         }
     }
 
     /// Sends a call with one response.
     fn send<Q, A, F>(
         &self,
+        traffic: Traffic,
         request: Q,
         timeout: Duration,
-        send: impl FnOnce(Client, Request<Q>) -> F + Send + 'static,
+        send: impl FnOnce(Connection, Request<Q>) -> F + Send + 'static,
     ) -> ResponseFuture<A>
     where
         Q: Message + 'static,
         F: Future<Output = Result<Response<A>, Status>> + Send,
     {
-        let reconnector = self.calls.clone();
+        let reconnector = self.reconnector(traffic);
         async move {
             // The encoder would reset the call without a reason.
             if request.encoded_len() > MESSAGE_BYTES_MAX {
@@ -83,9 +82,9 @@ impl RemotePeer {
             let connection = reconnector.connection(timeout).await?;
             let mut request = Request::new(request);
             request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-            match timeout_at(deadline, send(connection.client(), request)).await {
+            match timeout_at(deadline, send(connection.clone(), request)).await {
                 Ok(Ok(response)) => Ok(response.into_inner()),
-                Ok(Err(status)) => Err(status::read(&status)),
+                Ok(Err(status)) => Err(failure(&connection, &status)),
                 Err(_) => Err(CallError::Timeout),
             }
         }
@@ -96,14 +95,14 @@ impl RemotePeer {
     /// not delay the others.
     fn multiplex(
         &self,
+        traffic: Traffic,
         call: multiplex_request::Call,
         timeout: Duration,
     ) -> ResponseFuture<PeerReply> {
-        let reconnector = self.calls.clone();
+        let reconnector = self.reconnector(traffic);
         async move {
-            let bytes = call.encoded_len();
             // The encoder would end the stream.
-            if bytes > MESSAGE_BYTES_MAX - REQUEST_HEAD_BYTES_MAX {
+            if call.encoded_len() > MESSAGE_BYTES_MAX - REQUEST_HEAD_BYTES_MAX {
                 return Err(CallError::Malformed(
                     "larger than a message may be".to_owned(),
                 ));
@@ -112,7 +111,7 @@ impl RemotePeer {
             let connection = reconnector.connection(timeout).await?;
             let left = deadline.saturating_duration_since(Instant::now());
             let request = async {
-                if bytes > SHARED_BYTES_MAX {
+                if traffic == Traffic::Bulk {
                     Multiplexer::over(connection.client())
                         .multiplex(call, left)
                         .await
@@ -122,7 +121,8 @@ impl RemotePeer {
             };
             let response = timeout_at(deadline, request)
                 .await
-                .map_err(|_| CallError::Timeout)??;
+                .map_err(|_| CallError::Timeout)?
+                .inspect_err(|_| connection.check_address())?;
             match response {
                 multiplex_response::Response::Heartbeat(response) => {
                     Ok(PeerReply::Heartbeat(response))
@@ -143,28 +143,24 @@ impl RemotePeer {
     }
 }
 
+/// Returns the error of a failed call. The cause may be that the member has moved.
+fn failure(connection: &Connection, status: &Status) -> CallError {
+    connection.check_address();
+    status::read(status)
+}
+
 /// Returns the responses to `requests`. The first poll opens the stream, because the other side may
 /// wait for a request before it responds.
 fn replicate(
     connection: Connection,
-    requests: Requests<AppendRequest>,
-    idle: Duration,
+    requests: impl Stream<Item = AppendRequest> + Send + 'static,
 ) -> Responses<AppendResponse> {
-    let watchdog = Watchdog::default();
-    let requests = watchdog.expect_responses(requests);
     let mut client = connection.client();
     let opening = async move { client.append(requests).await.map(Response::into_inner) };
-    let responded = watchdog.clone();
-    let responses = opening
+    opening
         .try_flatten_stream()
-        .inspect_ok(move |_| responded.record_response())
-        .map_err(|status| status::read(&status))
-        .boxed();
-    let overdue = watchdog.overdue(idle).map(move |()| {
-        connection.give_up();
-        CallError::Timeout
-    });
-    take_until_error(responses, overdue.boxed())
+        .map_err(move |status| failure(&connection, &status))
+        .boxed()
 }
 
 /// Returns the same frames, and ends with [`CallError::Timeout`] if one of them takes longer than
@@ -186,37 +182,44 @@ impl Peer for RemotePeer {
         idle: Duration,
     ) -> ResponseFuture<Responses<AppendResponse>> {
         let reconnector = self.append.clone();
+        let watchdog = self.watchdog.clone();
         async move {
-            Ok(replicate(
-                reconnector.connection(idle).await?,
-                requests,
-                idle,
-            ))
+            let connection = reconnector.connection(idle).await?;
+            let send = |requests| replicate(connection.clone(), requests);
+            let responses = watchdog.watch(requests, idle, send);
+            let give_up = move |error: &CallError| {
+                if *error == CallError::Timeout {
+                    connection.give_up();
+                }
+            };
+            Ok(responses.inspect_err(give_up).boxed())
         }
         .boxed()
     }
 
     fn call(&self, call: PeerCall, timeout: Duration) -> ResponseFuture<PeerReply> {
+        let traffic = if call.is_bulk() {
+            Traffic::Bulk
+        } else {
+            Traffic::Calls
+        };
         macro_rules! send {
             ($call:ident($request:ident) -> $Kind:ident) => {{
-                let send = |mut client: Client, request| async move { client.$call(request).await };
-                self.send($request, timeout, send)
+                let send = |connection: Connection, request| async move {
+                    connection.client().$call(request).await
+                };
+                self.send(traffic, $request, timeout, send)
                     .map_ok(PeerReply::$Kind)
                     .boxed()
             }};
         }
+        let multiplex = |call| self.multiplex(traffic, call, timeout);
         match call {
-            PeerCall::Heartbeat(request) => {
-                self.multiplex(multiplex_request::Call::Heartbeat(request), timeout)
-            }
-            PeerCall::ReadIndex(request) => {
-                self.multiplex(multiplex_request::Call::ReadIndex(request), timeout)
-            }
-            PeerCall::Propose(request) => {
-                self.multiplex(multiplex_request::Call::Propose(request), timeout)
-            }
+            PeerCall::Heartbeat(request) => multiplex(multiplex_request::Call::Heartbeat(request)),
+            PeerCall::ReadIndex(request) => multiplex(multiplex_request::Call::ReadIndex(request)),
+            PeerCall::Propose(request) => multiplex(multiplex_request::Call::Propose(request)),
             PeerCall::RenewLeases(request) => {
-                self.multiplex(multiplex_request::Call::RenewLeases(request), timeout)
+                multiplex(multiplex_request::Call::RenewLeases(request))
             }
             PeerCall::Vote(request) => send!(vote(request) -> Vote),
             PeerCall::PreVote(request) => send!(pre_vote(request) -> PreVote),
@@ -232,9 +235,17 @@ impl Peer for RemotePeer {
     }
 
     fn probe(&self, timeout: Duration) -> ResponseFuture<ProbeResponse> {
-        self.send(ProbeRequest {}, timeout, |mut client, request| async move {
-            client.probe(request).await
-        })
+        let send = |connection: Connection, request| async move {
+            // Any member responds to a probe, so no error would show a former address.
+            connection.check_address();
+            connection.client().probe(request).await
+        };
+        self.send(Traffic::Calls, ProbeRequest {}, timeout, send)
+    }
+
+    fn resolved(&self) -> BoxFuture<'static, ()> {
+        let reconnector = self.calls.clone();
+        async move { reconnector.resolved().await }.boxed()
     }
 
     fn down(&self) -> BoxFuture<'static, ()> {
@@ -250,15 +261,16 @@ impl Peer for RemotePeer {
         let reconnector = self.snapshots.clone();
         async move {
             let connection = reconnector.connection(idle).await?;
-            let watchdog = Watchdog::default();
+            let watchdog = Watchdog::new(idle);
             let chunks = watchdog.expect_reads(chunks);
             let mut client = connection.client();
             tokio::select! {
                 biased;
                 response = client.snapshot(chunks) => {
-                    response.map(Response::into_inner).map_err(|status| status::read(&status))
+                    let response = response.map_err(|status| failure(&connection, &status))?;
+                    Ok(response.into_inner())
                 }
-                () = watchdog.overdue(idle) => {
+                () = watchdog.overdue() => {
                     connection.give_up();
                     Err(CallError::Timeout)
                 }
@@ -278,7 +290,9 @@ impl Peer for RemotePeer {
             let opened = timeout(idle, connection.client().fetch(request))
                 .await
                 .map_err(|_| CallError::Timeout)?;
-            let chunks = opened.map_err(|status| status::read(&status))?.into_inner();
+            let chunks = opened
+                .map_err(|status| failure(&connection, &status))?
+                .into_inner();
             Ok(each_within(
                 idle,
                 chunks.map_err(|status| status::read(&status)).boxed(),

@@ -23,14 +23,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::take_until_error::take_until_error;
-use crate::{CallError, MESSAGE_BYTES_MAX, Peer, Requests, ResponseFuture, Responses, status};
-
-/// Timeout of a call without a readable `grpc-timeout`.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Idle timeout that the served member gets. The member may ignore it: the caller applies its own,
-/// which is not in the request.
-const IDLE: Duration = Duration::from_secs(10);
+use crate::{
+    CallError, MESSAGE_BYTES_MAX, Peer, Requests, ResponseFuture, Responses, Timing, status,
+};
 
 /// Maximum number of requests of one stream that are served at the same time. The stream does
 /// not read further ones meanwhile.
@@ -41,11 +36,21 @@ const REQUESTS_MAX: usize = 1024;
 pub(crate) struct Service {
     peer: watch::Receiver<Arc<dyn Peer>>,
     stopping: CancellationToken,
+    /// Timeout that the served member gets if the request has none. The caller applies its own.
+    timeout: Duration,
 }
 
 impl Service {
-    pub(crate) fn new(peer: watch::Receiver<Arc<dyn Peer>>, stopping: CancellationToken) -> Self {
-        Self { peer, stopping }
+    pub(crate) fn new(
+        peer: watch::Receiver<Arc<dyn Peer>>,
+        stopping: CancellationToken,
+        timing: Timing,
+    ) -> Self {
+        Self {
+            peer,
+            stopping,
+            timeout: timing.call(),
+        }
     }
 
     /// Returns the member that is served at present.
@@ -76,21 +81,22 @@ impl Service {
                 .boxed(),
         )
     }
-}
 
-async fn respond<Q, A>(
-    request: Request<Q>,
-    call: impl FnOnce(Q, Duration) -> ResponseFuture<A>,
-) -> Result<Response<A>, Status> {
-    let timeout = request
-        .metadata()
-        .get(grpc_timeout::HEADER)
-        .and_then(|value| grpc_timeout::parse(value.to_str().ok()?))
-        .unwrap_or(DEFAULT_TIMEOUT);
-    call(request.into_inner(), timeout)
-        .await
-        .map(Response::new)
-        .map_err(status::write)
+    async fn respond<Q, A>(
+        &self,
+        request: Request<Q>,
+        call: impl FnOnce(Q, Duration) -> ResponseFuture<A>,
+    ) -> Result<Response<A>, Status> {
+        let timeout = request
+            .metadata()
+            .get(grpc_timeout::HEADER)
+            .and_then(|value| grpc_timeout::parse(value.to_str().ok()?))
+            .unwrap_or(self.timeout);
+        call(request.into_inner(), timeout)
+            .await
+            .map(Response::new)
+            .map_err(status::write)
+    }
 }
 
 /// Returns the received frames. They end early after a broken connection or a malformed frame, and
@@ -153,7 +159,7 @@ impl peer_server::Peer for Service {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let responses = self
             .peer()
-            .append(frames(request), IDLE)
+            .append(frames(request), self.timeout)
             .await
             .map_err(status::write)?;
         Ok(self.stream(responses))
@@ -176,7 +182,7 @@ impl peer_server::Peer for Service {
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().vote(request, timeout)
         })
         .await
@@ -186,7 +192,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<VoteRequest>,
     ) -> Result<Response<VoteResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().pre_vote(request, timeout)
         })
         .await
@@ -196,7 +202,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().transfer_leader(request, timeout)
         })
         .await
@@ -206,7 +212,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<LeaseLifetimeRequest>,
     ) -> Result<Response<LeaseLifetimeResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().lease_lifetime(request, timeout)
         })
         .await
@@ -216,7 +222,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().change_members(request, timeout)
         })
         .await
@@ -226,7 +232,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<HashKeysRequest>,
     ) -> Result<Response<HashKeysResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().hash_keys(request, timeout)
         })
         .await
@@ -236,7 +242,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().report(request, timeout)
         })
         .await
@@ -246,7 +252,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<ProbeRequest>,
     ) -> Result<Response<ProbeResponse>, Status> {
-        respond(request, |ProbeRequest {}, timeout| {
+        self.respond(request, |ProbeRequest {}, timeout| {
             self.peer().probe(timeout)
         })
         .await
@@ -257,7 +263,7 @@ impl peer_server::Peer for Service {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<SnapshotResponse>, Status> {
         self.peer()
-            .snapshot(frames(request), IDLE)
+            .snapshot(frames(request), self.timeout)
             .await
             .map(Response::new)
             .map_err(status::write)
@@ -267,7 +273,7 @@ impl peer_server::Peer for Service {
         &self,
         request: Request<SnapshotProgressRequest>,
     ) -> Result<Response<SnapshotProgressResponse>, Status> {
-        respond(request, |request, timeout| {
+        self.respond(request, |request, timeout| {
             self.peer().snapshot_progress(request, timeout)
         })
         .await
@@ -281,7 +287,7 @@ impl peer_server::Peer for Service {
     ) -> Result<Response<Self::FetchStream>, Status> {
         let chunks = self
             .peer()
-            .fetch(request.into_inner(), IDLE)
+            .fetch(request.into_inner(), self.timeout)
             .await
             .map_err(status::write)?;
         Ok(self.stream(chunks))

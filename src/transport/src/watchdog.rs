@@ -4,43 +4,90 @@
 //! Time counts only while a response is outstanding. The lock is held only to read and write a few
 //! words.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use proto::quoratepb::AppendRequest;
+use prost::Message;
+use proto::quoratepb::{AppendRequest, AppendResponse};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Requests, is_commit_notice};
+use crate::connection_server::FRAME_BYTES_MAX;
+use crate::take_until_error::take_until_error;
+use crate::{CallError, Requests, Responses, Timing, is_commit_notice};
 
-/// Number of outstanding responses of the other side, and the time since when it is silent. Clones
-/// share both.
+/// Maximum number of times that a timeout doubles.
+const DOUBLINGS_MAX: u32 = 6;
+
+/// Timeouts of the replication streams to one member. Keep one value for all these streams, because
+/// an expiry doubles the timeouts of the next stream. Clones share that state.
 #[derive(Clone, Debug, Default)]
+pub struct AppendWatchdog {
+    backoff: Arc<Mutex<Backoff>>,
+}
+
+/// The requests of one stream that have no response yet. Clones share them.
+#[derive(Clone, Debug)]
 pub(crate) struct Watchdog {
+    idle: Duration,
     state: Arc<Mutex<State>>,
+    backoff: Arc<Mutex<Backoff>>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// Bytes of each request without a response, oldest first. Flow control bounds their number.
+    outstanding: VecDeque<usize>,
+    /// Time of the latest response, or of the request that ended an idle period.
+    since: Instant,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    outstanding: u64,
-    /// Time of the latest response, or of the request that ended an idle period. `None` if no
-    /// response is outstanding.
-    since: Option<Instant>,
+struct Backoff {
+    doublings: u32,
+    /// Bytes of the largest request that has expired.
+    expired_bytes: usize,
+}
+
+impl AppendWatchdog {
+    /// Passes `requests` to `send`, and returns its responses. They end with [`CallError::Timeout`]
+    /// if the oldest request gets no response for `idle` plus its [`Timing::transmission`].
+    pub fn watch(
+        &self,
+        requests: Requests<AppendRequest>,
+        idle: Duration,
+        send: impl FnOnce(Requests<AppendRequest>) -> Responses<AppendResponse>,
+    ) -> Responses<AppendResponse> {
+        let watchdog = Watchdog {
+            backoff: Arc::clone(&self.backoff),
+            ..Watchdog::new(idle)
+        };
+        let sent = watchdog.clone();
+        let requests = requests.inspect(move |request| {
+            if !is_commit_notice(request) {
+                sent.record_request(request.encoded_len());
+            }
+        });
+        let responded = watchdog.clone();
+        let responses = send(requests.boxed()).inspect_ok(move |_| responded.record_response());
+        let overdue = watchdog.overdue().map(|()| CallError::Timeout);
+        take_until_error(responses.boxed(), overdue.boxed())
+    }
 }
 
 impl Watchdog {
-    /// Expects one response for each request but commit notices, from the moment when it is sent.
-    pub(crate) fn expect_responses(
-        &self,
-        requests: Requests<AppendRequest>,
-    ) -> impl Stream<Item = AppendRequest> + Send + 'static {
-        let watchdog = self.clone();
-        requests.inspect(move |request| {
-            if !is_commit_notice(request) {
-                watchdog.record_request();
-            }
-        })
+    pub(crate) fn new(idle: Duration) -> Self {
+        let state = State {
+            outstanding: VecDeque::new(),
+            since: Instant::now(),
+        };
+        Self {
+            idle,
+            state: Arc::new(Mutex::new(state)),
+            backoff: Arc::default(),
+        }
     }
 
     /// Expects after each item of `pieces` that the receiver reads the next one.
@@ -53,79 +100,173 @@ impl Watchdog {
             watchdog.record_response();
             let polled = pieces.poll_next_unpin(cx);
             if let std::task::Poll::Ready(Some(_)) = polled {
-                watchdog.record_request();
+                watchdog.record_request(0);
             }
             polled
         })
     }
 
-    fn record_request(&self) {
-        let mut state = self.state.lock();
-        state.outstanding += 1;
-        state.since.get_or_insert_with(Instant::now);
-    }
-
-    /// Counts one response. The time of the remaining ones begins again.
-    pub(crate) fn record_response(&self) {
-        let mut state = self.state.lock();
-        state.outstanding = state.outstanding.saturating_sub(1);
-        state.since = (state.outstanding > 0).then(Instant::now);
-    }
-
-    /// Returns when responses have been outstanding for `idle`, and none has arrived meanwhile.
-    pub(crate) async fn overdue(self, idle: Duration) {
+    /// Returns when the oldest request has expired.
+    pub(crate) async fn overdue(self) {
         loop {
-            let since = self.state.lock().since;
-            let deadline = since.unwrap_or_else(Instant::now) + idle;
-            if since.is_some() && deadline <= Instant::now() {
-                return;
+            let now = Instant::now();
+            // No request that becomes the oldest one meanwhile can expire earlier.
+            let next_check = now + self.idle;
+            match self.oldest() {
+                Some((bytes, deadline)) if deadline <= now => return self.record_expiry(bytes),
+                Some((_, deadline)) => sleep_until(deadline.min(next_check)).await,
+                None => sleep_until(next_check).await,
             }
-            sleep_until(deadline).await;
         }
+    }
+
+    /// The bytes that must arrive before the oldest request can get a response, and its deadline.
+    fn oldest(&self) -> Option<(usize, Instant)> {
+        let factor = 2_u32.pow(self.backoff.lock().doublings);
+        let state = self.state.lock();
+        // A small request can share a frame with later ones, and arrives only with the whole frame.
+        let all: usize = state.outstanding.iter().sum();
+        let frame = all.min(FRAME_BYTES_MAX as usize);
+        let bytes = frame.max(*state.outstanding.front()?);
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("append timeout that ignores the size") {
+            return Some((bytes, state.since + self.idle));
+        }
+        Some((bytes, state.since + factor * self.timeout(bytes)))
+    }
+
+    fn timeout(&self, bytes: usize) -> Duration {
+        self.idle + Timing::transmission(bytes)
+    }
+
+    fn record_request(&self, bytes: usize) {
+        let mut state = self.state.lock();
+        if state.outstanding.is_empty() {
+            state.since = Instant::now();
+        }
+        state.outstanding.push_back(bytes);
+    }
+
+    /// Counts one response. The time of the next request begins.
+    fn record_response(&self) {
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        let Some(bytes) = state.outstanding.pop_front() else {
+            return;
+        };
+        let was_prompt = now < state.since + self.timeout(bytes);
+        state.since = now;
+        // A new stream can begin with small requests, which prove nothing about the link's rate.
+        let mut backoff = self.backoff.lock();
+        if was_prompt && bytes >= backoff.expired_bytes / 2 {
+            *backoff = Backoff::default();
+        }
+    }
+
+    fn record_expiry(&self, bytes: usize) {
+        let mut backoff = self.backoff.lock();
+        backoff.doublings = DOUBLINGS_MAX.min(backoff.doublings + 1);
+        backoff.expired_bytes = backoff.expired_bytes.max(bytes);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::{FutureExt, stream};
-    use tokio::time::{advance, timeout};
+    use futures::stream;
+    use proto::quoratepb::Entry;
+    use tokio::time::{advance, sleep, timeout};
 
     use super::*;
 
     const IDLE: Duration = Duration::from_secs(1);
 
+    /// Bytes that add ten seconds to a timeout.
+    const LARGE: usize = 640 * 1024;
+
+    /// Sends one stream of requests, each with its bytes and the seconds until its response.
+    /// Returns the seconds until the stream expired, if it did.
+    async fn expiry(watchdog: &AppendWatchdog, script: &'static [(usize, u64)]) -> Option<u64> {
+        let request = |&(bytes, _): &(usize, u64)| AppendRequest {
+            entries: vec![Entry {
+                payload: vec![0; bytes].into(),
+                ..Entry::default()
+            }],
+            ..AppendRequest::default()
+        };
+        let requests: Vec<_> = script.iter().map(request).collect();
+        let delays: Vec<_> = script.iter().map(|step| step.1).collect();
+        let begun = Instant::now();
+        let responses = watchdog.watch(stream::iter(requests).boxed(), IDLE, |requests| {
+            requests
+                .zip(stream::iter(delays))
+                .then(|(_, seconds)| sleep(Duration::from_secs(seconds)))
+                .map(|()| Ok(AppendResponse::default()))
+                .boxed()
+        });
+        let ended = responses.try_collect::<Vec<_>>().await;
+        ended.err().map(|_| begun.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_request_gets_more_time() {
+        let watchdog = AppendWatchdog::default();
+        assert_eq!(expiry(&watchdog, &[(LARGE, 10), (LARGE, 10)]).await, None);
+        assert_eq!(expiry(&watchdog, &[(LARGE, 3), (1, 2)]).await, Some(4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_small_request_gets_the_time_of_the_frame_that_it_shares() {
+        let watchdog = Watchdog::new(IDLE);
+        let begun = Instant::now();
+        watchdog.record_request(1);
+        watchdog.record_request(LARGE);
+        watchdog.overdue().await;
+        assert_eq!(begun.elapsed(), IDLE + Duration::from_secs(4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_doubles_until_the_link_is_fast_again() {
+        const SLOW: &[(usize, u64)] = &[(1, 0), (LARGE, 30)];
+        let watchdog = AppendWatchdog::default();
+        for expected in [Some(11), Some(22), None, None] {
+            assert_eq!(expiry(&watchdog, SLOW).await, expected);
+        }
+        assert_eq!(expiry(&watchdog, &[(LARGE, 1)]).await, None);
+        assert_eq!(expiry(&watchdog, SLOW).await, Some(11));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn without_outstanding_responses_nothing_is_overdue() {
-        let watchdog = Watchdog::default();
+        let watchdog = Watchdog::new(IDLE);
         assert!(
-            timeout(IDLE * 100, watchdog.clone().overdue(IDLE))
+            timeout(IDLE * 100, watchdog.clone().overdue())
                 .await
                 .is_err()
         );
-        watchdog.record_request();
+        watchdog.record_request(0);
         watchdog.record_response();
-        assert!(timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err());
+        assert!(timeout(IDLE * 100, watchdog.overdue()).await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_response_is_overdue_exactly_after_the_idle_time() {
-        let watchdog = Watchdog::default();
-        let mut overdue = Box::pin(watchdog.clone().overdue(IDLE));
+        let watchdog = Watchdog::new(IDLE);
+        let mut overdue = Box::pin(watchdog.clone().overdue());
         assert!(overdue.as_mut().now_or_never().is_none());
         advance(IDLE * 3 / 4).await;
         let requested = Instant::now();
-        watchdog.record_request();
+        watchdog.record_request(0);
         overdue.await;
         assert_eq!(requested.elapsed(), IDLE);
     }
 
     #[tokio::test(start_paused = true)]
     async fn every_response_restarts_the_time() {
-        let watchdog = Watchdog::default();
+        let watchdog = Watchdog::new(IDLE);
         let begun = Instant::now();
-        watchdog.record_request();
-        watchdog.record_request();
-        let watched = tokio::spawn(watchdog.clone().overdue(IDLE));
+        watchdog.record_request(0);
+        watchdog.record_request(0);
+        let watched = tokio::spawn(watchdog.clone().overdue());
         advance(IDLE * 3 / 4).await;
         watchdog.record_response();
         watched.await.expect("no panic");
@@ -134,9 +275,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_receiver_is_overdue_and_a_slow_source_is_not() {
-        let watchdog = Watchdog::default();
+        let watchdog = Watchdog::new(IDLE);
         let mut pieces = watchdog.expect_reads(stream::iter([1]).chain(stream::pending()).boxed());
-        let mut overdue = Box::pin(watchdog.clone().overdue(IDLE));
+        let mut overdue = Box::pin(watchdog.clone().overdue());
         assert_eq!(pieces.next().now_or_never(), Some(Some(1)));
         assert!(
             timeout(IDLE * 2, overdue.as_mut()).await.is_ok(),
@@ -144,7 +285,7 @@ mod tests {
         );
         assert!(pieces.next().now_or_never().is_none());
         assert!(
-            timeout(IDLE * 100, watchdog.overdue(IDLE)).await.is_err(),
+            timeout(IDLE * 100, watchdog.overdue()).await.is_err(),
             "the source has nothing"
         );
     }

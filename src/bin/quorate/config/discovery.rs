@@ -135,10 +135,12 @@ async fn addresses(url: &str) -> BTreeSet<SocketAddr> {
     let Ok(url) = Url::parse(url) else {
         return BTreeSet::new();
     };
-    tokio::net::lookup_host((url.bare_host(), url.port))
-        .await
-        .map(Iterator::collect)
-        .unwrap_or_default()
+    let name = net::dns::Cache::default().name(url.bare_host());
+    let found = name.fresh_addresses().await.unwrap_or_default();
+    found
+        .iter()
+        .map(|address| SocketAddr::new(address.ip(), url.port))
+        .collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::error::Error;
 
 use bytes::Bytes;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::ACCEPT;
 use reqwest::{Client, StatusCode, redirect};
 use tls::Connector;
@@ -73,6 +74,7 @@ impl Url {
     async fn client(&self, connector: &Connector) -> reqwest::Result<Client> {
         let builder = Client::builder()
             .tls_backend_preconfigured(connector.config().await)
+            .dns_resolver(CachedDns)
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none());
         if self.is_loopback() {
@@ -86,6 +88,17 @@ impl Url {
         self.0
             .host_str()
             .is_some_and(|host| LOOPBACK.contains(&host))
+    }
+}
+
+/// Resolves names by the cache of this process. reqwest would use tokio's blocking pool, and
+/// discard a lookup that outlasts the request.
+struct CachedDns;
+
+impl Resolve for CachedDns {
+    fn resolve(&self, host: Name) -> Resolving {
+        let name = net::dns::Cache::default().name(host.as_str());
+        Box::pin(async move { Ok(Box::new(name.fresh_addresses().await?.into_iter()) as Addrs) })
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
+use crate::race::first_success;
 use crate::srv::packet::{DnsResponse, Target, question, read};
 use crate::srv::{Scheme, Service};
 
@@ -18,6 +19,9 @@ const SETTINGS: &str = "/etc/resolv.conf";
 
 /// Port of name servers.
 const PORT: u16 = 53;
+
+/// Maximum of the option `attempts`, as in resolv.conf(5).
+const ROUNDS_MAX: u32 = 5;
 
 /// Largest response in bytes: the maximum of a length field with two bytes.
 const RESPONSE_BYTES_MAX: usize = 65_535;
@@ -68,7 +72,7 @@ impl Resolver {
                 .collect(),
             search: settings.get_last_search_or_domain().cloned().collect(),
             timeout: Duration::from_secs(settings.timeout.max(1).into()),
-            rounds: settings.attempts.max(1),
+            rounds: settings.attempts.clamp(1, ROUNDS_MAX),
         })
     }
 
@@ -123,17 +127,28 @@ impl Resolver {
     }
 
     /// Returns the response of the first server that has one: the targets of the service, or `None`
-    /// if there are no such records.
+    /// if there are no such records. After each timeout it asks the next server, but a late
+    /// response of an earlier one still counts.
     async fn query(&self, name: &str) -> Result<Option<Vec<Target>>, String> {
-        let mut reason = "there is no name server".to_owned();
-        for server in (0..self.rounds).flat_map(|_| &self.servers) {
-            match timeout(self.timeout, exchange(*server, name)).await {
-                Ok(Ok(targets)) => return Ok(targets),
-                Ok(Err(error)) => reason = format!("{server}: {error}"),
-                Err(_) => reason = format!("{server}: no response within {:?}", self.timeout),
-            }
+        let servers = self.servers.repeat(self.rounds as usize);
+        let mut limit = Duration::ZERO;
+        let mut attempts = Vec::new();
+        for server in servers.into_iter().rev() {
+            limit += self.timeout;
+            attempts.push(async move {
+                timeout(limit, exchange(server, name))
+                    .await
+                    .map_err(|_| format!("{server}: no response within {limit:?}"))?
+                    .map_err(|error| format!("{server}: {error}"))
+            });
         }
-        Err(reason)
+        attempts.reverse();
+        first_success(attempts, self.timeout)
+            .await
+            .map_err(|mut reasons| {
+                let last = reasons.pop();
+                last.unwrap_or_else(|| "there is no name server".to_owned())
+            })
     }
 }
 

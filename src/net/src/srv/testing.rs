@@ -1,13 +1,14 @@
-//! Name server for tests, with fixed records, on a free port of the loopback. It runs until the
-//! runtime ends.
+//! Name servers for tests, on the loopback. They run until the runtime ends.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use simple_dns::rdata::{RData, SRV};
-use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::watch;
 
 /// Longest response in a datagram, in bytes (RFC 1035).
 const DATAGRAM_BYTES_MAX: usize = 512;
@@ -17,7 +18,7 @@ const TTL_SECS: u32 = 60;
 /// Record: its name, its priority, and the host and port of its target.
 pub type Record<'a> = (&'a str, u16, &'a str, u16);
 
-/// Starts a name server and returns its address.
+/// Starts a name server with fixed SRV records on a free port, and returns its address.
 ///
 /// # Panics
 ///
@@ -68,6 +69,40 @@ pub async fn name_server(records: &[Record<'_>]) -> SocketAddr {
         }
     });
     address
+}
+
+/// Starts a name server on port 53 that resolves each name to 127.0.0.1, after the present `delay`.
+///
+/// # Panics
+///
+/// The port cannot be bound. Call this in a network namespace.
+pub async fn loopback_name_server(delay: watch::Receiver<Duration>) {
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 53)).await;
+    let socket = Arc::new(socket.expect("port 53 is free"));
+    tokio::spawn(async move {
+        let mut question = [0; DATAGRAM_BYTES_MAX];
+        while let Ok((length, from)) = socket.recv_from(&mut question).await {
+            let response = loopback_response(&question[..length]).unwrap_or_default();
+            let delay = *delay.borrow();
+            let socket = Arc::clone(&socket);
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                socket.send_to(&response, from).await
+            });
+        }
+    });
+}
+
+fn loopback_response(question: &[u8]) -> Option<Vec<u8>> {
+    let mut packet = Packet::parse(question).ok()?.into_reply();
+    packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
+    let question = packet.questions.first()?.clone();
+    if question.qtype == TYPE::A.into() {
+        let address = RData::A(Ipv4Addr::LOCALHOST.into());
+        let record = ResourceRecord::new(question.qname, CLASS::IN, TTL_SECS, address);
+        packet.answers.push(record);
+    }
+    packet.build_bytes_vec().ok()
 }
 
 fn response_to(

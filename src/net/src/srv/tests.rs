@@ -103,6 +103,24 @@ async fn a_response_that_is_too_long_for_a_datagram_comes_whole() {
     );
 }
 
+#[tokio::test]
+async fn a_response_counts_although_its_question_was_repeated_meanwhile() {
+    let server = name_server(&[("_etcd-server._tcp.example.test", 0, "a.test", 2380)]).await;
+    let relay = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let resolver = Resolver::at(relay.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut packet = [0; 512];
+        let (length, first) = relay.recv_from(&mut packet).await?;
+        let _repeated = relay.recv_from(&mut [0; 512]).await?;
+        relay.send_to(&packet[..length], server).await?;
+        let (length, _) = relay.recv_from(&mut packet).await?;
+        relay.send_to(&packet[..length], first).await
+    });
+    let service = service(ServiceKind::Peer, "");
+    let urls = resolver.urls(&service, Scheme::Http).await.unwrap();
+    assert_eq!(urls, ["http://a.test:2380"]);
+}
+
 /// Every packet of a name server is read or refused.
 #[test]
 fn responses_of_name_servers_fuzzed() {

@@ -24,7 +24,7 @@ impl PeerPort {
     pub(crate) async fn open(config: &Config) -> Result<Option<Self>, Failure> {
         let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
         match (
-            Listener::bind(urls, config.peer_tls.as_ref()).await,
+            Listener::bind(urls, config.peer_tls.as_ref(), config.timing()).await,
             &config.peer_listen,
         ) {
             (Ok(listener), _) => Ok(Some(Self::begin(listener))),

@@ -1,12 +1,13 @@
 //! Sockets between members: TCP or Unix domain sockets.
 
+pub(crate) mod route;
 pub(crate) mod url;
 
 use std::io;
+use std::time::Duration;
 
 use net::socket::{Socket, Stream, bind_unix};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
-use tokio_util::either::Either;
+use tokio::net::TcpListener;
 
 use crate::socket::url::{PeerUrl, Target};
 
@@ -22,16 +23,16 @@ pub(crate) async fn bind(url: &PeerUrl) -> io::Result<(Socket, String)> {
     }
 }
 
-/// Connects to the address of a URL.
-pub(crate) async fn connect(url: &PeerUrl) -> io::Result<Stream> {
-    match &url.target {
-        Target::Port(port) => without_delay(TcpStream::connect((url.host.as_str(), *port)).await?),
-        Target::Path(path) => UnixStream::connect(path).await.map(Either::Right),
+/// Makes the kernel close a TCP connection whose sent bytes stay unacknowledged for `limit`.
+#[cfg(target_os = "linux")]
+pub(crate) fn set_user_timeout(stream: &Stream, limit: Duration) {
+    if let Stream::Left(stream) = stream
+        && let Err(error) = socket2::SockRef::from(stream).set_tcp_user_timeout(Some(limit))
+    {
+        tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
     }
 }
 
-/// Turns off Nagle's algorithm, which holds small messages back until the last one is acknowledged.
-fn without_delay(stream: TcpStream) -> io::Result<Stream> {
-    stream.set_nodelay(true)?;
-    Ok(Either::Left(stream))
-}
+/// Other systems lack this option. Pings and watchdogs find a dropped flow there, but later.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn set_user_timeout(_stream: &Stream, _limit: Duration) {}

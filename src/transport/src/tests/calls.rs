@@ -7,11 +7,12 @@ use bytes::Bytes;
 use futures::{StreamExt, future, stream};
 use proto::quoratepb::*;
 use testkit::TIMEOUT;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 
 use super::fake::{Fake, appended, entry, header, taken, vote};
 use super::served::Served;
-use crate::{Absent, CallError, Dialer, Listener, Network, Peer};
+use crate::{Absent, CallError, Dialer, Listener, Network, Peer, Timing};
 
 const LOG_ID: LogId = LogId { term: 1, index: 0 };
 
@@ -85,6 +86,7 @@ async fn forwarded_calls_go_through_and_back() {
         ids: vec![4, -1],
         is_checked: true,
         checked_at: vec![8, 9],
+        vote: None,
     };
     assert_eq!(
         peer.renew_leases(renewal, TIMEOUT).await,
@@ -170,7 +172,7 @@ async fn a_served_member_gets_the_timeout_of_the_caller() {
 #[tokio::test]
 async fn a_connection_reaches_whichever_member_is_served_now() {
     let (served, peer) = watch::channel::<Arc<dyn Peer>>(Arc::new(Absent));
-    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None)
+    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None, Timing::default())
         .await
         .expect("a free port");
     let caller = Network::default().dial(&[format!("http://{}", listener.addresses()[0])]);
@@ -297,4 +299,25 @@ async fn a_request_without_a_response_holds_up_no_other() {
         many.iter()
             .all(|response| *response == Err(CallError::Timeout))
     );
+}
+
+#[tokio::test]
+async fn a_large_call_that_is_stuck_on_the_link_holds_up_no_small_one() {
+    let served = Served::start(Arc::default()).await;
+    let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = Network::default().dial(&[format!("http://{}", link.local_addr().unwrap())]);
+    let large = ProposeRequest {
+        commands: vec![vec![0; 65 * 1024].into()],
+        ..ProposeRequest::default()
+    };
+    tokio::spawn(peer.propose(large, TIMEOUT));
+    let _stuck = link.accept().await.unwrap();
+    let address = served.url.trim_start_matches("http://");
+    let mut member = TcpStream::connect(address).await.unwrap();
+    tokio::spawn(async move {
+        let (mut caller, _) = link.accept().await?;
+        tokio::io::copy_bidirectional(&mut caller, &mut member).await
+    });
+    let small = peer.heartbeat(entry(1, "x"), TIMEOUT).await;
+    assert_eq!(small, Ok(appended(1)));
 }

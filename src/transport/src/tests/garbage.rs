@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::served::Served;
-use crate::{Listener, SetupError};
+use crate::{Listener, SetupError, Timing};
 
 #[tokio::test]
 async fn garbage_closes_its_connection_and_no_other() {
@@ -56,15 +56,15 @@ async fn silent_connections_delay_neither_members_nor_the_end() {
 
 #[tokio::test]
 async fn an_address_that_cannot_be_bound_is_named() {
-    let first = Listener::bind(&["http://127.0.0.1:0".to_owned()], None)
+    let first = Listener::bind(&["http://127.0.0.1:0".to_owned()], None, Timing::default())
         .await
         .expect("a free port");
     let taken = format!("http://{}", first.addresses()[0]);
-    let error = Listener::bind(std::slice::from_ref(&taken), None)
+    let error = Listener::bind(std::slice::from_ref(&taken), None, Timing::default())
         .await
         .expect_err("taken");
     assert!(error.to_string().contains(&taken), "{error}");
-    let error = Listener::bind(&["127.0.0.1:1".to_owned()], None)
+    let error = Listener::bind(&["127.0.0.1:1".to_owned()], None, Timing::default())
         .await
         .expect_err("no URL");
     assert!(matches!(error, SetupError::Url { .. }), "{error}");

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::fake::{Fake, appended, entry};
 use super::served::{Served, always};
-use crate::{CallError, Dialer, Listener, Network};
+use crate::{CallError, Dialer, Listener, Network, Timing};
 
 #[tokio::test]
 async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
@@ -35,7 +35,7 @@ async fn a_dead_member_costs_no_time_and_is_reached_when_it_is_back() {
 
 #[tokio::test]
 async fn calls_given_up_while_a_member_starts_do_not_cost_the_connection() {
-    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None)
+    let listener = Listener::bind(&["http://127.0.0.1:0".to_owned()], None, Timing::default())
         .await
         .expect("a free port");
     let peer = Network::default().dial(&[format!("http://{}", listener.addresses()[0])]);
@@ -257,4 +257,21 @@ async fn a_request_to_a_member_that_stopped_may_have_had_an_effect() {
         .await
         .expect_err("it is gone");
     assert!(matches!(error, CallError::Unreachable(_)), "{error:?}");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_large_append_of_which_no_byte_gets_through_ends_before_its_timeout() {
+    let unread = TcpSocket::new_v4().unwrap();
+    unread.set_recv_buffer_size(1024).unwrap();
+    unread.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let peer = Network::default().dial(&[format!("http://{}", unread.local_addr().unwrap())]);
+    let _unread = unread.listen(1).unwrap();
+    let requests = stream::iter([entry(1, vec![0; 1 << 20])]).boxed();
+    let mut responses = peer.append(requests, TIMEOUT).await.unwrap();
+    let end = responses.next().await;
+    assert!(
+        matches!(end, Some(Err(CallError::Interrupted(_)))),
+        "{end:?}"
+    );
 }

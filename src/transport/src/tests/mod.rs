@@ -4,6 +4,8 @@ mod calls;
 mod fake;
 mod garbage;
 mod lost;
+#[cfg(target_os = "linux")]
+mod names;
 mod rogue;
 mod served;
 mod snapshots;

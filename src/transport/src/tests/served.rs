@@ -6,7 +6,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::fake::Fake;
-use crate::{Dialer, Listener, Network, Peer};
+use crate::{Dialer, Listener, Network, Peer, Timing};
 
 /// Returns `peer` in the form that a listener serves.
 pub(super) fn always(peer: Arc<dyn Peer>) -> watch::Receiver<Arc<dyn Peer>> {
@@ -26,7 +26,7 @@ impl Served {
     }
 
     pub(super) async fn start_at(url: &str, peer: Arc<Fake>) -> Self {
-        let listener = Listener::bind(&[url.to_owned()], None)
+        let listener = Listener::bind(&[url.to_owned()], None, Timing::default())
             .await
             .expect("a free port");
         let url = format!("http://{}", listener.addresses()[0]);

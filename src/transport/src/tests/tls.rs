@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::fake::{Fake, appended, entry};
 use super::served::always;
-use crate::{CallError, Dialer, Listener, Network, Peer, SetupError, Tls};
+use crate::{CallError, Dialer, Listener, Network, Peer, SetupError, Timing, Tls};
 
 /// Folder with a CA, and with a certificate from it for a member on the loopback.
 struct Files {
@@ -49,9 +49,13 @@ impl Files {
 
 /// Serves until the sender is dropped.
 async fn serve(tls: &Tls) -> (String, oneshot::Sender<()>) {
-    let listener = Listener::bind(&["https://127.0.0.1:0".to_owned()], Some(tls))
-        .await
-        .expect("a free port");
+    let listener = Listener::bind(
+        &["https://127.0.0.1:0".to_owned()],
+        Some(tls),
+        Timing::default(),
+    )
+    .await
+    .expect("a free port");
     let url = format!("https://{}", listener.addresses()[0]);
     let (stop, stopped) = oneshot::channel();
     tokio::spawn(listener.serve(always(Arc::new(Fake::default())), async {
@@ -61,7 +65,7 @@ async fn serve(tls: &Tls) -> (String, oneshot::Sender<()>) {
 }
 
 fn dial(tls: &Tls, url: &str) -> Arc<dyn Peer> {
-    Network::with_tls(tls)
+    Network::new(Some(tls), Timing::default())
         .expect("certificates")
         .dial(&[url.to_owned()])
 }
@@ -139,7 +143,7 @@ async fn plain_callers_get_nothing_from_a_tls_port_and_the_other_way_round() {
         matches!(&error, Err(CallError::Unreachable(reason)) if reason.contains("https://")),
         "{error:?}"
     );
-    let plain = Listener::bind(&["https://127.0.0.1:0".to_owned()], None).await;
+    let plain = Listener::bind(&["https://127.0.0.1:0".to_owned()], None, Timing::default()).await;
     assert!(matches!(plain.err(), Some(SetupError::Url { .. })));
 }
 
@@ -148,9 +152,13 @@ async fn members_connect_through_unix_sockets_also_after_a_restart() {
     let files = Files::for_name("localhost");
     for scheme in ["unix", "unixs", "unix"] {
         let url = format!("{scheme}://{}", files.path("peers").display());
-        let listener = Listener::bind(std::slice::from_ref(&url), Some(&files.tls()))
-            .await
-            .expect("a socket");
+        let listener = Listener::bind(
+            std::slice::from_ref(&url),
+            Some(&files.tls()),
+            Timing::default(),
+        )
+        .await
+        .expect("a socket");
         let caller = dial(&files.tls(), &url);
         tokio::select! {
             () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) =>
