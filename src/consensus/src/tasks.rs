@@ -24,8 +24,9 @@ use crate::{Error, runtime};
 /// then are replayed from the log.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The part of that time for the transfer of the leadership.
-const HAND_OVER: Duration = Duration::from_secs(1);
+/// The part of that time for the transfer of the leadership. It does not grow with the
+/// election timeout, because a supervisor waits for the end of the process.
+const HAND_OVER: Duration = Duration::from_secs(2);
 
 /// All running tasks. Dropping it ends none; call [`Tasks::shutdown`].
 pub struct Tasks {

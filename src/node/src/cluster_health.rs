@@ -14,7 +14,7 @@ use model::{Command, MemberId};
 use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::watch as latest;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::context::Context;
 use crate::ids::WallClock;
@@ -24,13 +24,6 @@ use crate::traffic::ClusterTraffic;
 
 /// Time for which callers share a response.
 const AGE_MAX: Duration = Duration::from_secs(1);
-
-/// Short wait for members that do not respond to the leader. Most are down, but one with a stalled
-/// disk can still report that.
-const SILENT_MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Time in which a test write must be committed and applied.
-const TEST_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Health of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -48,6 +41,8 @@ pub struct ClusterHealth {
 pub struct MemberHealth {
     /// Whether it responds to the leader, or this member where there is no leader.
     pub reachable: bool,
+    /// Whether it responds to the leader, but takes none of the entries that it lacks.
+    pub is_stuck: bool,
     /// Start of its silence, in milliseconds since 1970, if a leader has measured it.
     pub silent_since_ms: Option<u64>,
     /// Round-trip time between it and this member.
@@ -110,7 +105,7 @@ fn begin<T: Send + Sync + 'static>(
 }
 
 impl HealthCache {
-    /// Health of all members. Takes at most [`TEST_WRITE_TIMEOUT`].
+    /// Health of all members. Takes at most the deadline of the test write.
     pub(crate) async fn health(&self, context: &Context) -> Arc<ClusterHealth> {
         let request = query_all(context, ReportScope::Sizes);
         let write = test_write(context.clone());
@@ -123,7 +118,7 @@ impl HealthCache {
             .await
     }
 
-    /// Recent traffic of all members. Takes up to a second.
+    /// Recent traffic of all members. Takes at most the deadline of a report.
     pub(crate) async fn traffic(&self, context: &Context) -> Arc<ClusterTraffic> {
         let request = query_all(context, ReportScope::Traffic);
         let now_ms = context.proposer.wall_clock_ms();
@@ -149,7 +144,8 @@ async fn test_write(context: Context) -> bool {
     }
     let nothing = Command::LeaseCheckpoint(Vec::new());
     let write = context.proposer.propose_as_cluster(nothing);
-    matches!(timeout(TEST_WRITE_TIMEOUT, write).await, Ok(Ok(_)))
+    let time_limit = context.consensus.timing().test_write();
+    matches!(timeout(time_limit, write).await, Ok(Ok(_)))
 }
 
 /// Asks all members for a report.
@@ -184,10 +180,11 @@ fn query_all(
             }
         };
         let mut request: FuturesUnordered<_> = open.iter().copied().map(request).collect();
+        let silent_deadline = Instant::now() + consensus.timing().silent_member_report();
         let mut reports = vec![(own, Some(report), None)];
         loop {
             let next = if open.is_subset(&silent) {
-                timeout(SILENT_MEMBER_TIMEOUT, request.next())
+                timeout_at(silent_deadline, request.next())
                     .await
                     .unwrap_or(None)
             } else {
@@ -212,6 +209,7 @@ impl ClusterHealth {
         let committed = known().map(|report| report.committed).max().unwrap_or(0);
         let leader = known().find(|report| report.leads_since_ms > 0);
         let leader_since_ms = leader.map(|leader| leader.leads_since_ms);
+        let stuck = leader.map_or_else(Vec::new, |leader| leader.stuck.clone());
         let is_reachable = leader.map(|leader| {
             let silent: Vec<u64> = leader.silent.iter().map(|member| member.id).collect();
             move |member: MemberId| !silent.contains(&member.get())
@@ -228,6 +226,7 @@ impl ClusterHealth {
             let silence_ms = silences.get(&id.get()).filter(|_| !reachable);
             let surveyed = MemberHealth {
                 reachable,
+                is_stuck: reachable && stuck.contains(&id.get()),
                 silent_since_ms: silence_ms.map(|silence_ms| now_ms.saturating_sub(*silence_ms)),
                 round_trip: took.filter(|_| report.is_some()),
                 behind: report

@@ -17,7 +17,7 @@ use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
-use health::{HealthDocument, Observations};
+use health::{HealthDocument, Observations, STUCK};
 
 /// A cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -125,13 +125,17 @@ pub(crate) struct MemberDocument {
     /// Round-trip time of a call to it. Absent for `served_by`.
     #[serde(skip_serializing_if = "Option::is_none")]
     round_trip: Option<ApiDuration>,
-    /// Start of its process. Absent, like all fields below, if it did not respond within a second.
+    /// Start of its process. Absent, like all fields below, if it did not respond in time.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_at: Option<Timestamp>,
     /// The version of Quorate that it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("0.1.0"))]
     version: Option<String>,
+    /// Its `--leader-priority`. Absent if that is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples(1))]
+    leader_priority: Option<u32>,
     /// Milliseconds by which its clock is ahead of the median clock of the voters.
     #[serde(skip_serializing_if = "Option::is_none")]
     clock_offset_ms: Option<i64>,
@@ -155,6 +159,9 @@ pub(crate) struct MemberDocument {
     /// Its disk; of several disks the one with the smallest free share.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk: Option<DiskDocument>,
+    /// Its disk and links that are slow for the timing. Clients see them as findings.
+    #[serde(skip)]
+    slow_parts: Vec<String>,
     /// Whether it serves other machines without authentication. Clients see this as a finding.
     #[serde(skip)]
     lacks_authentication: bool,
@@ -279,6 +286,7 @@ pub(crate) async fn show(
     let members = rest.handle.cluster().members().into_iter().map(|member| {
         let MemberHealth {
             reachable,
+            is_stuck,
             silent_since_ms,
             round_trip,
             behind,
@@ -306,7 +314,14 @@ pub(crate) async fn show(
                 .and_then(|report| Timestamp::of_ms(report.started_at_ms)),
             version: report.as_ref().map(|report| report.version.clone()),
             clock_offset_ms: report.as_ref().map(|report| report.clock_offset_ms),
-            stall: report.as_ref().and_then(|report| report.stall.clone()),
+            leader_priority: report
+                .as_ref()
+                .map(|report| report.leader_priority)
+                .filter(|priority| *priority > 0),
+            stall: report
+                .as_ref()
+                .and_then(|report| report.stall.clone())
+                .or_else(|| is_stuck.then(|| STUCK.to_owned())),
             last_backup_at: report
                 .as_ref()
                 .and_then(|report| Timestamp::of_ms(report.last_backup_ms?)),
@@ -320,6 +335,10 @@ pub(crate) async fn show(
             lacks_peer_security: report
                 .as_ref()
                 .is_some_and(|report| report.is_peer_port_open),
+            slow_parts: report
+                .iter()
+                .flat_map(|report| report.slow_parts.clone())
+                .collect(),
             behind: report.as_ref().map(|_| behind),
             store_bytes: report.as_ref().map(|report| report.store_bytes),
             disk: report.and_then(|report| report.disk).map(disk),

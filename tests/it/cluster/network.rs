@@ -40,6 +40,19 @@ pub(crate) enum Condition {
     Late(Duration),
     /// The bytes arrive in small pieces, at about this many per second.
     Thin(u32),
+    /// A write of more bytes waits, with all behind it, as if large packets were dropped.
+    Mtu(usize),
+}
+
+impl Condition {
+    /// Whether a write of this many bytes gets through.
+    fn passes(self, bytes: usize) -> bool {
+        match self {
+            Self::Open | Self::Late(_) | Self::Thin(_) => true,
+            Self::Cut => false,
+            Self::Mtu(most) => bytes <= most,
+        }
+    }
 }
 
 /// All directions between all members.
@@ -238,12 +251,14 @@ async fn pump(
             return;
         };
         let now = condition
-            .wait_for(|condition| *condition != Condition::Cut)
+            .wait_for(|condition| condition.passes(length))
             .await
             .map(|condition| *condition);
         let sent = match now {
             Err(_) => return,
-            Ok(Condition::Open | Condition::Cut) => to.write_all(&chunk[..length]).await,
+            Ok(Condition::Open | Condition::Cut | Condition::Mtu(_)) => {
+                to.write_all(&chunk[..length]).await
+            }
             Ok(Condition::Late(delay)) => {
                 tokio::time::sleep(delay).await;
                 to.write_all(&chunk[..length]).await

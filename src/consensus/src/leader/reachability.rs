@@ -13,43 +13,46 @@
 //! linearizable reads; the others are not affected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use model::Term;
+use proto::quoratepb::TransferReason;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::Leadership;
 use crate::handle::Handle;
 
 /// Number of consecutive checks without a call after which a follower counts as unable to call.
-/// Checks are at least half a second apart: it can take three seconds to detect a lost connection
-/// and open it again.
 const CHECKS: u32 = 6;
 
 /// Calls the leader, or counts the calls of the followers.
 pub(crate) struct ReachabilityTask {
     pub(crate) handle: Handle,
-    /// Time between two calls or checks, and timeout of a call.
-    pub(crate) interval: Duration,
 }
 
 impl ReachabilityTask {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let mut ticks = interval(self.interval);
+        let timing = self.handle.config.timing;
+        let peers = &self.handle.peers;
+        let mut ticks = interval(timing.reachability_check());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut silent = Silent::default();
+        // Calls overlap, so that one to a dead leader delays none to the next leader.
+        let mut calls = FuturesUnordered::new();
         loop {
-            ticks.tick().await;
+            tokio::select! {
+                biased;
+                Some(_) = calls.next() => continue,
+                _ = ticks.tick() => {}
+            }
             let called = std::mem::take(&mut *self.handle.recent_callers.lock());
             let known = *self.handle.leadership().borrow();
             match known {
                 // The call itself counts, not its response.
                 Leadership::Follower { leader } => {
-                    self.handle
-                        .peers
-                        .request_reads(leader.get(), None, self.interval)
-                        .await;
+                    calls.push(peers.request_reads(leader.get(), None, timing.call()));
                 }
                 Leadership::Leader { term } => self.check(term, &called, &mut silent).await,
                 Leadership::None => {}
@@ -75,8 +78,8 @@ impl ReachabilityTask {
         {
             return;
         }
-        let fit = handle.fit_voters(|_| true).await;
-        let Some(target) = handle.successor(|voter| fit.contains(&voter.get())) else {
+        let deadline = Instant::now() + handle.config.timing.hand_over();
+        let Some(target) = handle.successor(|_, _| true, deadline).await else {
             return;
         };
         // The next attempt follows after as many checks again.
@@ -93,7 +96,7 @@ impl ReachabilityTask {
              port and its peer URL"
         );
         if let Err(error) = handle
-            .announce(target, Instant::now() + handle.config.election_timeout)
+            .announce(target, TransferReason::Unfit, deadline)
             .await
         {
             tracing::warn!(%error, %target, "could not hand the leadership over");

@@ -10,7 +10,7 @@
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use model::MemberId;
-use proto::quoratepb::StorageWaits;
+use proto::quoratepb::{ProbeResponse, StorageWaits, TransferReason};
 use tokio::time::{Instant, sleep};
 
 use crate::handle::Handle;
@@ -21,39 +21,49 @@ impl Handle {
         self.stall().is_none().then(|| self.storage_waits())
     }
 
-    /// The other voters that may lead and whose waits are `acceptable`. The search ends at a
-    /// quorum, so that a silent member does not delay it.
-    pub(crate) async fn fit_voters(&self, acceptable: impl Fn(StorageWaits) -> bool) -> Vec<u64> {
-        let deadline = Instant::now() + self.config.response_timeout();
+    /// Whether `fit` is a quorum with the other voters that may lead and have `acceptable` waits.
+    /// The search ends at a quorum, so that a silent member does not delay it.
+    pub(crate) async fn reaches_fit_quorum(
+        &self,
+        mut fit: Vec<u64>,
+        acceptable: impl Fn(StorageWaits) -> bool,
+        deadline: Instant,
+    ) -> bool {
         let probe = |voter| async move { (voter, self.fitness_of(voter, deadline).await) };
         let mut probes: FuturesUnordered<_> = self.other_voters().into_iter().map(probe).collect();
-        let mut fit = Vec::new();
-        while !self.applied.roster.is_quorum(&fit)
-            && let Some((voter, waits)) = probes.next().await
-        {
-            if waits.is_some_and(&acceptable) {
+        while !self.applied.roster.is_quorum(&fit) {
+            let Some((voter, probe)) = probes.next().await else {
+                return false;
+            };
+            if probe
+                .and_then(|probe| probe.storage_waits)
+                .is_some_and(&acceptable)
+            {
                 fit.push(voter.get());
             }
         }
-        fit
+        true
     }
 }
 
 /// Hands over whenever this member leads and is stalled. Runs until it is dropped.
 pub(crate) async fn run(handle: Handle) {
+    let timing = handle.config.timing;
     loop {
-        sleep(handle.config.heartbeat).await;
+        sleep(timing.heartbeat).await;
         let Some(target) = better_leader(&handle).await else {
             continue;
         };
-        let timeout = handle.config.election_timeout;
-        let announced = handle.announce(target, Instant::now() + timeout).await;
+        let deadline = Instant::now() + timing.hand_over();
+        let announced = handle
+            .announce(target, TransferReason::Unfit, deadline)
+            .await;
         let target = format!("{:x}", target.get());
         match announced {
             Ok(()) => tracing::warn!(target, "this leader is stalled, and hands over"),
             Err(error) => tracing::warn!(%error, target, "could not hand the leadership over"),
         }
-        sleep(timeout).await;
+        sleep(timing.hand_over()).await;
     }
 }
 
@@ -67,9 +77,13 @@ async fn better_leader(handle: &Handle) -> Option<MemberId> {
         return None;
     }
     let is_faster = |waits| handle.stalls().any(|stall| stall.is_far_above(waits));
-    let faster = handle.fit_voters(is_faster).await;
-    if !handle.applied.roster.is_quorum(&faster) {
+    let deadline = Instant::now() + handle.config.timing.hand_over();
+    if !handle
+        .reaches_fit_quorum(Vec::new(), is_faster, deadline)
+        .await
+    {
         return None;
     }
-    handle.successor(|voter| faster.contains(&voter.get()))
+    let acceptable = |_, probe: &ProbeResponse| probe.storage_waits.is_some_and(is_faster);
+    handle.successor(acceptable, deadline).await
 }

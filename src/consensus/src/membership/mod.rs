@@ -9,4 +9,5 @@ pub(crate) mod refused_joins;
 pub(crate) mod removal;
 pub(crate) mod roster;
 pub(crate) mod silent_members;
+pub(crate) mod stuck_members;
 pub(crate) mod voter_selection;

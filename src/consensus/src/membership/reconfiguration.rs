@@ -2,26 +2,21 @@
 //! refusal.
 //!
 //! They are etcd's (`server/etcdserver/api/membership/cluster.go`, `server.go`): a change must
-//! leave a quorum of voters that have started and respond, so that further changes remain possible.
+//! leave a quorum of voters that have started, respond and take entries, so that further changes
+//! remain possible.
 //!
 //! An added voter is a member at once, but gets its vote only when it has started and caught up
 //! (`voter_selection`). So a cluster of one keeps working while its second member is starting, even
 //! if that never succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use model::{ClusterVersion, MemberId};
-use openraft::Instant;
 use openraft::metrics::RaftDataMetrics;
 
 use crate::error::MembersError;
 use crate::membership::roster::Member;
 use crate::types::{MemberInfo, Membership, StoredMembership, TypeConfig, VotingRole};
-
-/// Number of unacknowledged heartbeats after which a member counts as down. If a voter is added
-/// while another is down, and never starts, the quorum would be lost.
-const DOWN_AFTER_HEARTBEATS: u32 = 5;
 
 /// Percentage of the leader's log that a member must have before it may vote (etcd's figure).
 const READY_PERCENT: u64 = 90;
@@ -79,7 +74,7 @@ pub enum MemberChange {
 pub(crate) struct Health {
     /// The leader, which makes the change.
     pub(crate) leader: u64,
-    /// Members that respond, the leader among them.
+    /// Members that respond and are not stuck, the leader among them.
     pub(crate) active: BTreeSet<u64>,
     /// Members with enough of the log to vote.
     pub(crate) ready: BTreeSet<u64>,
@@ -101,15 +96,10 @@ impl Health {
     pub(crate) fn now(
         member: u64,
         metrics: &RaftDataMetrics<TypeConfig>,
-        heartbeat: Duration,
+        active: BTreeSet<u64>,
         rules: Reconfiguration,
     ) -> Self {
-        let down_after = heartbeat * DOWN_AFTER_HEARTBEATS;
         let last = metrics.last_log.map_or(0, |id| id.index);
-        let heartbeats = metrics.heartbeat.iter().flatten();
-        let active = heartbeats
-            .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < down_after))
-            .map(|(id, _)| *id);
         let matched = metrics.replication.iter().flatten();
         let is_ready = |index: u64| {
             index.saturating_mul(100) >= last.saturating_mul(READY_PERCENT)
@@ -120,7 +110,7 @@ impl Health {
             .map(|(id, _)| *id);
         Self {
             leader: member,
-            active: active.chain([member]).collect(),
+            active,
             ready: ready.collect(),
             rules,
         }
@@ -334,7 +324,7 @@ impl Draft {
             .count()
     }
 
-    /// Whether the voters that respond are a majority, so that they can commit this membership.
+    /// Whether the active voters are a majority, so that they can commit this membership.
     pub(crate) fn can_agree(&self, health: &Health) -> bool {
         self.active(health) >= quorum(self.voters.len())
     }

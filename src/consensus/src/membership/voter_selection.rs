@@ -2,7 +2,7 @@
 //! cluster tolerates as many failures as possible.
 //!
 //! It keeps the number of voters odd, because an even number tolerates no more failures than the
-//! odd one below. A member gets its vote when it has caught up. A voter that does not respond for
+//! odd one below. A member gets its vote when it has caught up. A voter that is silent or stuck for
 //! long loses its vote to a member that can use it, or to none if fewer voters need a smaller
 //! majority. It stays a member, and gets a vote again when it returns. Votes requested by an
 //! operator are given regardless of their number.
@@ -26,7 +26,7 @@ pub(crate) const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of voters (etcd's advice).
 const VOTERS_MAX: usize = 7;
 
-/// Number of consecutive checks without a response after which a voter may lose its vote.
+/// Number of consecutive checks after which a silent or stuck voter may lose its vote.
 const SILENT_CHECKS: u32 = 60;
 
 /// Number of consecutive checks without a response after which a member without a vote is removed.
@@ -47,7 +47,7 @@ enum Move {
 }
 
 /// The next change, if there is one that makes the cluster stronger. `waiting` are the eligible
-/// members without a vote that respond and have caught up; `silent` those that have not responded
+/// members without a vote that respond and have caught up; `silent` those that were silent or stuck
 /// for long. Without `is_automatic`, only votes requested by an operator change.
 fn next(
     voters: &BTreeSet<u64>,
@@ -106,11 +106,20 @@ impl VotesTask {
         loop {
             ticks.tick().await;
             if self.handle.is_followed() {
+                self.handle.check_progress(self.interval);
                 self.check().await;
             } else {
                 self.handle.silent_members.clear();
+                self.handle.peers.stuck_members().clear();
             }
         }
+    }
+
+    /// The members that have been silent or stuck for so long that they may lose their votes.
+    fn lost_members(&self) -> BTreeSet<u64> {
+        let long = self.handle.config.timing.stuck_after() + SILENT_CHECKS * self.interval;
+        let stuck = self.handle.peers.stuck_members().stuck_for(long);
+        &self.handle.silent_members.silent(SILENT_CHECKS) | &stuck
     }
 
     /// One check.
@@ -120,7 +129,7 @@ impl VotesTask {
         let mut draft = Draft::of(&observed);
         self.handle
             .silent_members
-            .count(draft.infos.keys().copied(), &health.active);
+            .count(draft.infos.keys().copied(), &self.handle.responding());
         let is_ready = |id: &u64| health.ready.contains(id);
         #[cfg(feature = "seeded-bugs")]
         let is_ready = |id: &u64| {
@@ -133,13 +142,14 @@ impl VotesTask {
             .iter()
             .filter(|(id, info)| info.voting_role.is_eligible() && may_vote(id));
         let waiting = waiting.map(|(id, info)| (*id, info.voting_role)).collect();
-        let silent = self.handle.silent_members.silent(SILENT_CHECKS);
+        let silent = self.lost_members();
         let done = match next(&draft.voters, &waiting, &silent, health.rules.is_automatic) {
             Some(Move::Take(id)) => {
                 draft.voters.remove(&id);
                 Some((
                     id,
-                    "a member has been silent for long, and loses its vote until it returns",
+                    "a member has been silent or stuck for long, and loses its vote until it \
+                     returns",
                 ))
             }
             Some(Move::Give(id)) => {
@@ -163,7 +173,7 @@ impl VotesTask {
         };
         // If the step is overtaken or takes longer, the next check decides again.
         let appended = timeout(
-            self.interval,
+            self.handle.config.timing.call(),
             self.handle.append_step(&observed, draft.members()),
         )
         .await;

@@ -8,8 +8,8 @@ use openraft::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use proto::quoratepb::{ReportRequest, ReportResponse as Report, ReportScope, SilentMember};
 
+use crate::Leadership;
 use crate::handle::Handle;
-use crate::membership::probe::PROBE_TIMEOUT;
 
 /// Provides reports on this member.
 pub trait ReportSource: Send + Sync {
@@ -46,13 +46,16 @@ impl Handle {
             applied: status.applied.get(),
             leads_since_ms: if leads { report.leads_since_ms } else { 0 },
             silent: if leads { self.silent() } else { Vec::new() },
+            stuck: self.stuck().into_iter().filter(|_| leads).collect(),
+            leader_priority: self.config.leader_priority,
+            slow_parts: self.slow_parts(),
             revisions: self.applied.revisions.all(),
             stall: self.stall().map(|stall| stall.to_string()),
             ..report
         }
     }
 
-    /// Asks `member` for its report; none if it does not respond within a second.
+    /// Asks `member` for its report; none if it does not respond in time.
     pub async fn report_of(&self, member: MemberId, scope: ReportScope) -> Option<Report> {
         let header = Some(self.peers.header(member.get()));
         let request = ReportRequest {
@@ -61,14 +64,28 @@ impl Handle {
         };
         self.peers
             .to(member.get())?
-            .report(request, PROBE_TIMEOUT)
+            .report(request, self.config.timing.report())
             .await
             .ok()
     }
 
+    /// Describes the disk and the links that are near the limits of the timing.
+    fn slow_parts(&self) -> Vec<String> {
+        let sync_ms = self.syncs.lock().slow_ms();
+        let mut parts = Vec::from_iter(sync_ms.map(|ms| format!("syncs of the log take {ms} ms")));
+        // A follower measures no round trips, so its figures are old.
+        if !matches!(*self.leadership.borrow(), Leadership::Follower { .. }) {
+            parts.extend(self.members().into_iter().filter_map(|member| {
+                let ms = self.peers.slow_round_trip_ms(member.id.get())?;
+                Some(format!("round trips to {} take {ms} ms", member.info.name))
+            }));
+        }
+        parts
+    }
+
     /// The members that do not respond to this leader, with the time since each last response.
     fn silent(&self) -> Vec<SilentMember> {
-        let active = self.health().active;
+        let responding = self.responding();
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
         let silence_ms = |id: u64| {
@@ -79,7 +96,7 @@ impl Handle {
             .members()
             .into_iter()
             .map(|member| member.id.get())
-            .filter(|id| !active.contains(id));
+            .filter(|id| !responding.contains(id));
         silent
             .map(|id| SilentMember {
                 id,

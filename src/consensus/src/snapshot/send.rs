@@ -18,6 +18,7 @@ use transport::{CHUNK_BYTES_MAX, CallError, Header, Peer, Requests};
 
 use crate::execution::Execution;
 use crate::format::encode_membership;
+use crate::membership::stuck_members::StuckMembers;
 use crate::peers::{Peers, frames};
 use crate::snapshot::SnapshotData;
 use crate::snapshot::log_retention::{KEPT, LogRetention};
@@ -32,6 +33,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Timeout of that response: the receiver may be writing the last chunk.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time in which a new stream fills the buffers on its way, even if no byte reaches the receiver.
+const BUFFERING: Duration = Duration::from_secs(2);
 
 /// Maximum rate in bytes per second, because disks and network also serve clients meanwhile.
 const BYTES_PER_SECOND: NonZeroU64 = NonZeroU64::new(64 << 20).expect("above zero");
@@ -114,10 +118,11 @@ impl SnapshotSender {
     ) -> Result<pb::SnapshotResponse, CallError> {
         let mut position = None;
         let mut advanced = Instant::now();
+        let to = self.head.header.map_or(0, |header| header.to);
         loop {
-            let reply = peer
-                .snapshot(self.frames(position.clone(), peers.log_retention()), IDLE)
-                .await;
+            let frames = self.frames(position.clone(), peers.log_retention());
+            let frames = record_progress(frames, peers.stuck_members().clone(), to);
+            let reply = peer.snapshot(frames, IDLE).await;
             let error = match reply {
                 Err(error) if is_broken(&error) => error,
                 reply => return reply,
@@ -128,6 +133,9 @@ impl SnapshotSender {
             let arrived = arrived.ok_or(error)?;
             if position.as_ref() != Some(&arrived) {
                 advanced = Instant::now();
+                if arrived != StreamPosition::default() {
+                    peers.stuck_members().record_snapshot_progress(to);
+                }
             }
             tracing::info!(
                 records = arrived.records,
@@ -153,6 +161,21 @@ impl SnapshotSender {
         }
         None
     }
+}
+
+/// Counts each frame that leaves after [`BUFFERING`] as progress of the member `to`.
+fn record_progress(
+    frames: Requests<pb::SnapshotChunk>,
+    members: StuckMembers,
+    to: u64,
+) -> Requests<pb::SnapshotChunk> {
+    let mut begun = None;
+    let record = move |_: &pb::SnapshotChunk| {
+        if begun.get_or_insert_with(Instant::now).elapsed() >= BUFFERING {
+            members.record_snapshot_progress(to);
+        }
+    };
+    frames.inspect(record).boxed()
 }
 
 /// Whether the connection failed, and not the snapshot.

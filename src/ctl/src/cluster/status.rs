@@ -11,6 +11,9 @@ use crate::show::Table;
 /// Fields of a member that the table shows.
 const COLUMNS: [&str; 6] = ["name", "id", "role", "reachable", "version", "behind"];
 
+/// Field that the table shows only if a member has it.
+const PRIORITY: &str = "leader_priority";
+
 pub(crate) async fn run(context: &Context) -> Result<(), Exit> {
     let mut request = Request::default();
     *request.uri_mut() = Uri::from_static("/v1/cluster");
@@ -42,13 +45,14 @@ fn lines(cluster: &Value) -> String {
         .clone()
         .filter_map(|member| member["last_backup_at"].as_str());
     lines.extend(backups.max().map(|time| format!("Last backup: {time}")));
-    let row = |member: &Value| COLUMNS.map(|column| summary(&member[column])).to_vec();
-    let mut rows: Vec<_> = members.map(row).collect();
+    let mut head = COLUMNS.to_vec();
+    if members.clone().any(|member| member[PRIORITY].is_number()) {
+        head.push(PRIORITY);
+    }
+    let row = |member: &Value| head.iter().map(|column| summary(&member[column])).collect();
+    let mut rows: Vec<Vec<_>> = members.map(row).collect();
     rows.sort();
-    let table = Table {
-        head: COLUMNS.to_vec(),
-        rows,
-    };
+    let table = Table { head, rows };
     lines.push(table.render());
     lines.join("\n")
 }

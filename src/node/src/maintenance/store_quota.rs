@@ -29,10 +29,6 @@ use crate::sub_handles::Maintenance;
 /// Interval of the checks. The disks of this member are checked more often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time for which a leader whose disk is nearly full tries to transfer its leadership before the
-/// next check.
-const HAND_OVER: Duration = Duration::from_secs(1);
-
 /// Percentage of the quota below which the alarm ends. With a higher value, the alarm would return
 /// at once.
 const FREE_PERCENT: u64 = 95;
@@ -197,7 +193,8 @@ impl QuotaWatch {
         // First, because a member that cannot write its state soon applies nothing, and its
         // proposals get no response.
         if !has_capacity && !is_short {
-            consensus.hand_over(fit, Instant::now() + HAND_OVER).await;
+            let deadline = Instant::now() + consensus.timing().hand_over();
+            consensus.hand_over(fit, deadline).await;
         }
         self.report_own_disk(&alarms, has_capacity).await;
         let Leadership::Leader { term } = *consensus.leadership().borrow() else {

@@ -7,6 +7,9 @@ use utoipa::ToSchema;
 
 use super::{MemberDocument, Role, StoreDocument};
 
+/// The stall of a member that sees none itself, although the leader sees no progress.
+pub(super) const STUCK: &str = "it takes no entries from the leader";
+
 /// Number of unapplied log entries above which a member is a problem.
 const BEHIND_MAX: u64 = 1000;
 
@@ -233,9 +236,14 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
     let name = name_of(member);
     let mut findings = Vec::new();
     if let Some(stall) = &member.stall {
+        let advice = if stall == STUCK {
+            "Check the MTU and the speed of its link to the leader, and its disk"
+        } else {
+            "Check its disk"
+        };
         findings.push(Finding::critical(
             format!("{name} is stalled: {stall}"),
-            "Check its disk",
+            advice,
         ));
     } else if !member.reachable {
         findings.push(Finding::critical(
@@ -250,6 +258,12 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
             "If it does not catch up, check its disk",
         ));
     }
+    findings.extend(member.slow_parts.iter().map(|part| {
+        Finding::warning(
+            format!("At {name}, {part}"),
+            "Make them faster, or raise --election-timeout to five times that on all members",
+        )
+    }));
     if let Some(disk) = &member.disk
         && disk.free_bytes < disk.total_bytes / 100 * DISK_FREE_PERCENT_MIN
     {
@@ -343,6 +357,7 @@ mod tests {
             round_trip: None,
             started_at: None,
             version: None,
+            leader_priority: None,
             clock_offset_ms: Some(3),
             stall: None,
             last_backup_at: None,
@@ -350,6 +365,7 @@ mod tests {
             behind: Some(0),
             store_bytes: None,
             disk: None,
+            slow_parts: Vec::new(),
             lacks_authentication: false,
             lacks_peer_security: false,
         }
@@ -431,6 +447,9 @@ mod tests {
             cluster.members[1].role = Role::Replica;
             cluster.members[1].reachable = false;
             cluster.members[2].reachable = false;
+        });
+        check("At n2, syncs take 300 ms", |cluster| {
+            cluster.members[1].slow_parts = vec!["syncs take 300 ms".to_owned()]
         });
         check("Alarm DIVERGED on n3", |cluster| {
             cluster.alarm = Some(AlarmKind::Diverged)

@@ -1,0 +1,166 @@
+//! Moves the leadership to the fit voter with the highest `--leader-priority`.
+//!
+//! Elections ignore priorities, so a preferred member that fails delays no failover. A follower
+//! with a priority measures for how long it has been fit under its present leader, and says so in
+//! its response to a probe. After a wait, the leader hands over to a strictly higher priority.
+//!
+//! Each such hand-over doubles the wait for its target, until the target has led for long. All
+//! voters count the announcements, because a member in a crash loop would forget its own count.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::{AlarmKind, MemberId, Term};
+use proto::quoratepb::{ProbeResponse, TransferReason};
+use tokio::time::{Instant, sleep};
+
+use crate::Leadership;
+use crate::handle::Handle;
+
+/// The announcement of a transfer of the leadership.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Announcement {
+    /// The term of the leader that hands over.
+    pub(crate) term: Term,
+    pub(crate) target: MemberId,
+    pub(crate) reason: TransferReason,
+}
+
+/// The announcements that this member has made or received.
+#[derive(Debug, Default)]
+pub(crate) struct Announcements {
+    last: Option<Announcement>,
+    /// Number of hand-overs by priority to each member, since it has last led for long.
+    attempts: BTreeMap<MemberId, u32>,
+}
+
+impl Announcements {
+    pub(crate) fn record(&mut self, announcement: Announcement) {
+        if announcement.reason == TransferReason::Priority {
+            *self.attempts.entry(announcement.target).or_default() += 1;
+        }
+        self.last = Some(announcement);
+    }
+
+    /// The reason of the last announcement. openraft's request has no field for it.
+    pub(crate) fn reason(&self) -> TransferReason {
+        self.last.map(|last| last.reason).unwrap_or_default()
+    }
+
+    /// Whether an operator has made `leader` the leader of `term`.
+    fn is_requested(&self, leader: MemberId, term: Term) -> bool {
+        self.last.is_some_and(|last| {
+            last.reason == TransferReason::Requested
+                && last.target == leader
+                && last.term.get().saturating_add(1) == term.get()
+        })
+    }
+}
+
+impl Handle {
+    /// Time for which this member has been fit to replace its present leader.
+    pub(crate) fn fit_for(&self) -> Duration {
+        let measured = *self.fit_in_term.lock();
+        measured
+            .filter(|(term, _)| *term == self.term())
+            .map_or(Duration::ZERO, |(_, fit_for)| fit_for)
+    }
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(handle: Handle) {
+    tokio::join!(follow_priorities(&handle), measure_fitness(&handle));
+}
+
+/// Hands over whenever this member leads and another one should. Resets the wait for a leader that
+/// has proved stable.
+async fn follow_priorities(handle: &Handle) {
+    let timing = handle.config.timing;
+    let mut known = None;
+    let mut known_since = Instant::now();
+    loop {
+        sleep(timing.priority_check()).await;
+        let status = handle.status();
+        let present = status.leader.map(|leader| (leader, status.term));
+        if std::mem::replace(&mut known, present) != present {
+            known_since = Instant::now();
+        }
+        let Some(leader) = status.leader else {
+            continue;
+        };
+        if known_since.elapsed() >= timing.stable_leadership() {
+            handle.peers.announcements().attempts.remove(&leader);
+        }
+        let is_requested = handle
+            .peers
+            .announcements()
+            .is_requested(leader, status.term);
+        if leader == handle.config.member && !is_requested {
+            yield_to_priority(handle).await;
+        }
+    }
+}
+
+/// Hands over if a voter with a higher priority has been fit for its whole wait.
+async fn yield_to_priority(handle: &Handle) {
+    let timing = handle.config.timing;
+    let attempts = handle.peers.announcements().attempts.clone();
+    let is_preferred = |voter: MemberId, probe: &ProbeResponse| {
+        let wait = timing.priority_wait(attempts.get(&voter).copied().unwrap_or(0));
+        probe.leader_priority > handle.config.leader_priority
+            && Duration::from_millis(probe.fit_for_ms) >= wait
+    };
+    let deadline = Instant::now() + timing.hand_over();
+    let Some(target) = handle.successor(is_preferred, deadline).await else {
+        return;
+    };
+    let announced = handle
+        .announce(target, TransferReason::Priority, deadline)
+        .await;
+    let target = format!("{:x}", target.get());
+    match announced {
+        Ok(()) => tracing::info!(target, "this leader hands over to a higher priority"),
+        Err(error) => tracing::info!(%error, target, "could not hand the leadership over"),
+    }
+}
+
+/// Keeps [`Handle::fit_for`] up to date, if this member has a priority.
+async fn measure_fitness(handle: &Handle) {
+    if handle.config.leader_priority == 0 {
+        return;
+    }
+    let timing = handle.config.timing;
+    loop {
+        let term = handle.term();
+        let begun = Instant::now();
+        // The deadline includes the sleep, so that a pause of this process fails the check.
+        let deadline = begun + timing.election_timeout + timing.down_after();
+        sleep(timing.election_timeout).await;
+        let is_fit = is_fit_to_lead(handle, deadline).await && Instant::now() < deadline;
+        let fit_for = handle.fit_for() + begun.elapsed();
+        *handle.fit_in_term.lock() = is_fit.then_some((term, fit_for));
+    }
+}
+
+/// Whether this follower has a sound disk, has applied the committed log, and reaches a quorum.
+async fn is_fit_to_lead(handle: &Handle, deadline: Instant) -> bool {
+    let follows = matches!(*handle.leadership.borrow(), Leadership::Follower { .. });
+    if !follows || handle.stall().is_some() || lacks_space(handle) {
+        return false;
+    }
+    let own = vec![handle.config.member.get()];
+    let (read, has_quorum) = tokio::join!(
+        handle.read_index(deadline),
+        handle.reaches_fit_quorum(own, |_| true, deadline)
+    );
+    read.is_ok() && has_quorum
+}
+
+/// Whether this member's disk is nearly full. As the leader, it would hand over again at once.
+fn lacks_space(handle: &Handle) -> bool {
+    let alarms = handle.applied.reader.alarms().unwrap_or_default();
+    let mut own = alarms
+        .iter()
+        .filter(|alarm| alarm.member == handle.config.member);
+    handle.lacks_capacity() || own.any(|alarm| alarm.kind == AlarmKind::DiskPressure)
+}

@@ -1,0 +1,177 @@
+//! Leader priorities, and hand-overs between slow members. All clusters have the default timing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Cluster, in_virtual_time, url};
+use super::{put, soon};
+use crate::{Execution, ReportScope};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The longest round trip or sync that the default timing supports.
+const SLOW: Duration = Duration::from_millis(300);
+
+/// Restarts a member with a priority, and returns when it follows.
+async fn restart(cluster: &mut Cluster, member: u64, priority: u32) {
+    cluster.priorities.insert(member, priority);
+    cluster.stop(member).await;
+    cluster.start(member).await;
+    cluster.at(member).put("k", "v").await;
+}
+
+/// Checks that `member` takes over after `seconds`, at the leader's next check.
+async fn assert_leads_after(cluster: &Cluster, member: u64, seconds: u64) {
+    let begun = Instant::now();
+    while cluster.leader().await != member {
+        assert!(
+            begun.elapsed().as_secs() < seconds + 12,
+            "{member} does not lead"
+        );
+        sleep(SECOND).await;
+    }
+    assert!(
+        begun.elapsed().as_secs() + 2 >= seconds,
+        "{:?}",
+        begun.elapsed()
+    );
+}
+
+/// Checks that no election begins for twice the first wait.
+async fn assert_stable(cluster: &Cluster) {
+    let leader = cluster.at(cluster.leader().await);
+    let term = leader.handle.term();
+    sleep(60 * SECOND).await;
+    assert_eq!(leader.handle.term(), term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_preferred_member_doubles_until_it_has_led_for_long() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        // The delay decides who succeeds member 3. So each leader must know the other's attempts.
+        for (seconds, distant) in [(30, 1), (60, 2), (120, 1)] {
+            cluster.wires.delay_calls(&url(distant), SLOW);
+            restart(&mut cluster, 3, 1).await;
+            cluster.wires.delay_calls(&url(distant), Duration::ZERO);
+            assert_leads_after(&cluster, 3, seconds).await;
+        }
+        sleep(610 * SECOND).await;
+        restart(&mut cluster, 3, 1).await;
+        assert_leads_after(&cluster, 3, 30).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_among_equals_and_when_an_operator_has_chosen_it() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        for (member, priority) in [(1, 5), (2, 5), (3, 0)] {
+            restart(&mut cluster, member, priority).await;
+        }
+        assert_stable(&cluster).await;
+        cluster.move_leader(cluster.leader().await, 3).await;
+        assert_stable(&cluster).await;
+
+        // The choice ends with its term.
+        cluster.stop(2).await;
+        cluster.move_leader(3, 1).await;
+        restart(&mut cluster, 1, 5).await;
+        assert_leads_after(&cluster, 1, 30).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_preferred_member_must_be_fit_without_interruption() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        restart(&mut cluster, 3, 1).await;
+        let leader = cluster.leader().await;
+        for _ in 0..3 {
+            sleep(20 * SECOND).await;
+            assert_eq!(cluster.leader().await, leader);
+            cluster.wires.starve(&url(3));
+            cluster.at(leader).put("k", "v").await;
+            sleep(4 * SECOND).await;
+            cluster.wires.feed(&url(3));
+        }
+        assert_leads_after(&cluster, 3, 30).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_stops_skips_preferred_members_that_are_frozen_or_take_no_entries() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::with_default_timing(execution, &[1, 2, 3, 4, 5]).await;
+        for (member, priority) in [(1, 0), (2, 9), (3, 8), (4, 7)] {
+            restart(&mut cluster, member, priority).await;
+        }
+        cluster.move_leader(cluster.leader().await, 1).await;
+        cluster.wires.starve(&url(2));
+        cluster.at(1).put("k", "v").await;
+        cluster.wires.delay_calls(&url(3), 60 * SECOND);
+        cluster.wires.delay_calls(&url(4), SLOW / 10);
+        let begun = Instant::now();
+        cluster.stop(1).await;
+        assert!(begun.elapsed() < SECOND, "{:?}", begun.elapsed());
+        assert!(cluster.at(4).handle.status().is_leader);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hand_overs_work_with_slow_calls() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        for member in 1..=3 {
+            cluster.wires.delay_calls(&url(member), SLOW);
+        }
+        hand_over_under_load(cluster, "round trips to n1 take 30").await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hand_overs_work_with_slow_syncs() {
+    in_virtual_time(async |_| {
+        let execution = Execution::Inline(Arc::new(|| sleep(SLOW).boxed()));
+        let cluster = Cluster::with_default_timing(execution, &[1, 2, 3]).await;
+        hand_over_under_load(cluster, "syncs of the log take").await;
+    })
+    .await;
+}
+
+/// Hands over by priority, and then at a stop. The leader's report must name the `slow_part`.
+async fn hand_over_under_load(mut cluster: Cluster, slow_part: &str) {
+    restart(&mut cluster, 2, 1).await;
+    restart(&mut cluster, 3, 2).await;
+    let writer = cluster.at(1).handle.clone();
+    let writes = tokio::spawn(async move {
+        loop {
+            let _ = writer.propose(put("k", "v"), soon()).await;
+            sleep(SLOW / 10).await;
+        }
+    });
+    sleep(80 * SECOND).await;
+    assert_eq!(cluster.leader().await, 3);
+    let report = cluster.at(3).handle.own_report(ReportScope::Brief);
+    assert!(
+        report.silent.is_empty() && report.stuck.is_empty(),
+        "{report:?}"
+    );
+    assert!(report.slow_parts.concat().contains(slow_part), "{report:?}");
+
+    let term = cluster.at(3).handle.term().get();
+    let begun = Instant::now();
+    cluster.stop(3).await;
+    assert!(begun.elapsed() < 4 * SECOND, "{:?}", begun.elapsed());
+    assert_eq!(cluster.leader().await, 2);
+    assert_eq!(cluster.at(2).handle.term().get(), term + 1);
+    writes.abort();
+}

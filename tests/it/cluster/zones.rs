@@ -1,0 +1,111 @@
+//! Members in several zones: the preferred leader, and a link that drops large packets.
+
+use std::process::Command;
+
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
+use rustix::process::Signal;
+use tokio::task::spawn_blocking;
+
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
+use super::network::Condition;
+
+#[tokio::test]
+async fn a_leader_that_stops_hands_over_to_the_highest_priority() {
+    let mut cluster = Cluster::prepare(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+    start(&mut cluster).await;
+    // Each member is the distant one once, so that no order of the random ids passes.
+    for distant in 0..3 {
+        let near = [(distant + 1) % 3, (distant + 2) % 3];
+        for (number, priority) in [(distant, 0), (near[0], 7), (near[1], 7)] {
+            stop(&mut cluster, number).await;
+            let variable = ("QUORATE_LEADER_PRIORITY", priority.to_string());
+            cluster.members[number].variables.push(variable);
+            start(&mut cluster).await;
+        }
+        cluster.hand_over(near[0]).await;
+        for (leader, next) in [(near[0], near[1]), (near[1], near[0])] {
+            write_through_all(&cluster).await;
+            stop(&mut cluster, leader).await;
+            assert_eq!(cluster.leader().await, next, "{}", cluster.output());
+            start(&mut cluster).await;
+        }
+    }
+    wait_for_status(&cluster, 0, &["PRIORITY", " 7 "]).await;
+}
+
+#[tokio::test]
+async fn a_voter_behind_an_mtu_black_hole_does_not_count() {
+    let cluster = Cluster::start(3, 0, &["--election-timeout=1500"]).await;
+    write_through_all(&cluster).await;
+    let stuck = (cluster.leader().await + 1) % 3;
+    let others = [(stuck + 1) % 3, (stuck + 2) % 3];
+    cluster.network.around(stuck, Condition::Mtu(9_000));
+    write(&cluster, others[0], 100_000).await;
+    let finding = format!("m{stuck} is stalled: it takes no entries");
+    for number in others {
+        let expected = [&finding, "they stop if a working voter fails", "MTU"];
+        wait_for_status(&cluster, number, &expected).await;
+    }
+    let leader = cluster.leader().await;
+    cluster
+        .wait_for_log(leader, "takes no entries: check the MTU")
+        .await;
+    let id = cluster.id_of(3 - leader - stuck).await;
+    let removed = cluster
+        .membership(leader)
+        .member_remove(MemberRemoveRequest { id })
+        .await;
+    let refusal = removed.expect_err("the quorum needs this voter");
+    assert_eq!(refusal.message(), "etcdserver: unhealthy cluster");
+
+    cluster.network.heal();
+    wait_for_status(&cluster, leader, &["can lose one member"]).await;
+}
+
+/// Starts the members that do not run, and waits until all serve.
+async fn start(cluster: &mut Cluster) {
+    for number in 0..3 {
+        if !cluster.members[number].is_running() {
+            cluster.start_member(number);
+        }
+    }
+    write_through_all(cluster).await;
+}
+
+async fn stop(cluster: &mut Cluster, number: usize) {
+    cluster.members[number].signal(Signal::TERM);
+    assert!(cluster.members[number].ended().await.success());
+}
+
+async fn write_through_all(cluster: &Cluster) {
+    for number in 0..3 {
+        write(cluster, number, 1).await;
+    }
+}
+
+async fn write(cluster: &Cluster, number: usize, bytes: usize) {
+    let put = PutRequest {
+        key: "k".into(),
+        value: vec![0; bytes].into(),
+        ..PutRequest::default()
+    };
+    let mut kv = KvClient::new(cluster.channel(number));
+    cluster
+        .until("a write", async || kv.put(put.clone()).await.ok())
+        .await;
+}
+
+/// Waits until `quorate status` at a member prints all `texts`.
+async fn wait_for_status(cluster: &Cluster, number: usize, texts: &[&str]) {
+    let prints = async || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        command.args(["status", "--endpoints", &cluster.members[number].client_url]);
+        let output = spawn_blocking(move || command.output()).await.ok()?.ok()?;
+        let output = String::from_utf8_lossy(&output.stdout);
+        texts.iter().all(|text| output.contains(text)).then_some(())
+    };
+    cluster
+        .until(&format!("a status with {texts:?}"), prints)
+        .await;
+}
