@@ -18,6 +18,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use wal::{Fault, SurvivingWrites};
 
+use crate::condition::Condition;
 use crate::connection::node_of;
 use crate::disk::{Disk, HEALTHY};
 use crate::member::{self, MemberSetup};
@@ -81,6 +82,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) trace: Trace,
     pub(crate) tenants: Tenants,
+    pub(crate) condition: Condition,
     seed: u64,
 }
 
@@ -95,12 +97,14 @@ pub(crate) enum NoResponse {
 
 impl Cluster {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
-        let network = Network::new(Rng::for_part(seed, "network"), trace.clone());
+        let condition = Condition::of(seed);
+        let network = Network::new(Rng::for_part(seed, "network"), condition, trace.clone());
         Self {
             slots: Arc::default(),
             network,
             trace,
             tenants: Tenants::of(seed),
+            condition,
             seed,
         }
     }

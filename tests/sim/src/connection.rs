@@ -1,29 +1,33 @@
-//! A connection between two members: `transport::Peer` over the simulated network. It calls the
+//! The connections between two members: `transport::Peer` over the simulated network. It calls the
 //! `Peer` that the other member serves.
 //!
 //! A call has one frame in each direction. The network decides separately about each frame, so
 //! calls can overtake each other. A stream keeps its order and breaks as a whole. The called member
 //! continues a call even after the caller has stopped waiting.
 
-use std::future::pending;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::SimProcess;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use proto::quoratepb::{
     AppendRequest, AppendResponse, FetchRequest, ProbeResponse, SnapshotChunk, SnapshotResponse,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use transport::{
-    CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture, Responses,
+    AppendWatchdog, CallError, Dialer, Peer, PeerCall, PeerReply, Requests, ResponseFuture,
+    Responses, Timing,
 };
 
+use crate::member;
 use crate::message::Message;
-use crate::network::{Frame, FrameOutcome, Network, NodeIndex, Server};
+use crate::network::{Frame, Network, NodeIndex, Server};
+use crate::uplinks::SendQueue;
 
 /// Largest number of frames in transit in one direction of a stream.
 const WINDOW: usize = 64;
@@ -42,30 +46,73 @@ pub(crate) fn node_of(url: &str) -> NodeIndex {
 /// Opens the connections of one member, until its process ends.
 #[derive(Clone)]
 pub(crate) struct SimDialer {
-    pub(crate) network: Network,
-    pub(crate) from: NodeIndex,
-    pub(crate) incarnation: SimProcess,
+    network: Network,
+    from: NodeIndex,
+    incarnation: SimProcess,
+    /// The end of the first lookup of each member's name. The process keeps the address.
+    resolved_at: Arc<Mutex<BTreeMap<NodeIndex, Instant>>>,
+}
+
+impl SimDialer {
+    pub(crate) fn new(network: Network, from: NodeIndex, incarnation: SimProcess) -> Self {
+        Self {
+            network,
+            from,
+            incarnation,
+            resolved_at: Arc::default(),
+        }
+    }
 }
 
 impl Dialer for SimDialer {
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
         let to = node_of(urls.first().expect("a member has an address"));
-        Arc::new(Connection {
-            network: self.network.clone(),
-            from: self.from,
-            to,
-            incarnation: self.incarnation.clone(),
+        let connection = || {
+            Arc::new(Connection {
+                network: self.network.clone(),
+                from: self.from,
+                to,
+                incarnation: self.incarnation.clone(),
+                resolved_at: Arc::clone(&self.resolved_at),
+                opened: Mutex::default(),
+                requests: SendQueue::default(),
+                responses: SendQueue::default(),
+            })
+        };
+        Arc::new(SimPeer {
+            append: connection(),
+            calls: connection(),
+            bulk_calls: connection(),
+            snapshots: connection(),
+            watchdog: AppendWatchdog::default(),
         })
+    }
+
+    fn timing(&self) -> Timing {
+        member::timing()
     }
 }
 
-#[derive(Clone)]
+/// A called member, with the connections that the real transport has.
+struct SimPeer {
+    append: Arc<Connection>,
+    calls: Arc<Connection>,
+    bulk_calls: Arc<Connection>,
+    snapshots: Arc<Connection>,
+    watchdog: AppendWatchdog,
+}
+
 struct Connection {
     network: Network,
     from: NodeIndex,
     to: NodeIndex,
     /// The calling process.
     incarnation: SimProcess,
+    resolved_at: Arc<Mutex<BTreeMap<NodeIndex, Instant>>>,
+    /// The called process, and the end of the handshakes with it.
+    opened: Mutex<Option<(SimProcess, Instant)>>,
+    requests: SendQueue,
+    responses: SendQueue,
 }
 
 /// Functions of one kind of call: they describe its messages to observers, and run it at the called
@@ -74,6 +121,8 @@ struct Exchange<Q, R> {
     name: &'static str,
     /// Whether the protocol must tolerate a second delivery.
     may_double: bool,
+    request_bytes: usize,
+    response_bytes: fn(&R) -> usize,
     requests: for<'a> fn(&'a Q) -> Message<'a>,
     completed: for<'a> fn(&'a Q, &'a R) -> Message<'a>,
     serve: fn(&dyn Peer, Q, Duration) -> ResponseFuture<R>,
@@ -108,8 +157,58 @@ fn refused() -> CallError {
 }
 
 impl Connection {
-    fn send_request<Q, R>(
+    /// Returns the end of the lookup, which the first call begins.
+    fn resolve(&self) -> Instant {
+        let end = Instant::now() + self.network.condition.lookup();
+        *self.resolved_at.lock().entry(self.to).or_insert(end)
+    }
+
+    /// Returns the time from which the connection is open. Lookup and handshakes go on when their
+    /// callers stop waiting.
+    fn open_at(&self) -> Instant {
+        let now = Instant::now();
+        let condition = self.network.condition;
+        let resolved_at = self.resolve();
+        let mut opened = self.opened.lock();
+        opened.take_if(|(process, _)| !self.network.listens(self.to, process));
+        if opened.is_none() {
+            let end = resolved_at.max(now) + condition.handshakes();
+            *opened = self
+                .network
+                .server(self.to)
+                .map(|server| (server.incarnation, end));
+        }
+        opened.as_ref().map_or(resolved_at, |(_, end)| *end)
+    }
+
+    async fn connect(&self, deadline: Instant) -> Result<(), CallError> {
+        let open_at = self.open_at();
+        if open_at > Instant::now() {
+            timeout_at(deadline, sleep_until(open_at))
+                .await
+                .map_err(|_| CallError::Unreachable("no connection in time".to_owned()))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a frame of `bytes`, and returns its time of arrival.
+    async fn send(
         &self,
+        frame: Frame,
+        bytes: usize,
+        timeout: Duration,
+    ) -> Result<Instant, CallError> {
+        let (from, to, queue) = match frame {
+            Frame::Call => (self.from, self.to, &self.requests),
+            Frame::Response => (self.to, self.from, &self.responses),
+        };
+        self.network.uplinks.send(from, queue, bytes).await;
+        let arrival = self.network.arrival(from, to, frame, timeout).await;
+        arrival.ok_or_else(broken)
+    }
+
+    fn send_request<Q, R>(
+        self: &Arc<Self>,
         request: Q,
         time_limit: Duration,
         exchange: Exchange<Q, R>,
@@ -127,12 +226,16 @@ impl Connection {
                 &(exchange.requests)(&request),
             );
             let name = exchange.name;
-            let response = timeout(
-                time_limit,
-                connection.deliver(request, time_limit, exchange),
-            )
-            .await;
-            let response = response.unwrap_or(Err(CallError::Timeout));
+            let deadline = Instant::now() + time_limit;
+            let response = async {
+                connection.connect(deadline).await?;
+                tokio::select! {
+                    biased;
+                    () = sleep_until(deadline) => Err(CallError::Timeout),
+                    response = connection.deliver(request, time_limit, exchange) => response,
+                }
+            };
+            let response = response.await;
             if response.is_err() {
                 network.sent(connection.from, connection.to, &Message::Failed(name));
             }
@@ -142,7 +245,7 @@ impl Connection {
     }
 
     async fn deliver<Q, R>(
-        &self,
+        self: &Arc<Self>,
         request: Q,
         timeout: Duration,
         exchange: Exchange<Q, R>,
@@ -151,11 +254,10 @@ impl Connection {
         Q: Clone + Send + Sync + 'static,
         R: Send + Sync + 'static,
     {
-        let FrameOutcome::Arrives { after, again_after } =
-            self.network.frame_outcome(self.from, self.to, Frame::Call)
-        else {
-            return pending().await;
-        };
+        let arrival = self
+            .send(Frame::Call, exchange.request_bytes, timeout)
+            .await?;
+        let again_after = self.network.duplicate(self.from, self.to);
         if let Some(after) = again_after.filter(|_| exchange.may_double) {
             let connection = self.clone();
             let request = request.clone();
@@ -170,7 +272,7 @@ impl Connection {
                 }
             });
         }
-        sleep(after).await;
+        sleep_until(arrival).await;
         let server = self.network.server(self.to).ok_or_else(refused)?;
         let connection = self.clone();
         let peer = server.peer;
@@ -184,20 +286,15 @@ impl Connection {
             Ok(response)
         });
         let response = response.await.map_err(|_died| broken())?;
-        match self
-            .network
-            .frame_outcome(self.to, self.from, Frame::Response)
-        {
-            FrameOutcome::Arrives { after, .. } => sleep(after).await,
-            FrameOutcome::Lost => pending().await,
-        }
+        let bytes = response.as_ref().map_or(0, exchange.response_bytes);
+        sleep_until(self.send(Frame::Response, bytes, timeout).await?).await;
         response
     }
 
     /// Sends a stream of requests to the called member. The task returns whether the connection
     /// broke.
-    fn transmit<Q: Send + 'static>(
-        &self,
+    fn transmit<Q: prost::Message + 'static>(
+        self: &Arc<Self>,
         requests: Requests<Q>,
         timeout: Duration,
         sent: impl Fn(&Network, &Q) + Send + 'static,
@@ -206,17 +303,12 @@ impl Connection {
         let connection = self.clone();
         let carrying = self.incarnation.spawn(async move {
             let mut requests = requests;
-            let mut last = Instant::now();
             while let Some(request) = requests.next().await {
                 sent(&connection.network, &request);
-                let from = connection.from;
-                let to = connection.to;
-                let arrival = connection
-                    .network
-                    .arrival(from, to, Frame::Call, last, timeout)
-                    .await;
-                let Ok(arrival) = arrival else { return true };
-                last = arrival;
+                let arrival = connection.send(Frame::Call, request.encoded_len(), timeout);
+                let Ok(arrival) = arrival.await else {
+                    return true;
+                };
                 if sender.send((arrival, request)).await.is_err() {
                     return false;
                 }
@@ -227,38 +319,63 @@ impl Connection {
     }
 
     /// Returns a stream of responses from the called member to the caller.
-    async fn respond<R: Send + 'static>(
-        self,
+    async fn respond<R: prost::Message + 'static>(
+        &self,
         mut responses: Responses<R>,
         timeout: Duration,
         back: mpsc::Sender<(Instant, Option<Result<R, CallError>>)>,
         shown: for<'a> fn(&'a R) -> Message<'a>,
     ) {
-        let mut last = Instant::now();
         loop {
             let response = responses.next().await;
+            let mut bytes = 0;
             if let Some(Ok(response)) = &response {
+                bytes = response.encoded_len();
                 self.network.sent(self.to, self.from, &shown(response));
             }
             let is_end = !matches!(response, Some(Ok(_)));
-            let arrival = self
-                .network
-                .arrival(self.to, self.from, Frame::Response, last, timeout)
-                .await;
+            let arrival = self.send(Frame::Response, bytes, timeout).await;
             let Ok(arrival) = arrival else { return };
-            last = arrival;
             if back.send((arrival, response)).await.is_err() || is_end {
                 return;
             }
         }
     }
 
+    /// Runs a replication stream. Returns the task that sends its requests.
+    fn replicate(
+        self: &Arc<Self>,
+        server: Server,
+        requests: Requests<AppendRequest>,
+        idle: Duration,
+        back: mpsc::Sender<(Instant, Option<Result<AppendResponse, CallError>>)>,
+    ) -> JoinHandle<bool> {
+        let from = self.from;
+        let to = self.to;
+        let sent = move |network: &Network, request: &AppendRequest| {
+            network.sent(from, to, &Message::Append(request));
+        };
+        let (requests, carrying) = self.transmit(requests, idle, sent);
+        let connection = self.clone();
+        server.incarnation.spawn(async move {
+            match server.peer.append(requests, idle).await {
+                Ok(responses) => {
+                    connection
+                        .respond(responses, idle, back, |response| {
+                            Message::Appended(response)
+                        })
+                        .await;
+                }
+                Err(error) => drop(back.send((Instant::now(), Some(Err(error)))).await),
+            }
+        });
+        carrying
+    }
+
     async fn open(&self, timeout: Duration) -> Result<Server, CallError> {
-        let there = self
-            .network
-            .arrival(self.from, self.to, Frame::Call, Instant::now(), timeout)
-            .await;
-        sleep_until(there.map_err(|()| CallError::Timeout)?).await;
+        self.connect(Instant::now() + timeout).await?;
+        let there = self.send(Frame::Call, 0, timeout).await;
+        sleep_until(there.map_err(|_| CallError::Timeout)?).await;
         self.network.server(self.to).ok_or_else(refused)
     }
 }
@@ -291,35 +408,30 @@ fn until_broken<R: Send + 'static>(
     .boxed()
 }
 
-impl Peer for Connection {
+impl Peer for SimPeer {
     fn append(
         &self,
         requests: Requests<AppendRequest>,
         idle: Duration,
     ) -> ResponseFuture<Responses<AppendResponse>> {
-        let connection = self.clone();
+        let connection = self.append.clone();
+        let watchdog = self.watchdog.clone();
         async move {
             let server = connection.open(idle).await?;
-            let from = connection.from;
-            let to = connection.to;
-            let sent = move |network: &Network, request: &AppendRequest| {
-                network.sent(from, to, &Message::Append(request));
-            };
-            let (requests, _) = connection.transmit(requests, idle, sent);
             let (back, frames) = mpsc::channel(WINDOW);
-            server.incarnation.clone().spawn(async move {
-                match server.peer.append(requests, idle).await {
-                    Ok(responses) => {
-                        connection
-                            .respond(responses, idle, back, |response| {
-                                Message::Appended(response)
-                            })
-                            .await;
-                    }
-                    Err(error) => drop(back.send((Instant::now(), Some(Err(error)))).await),
-                }
+            let mut carrying = None;
+            let responses = watchdog.watch(requests, idle, |requests| {
+                carrying = Some(connection.replicate(server, requests, idle, back));
+                until_broken(frames)
             });
-            Ok(until_broken(frames))
+            // The real transport closes the connection, so a partly sent frame is lost.
+            let give_up = move |error: &CallError| {
+                if let (CallError::Timeout, Some(carrying)) = (error, &carrying) {
+                    carrying.abort();
+                    connection.opened.lock().take();
+                }
+            };
+            Ok(responses.inspect_err(give_up).boxed())
         }
         .boxed()
     }
@@ -333,26 +445,46 @@ impl Peer for Connection {
         let exchange = Exchange {
             name: call.name(),
             may_double,
+            request_bytes: call.encoded_len(),
+            response_bytes: PeerReply::encoded_len,
             requests,
             completed,
             serve,
         };
-        self.send_request(call, timeout, exchange)
+        let connection = if call.is_bulk() {
+            &self.bulk_calls
+        } else {
+            &self.calls
+        };
+        connection.send_request(call, timeout, exchange)
     }
 
     fn probe(&self, timeout: Duration) -> ResponseFuture<ProbeResponse> {
         let exchange = Exchange {
             name: "probe",
             may_double: true,
+            request_bytes: 0,
+            response_bytes: <ProbeResponse as prost::Message>::encoded_len,
             requests: |()| Message::Other("probe"),
             completed: |(), _| Message::OtherResponse("probe"),
             serve: |peer, (), timeout| peer.probe(timeout),
         };
-        self.send_request((), timeout, exchange)
+        self.calls.send_request((), timeout, exchange)
+    }
+
+    fn resolved(&self) -> BoxFuture<'static, ()> {
+        sleep_until(self.calls.resolve()).boxed()
     }
 
     fn down(&self) -> BoxFuture<'static, ()> {
-        self.network.clone().down(self.from, self.to).boxed()
+        let connection = self.calls.clone();
+        async move {
+            // Only an open connection can close.
+            sleep_until(connection.open_at()).await;
+            let network = connection.network.clone();
+            network.down(connection.from, connection.to).await;
+        }
+        .boxed()
     }
 
     fn snapshot(
@@ -360,13 +492,13 @@ impl Peer for Connection {
         chunks: Requests<SnapshotChunk>,
         idle: Duration,
     ) -> ResponseFuture<SnapshotResponse> {
-        let connection = self.clone();
+        let connection = self.snapshots.clone();
         async move {
             let server = connection.open(idle).await?;
             let from = connection.from;
             let to = connection.to;
-            let sent = move |network: &Network, _: &SnapshotChunk| {
-                network.sent(from, to, &Message::Other("chunk"))
+            let sent = move |network: &Network, chunk: &SnapshotChunk| {
+                network.sent(from, to, &Message::Chunk(chunk))
             };
             let (chunks, carrying) = connection.transmit(chunks, idle, sent);
             let peer = server.peer;
@@ -377,11 +509,7 @@ impl Peer for Connection {
                 Ok(response)
             });
             let response = response.await.map_err(|_died| broken())?;
-            let back = connection
-                .network
-                .arrival(to, from, Frame::Response, Instant::now(), idle)
-                .await;
-            sleep_until(back.map_err(|()| broken())?).await;
+            sleep_until(connection.send(Frame::Response, 0, idle).await?).await;
             // The connection that broke cannot return the result of an incomplete stream.
             if response.is_err() && carrying.await.unwrap_or(true) {
                 Err(broken())
@@ -397,7 +525,7 @@ impl Peer for Connection {
         request: FetchRequest,
         idle: Duration,
     ) -> ResponseFuture<Responses<SnapshotChunk>> {
-        let connection = self.clone();
+        let connection = self.snapshots.clone();
         async move {
             let server = connection.open(idle).await?;
             connection

@@ -7,11 +7,17 @@ use model::{
 };
 use testkit::checker::history::{Consistency, Done, Event, KeyValue, Op, Request, Response, Test};
 
+/// Longest value in histories and traces. They have only the length of a longer one.
+const TEXT_BYTES_MAX: usize = 4096;
+
 pub(crate) fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
 fn text(bytes: &Bytes) -> String {
+    if bytes.len() > TEXT_BYTES_MAX {
+        return format!("{} bytes", bytes.len());
+    }
     String::from_utf8_lossy(bytes).into_owned()
 }
 

@@ -14,6 +14,8 @@ use testkit::Rng;
 use tokio::time::sleep;
 use wal::{SimFs, SurvivingWrites};
 
+use crate::condition::Condition;
+
 /// Size of a log segment. It is small, so that a run fills several.
 const SEGMENT_BYTES: u32 = 64 * 1024;
 
@@ -38,6 +40,7 @@ pub(crate) struct Disk {
     pub(crate) fs: SimFs,
     /// Whether this disk is a copy of an earlier state.
     pub(crate) is_copy: bool,
+    condition: Condition,
     pace: Arc<Mutex<SyncSpeed>>,
     rng: Arc<Mutex<Rng>>,
     readings: Arc<Mutex<VecDeque<Reading>>>,
@@ -102,10 +105,11 @@ fn options() -> wal::Options {
 }
 
 impl Disk {
-    pub(crate) fn new(rng: Rng) -> Self {
+    pub(crate) fn new(rng: Rng, condition: Condition) -> Self {
         Self {
             fs: SimFs::new(),
             is_copy: false,
+            condition,
             pace: Arc::new(Mutex::new(HEALTHY)),
             rng: Arc::new(Mutex::new(rng)),
             readings: Arc::default(),
@@ -119,6 +123,7 @@ impl Disk {
         Self {
             fs: self.fs.fork(),
             is_copy: true,
+            condition: self.condition,
             pace: Arc::new(Mutex::new(HEALTHY)),
             rng,
             readings,
@@ -178,8 +183,10 @@ impl Disk {
             match pace {
                 SyncSpeed::Steady(least, most) => {
                     let millis = self.rng.lock().between(least, most);
-                    if millis > 0 {
-                        sleep(Duration::from_millis(millis)).await;
+                    let lasting = self.condition.sync(&mut self.rng.lock());
+                    let time = Duration::from_millis(millis).max(lasting);
+                    if !time.is_zero() {
+                        sleep(time).await;
                     }
                     return;
                 }

@@ -11,6 +11,7 @@
 
 mod clients;
 mod cluster;
+mod condition;
 mod connection;
 mod convert;
 mod disaster_recovery;
@@ -30,6 +31,7 @@ mod seeds;
 mod store;
 mod tenants;
 mod trace;
+mod uplinks;
 mod watchdog;
 
 // The allocator that members have.
@@ -67,6 +69,7 @@ fn other_seeds_give_other_traces() {
 }
 
 /// `QUORATE_SIM_SEEDS` is the number of seeds, and `QUORATE_SIM_FROM` the first one.
+/// `QUORATE_SIM_STEP` is their distance: with 10, all have the same kind of condition.
 /// `QUORATE_SIM_SEED` runs a single seed and prints all its events.
 #[test]
 fn no_seed_breaks_a_promise() {
@@ -80,7 +83,9 @@ fn no_seed_breaks_a_promise() {
         return;
     }
     let from = number("QUORATE_SIM_FROM").unwrap_or(0);
-    let campaign = seeds::run(from..from + number("QUORATE_SIM_SEEDS").unwrap_or(SEEDS));
+    let step = number("QUORATE_SIM_STEP").unwrap_or(1);
+    let count = number("QUORATE_SIM_SEEDS").unwrap_or(SEEDS);
+    let campaign = seeds::run((0..count).map(|nth| from + nth * step));
     println!("{campaign}");
     assert!(
         campaign.failures.is_empty(),

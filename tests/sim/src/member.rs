@@ -9,7 +9,9 @@ use node::{
     AutoCompaction, ClusterState, Config, Environment, Failure, InitialCluster, Node, PeerListen,
 };
 use testkit::Rng;
+use transport::Timing;
 
+use crate::condition::Condition;
 use crate::connection::{SimDialer, url};
 use crate::disk::Disk;
 use crate::network::{Network, NodeIndex, Server};
@@ -20,6 +22,9 @@ const TOKEN: &str = "simulated";
 
 /// Time of day at the start of a run, in milliseconds since 1970.
 pub(crate) const CLOCK_START_MS: u64 = 1_800_000_000_000;
+
+/// The default of `--election-timeout`.
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time after which a member with a stalled disk ends.
 pub(crate) const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,6 +70,30 @@ pub(crate) struct MemberSetup {
     pub(crate) is_forced: bool,
     /// Whether it has `--vote=false`.
     pub(crate) is_replica: bool,
+    /// Its `--leader-priority`.
+    pub(crate) priority: u32,
+}
+
+/// Returns the default timing flags, by the clock of the calling process.
+pub(crate) fn timing() -> Timing {
+    Timing {
+        heartbeat: by_clock(Duration::from_millis(100)),
+        election_timeout: by_clock(ELECTION_TIMEOUT),
+    }
+}
+
+/// Whether the members of a run have leader priorities. Such seeds meet each condition.
+pub(crate) fn has_priorities(seed: u64) -> bool {
+    seed % 11 == 4
+}
+
+/// Selects the largest first budget of a member. Each retry costs a commit, so where commits are
+/// slow, members have the program's value. Otherwise the checks of progress would measure retries.
+fn first_budget_max(seed: u64, node: NodeIndex) -> u32 {
+    match Condition::of(seed) {
+        Condition::RoundTrips(_) | Condition::Syncs(_) => u32::MAX,
+        _ => Rng::for_part(seed, &format!("budget {node}")).pick(&[1, 20, u32::MAX]),
+    }
 }
 
 /// Returns the name of a member.
@@ -84,21 +113,25 @@ impl MemberSetup {
             node,
             name: node,
             address: node,
-            disk: Disk::new(Rng::for_part(seed, &format!("disk {node}"))),
+            disk: Disk::new(
+                Rng::for_part(seed, &format!("disk {node}")),
+                Condition::of(seed),
+            ),
             store: Store::default(),
             clock: 1000,
             late: 0,
             snapshot_count: 100,
-            first_budget_max: Rng::for_part(seed, &format!("budget {node}")).pick(&[
-                1,
-                20,
-                u32::MAX,
-            ]),
+            first_budget_max: first_budget_max(seed, node),
             members,
             cluster,
             has_left: false,
             is_forced: false,
             is_replica: false,
+            priority: if has_priorities(seed) {
+                Rng::for_part(seed, &format!("priority {node}")).pick(&[0, 1, 2])
+            } else {
+                0
+            },
         }
     }
 
@@ -131,12 +164,12 @@ impl MemberSetup {
             peer_listen: PeerListen::At(Vec::new()),
             peer_tls: None,
             client_urls: vec![format!("http://m{}:2379", self.node)],
-            heartbeat_interval: by_clock(Duration::from_millis(100)),
-            election_timeout: by_clock(Duration::from_secs(1)),
+            heartbeat_interval: timing().heartbeat,
+            election_timeout: timing().election_timeout,
             snapshot_count: self.snapshot_count,
             // This is also the largest number of entries in a message.
             catch_up_entries: (self.snapshot_count / 2).min(16),
-            request_bytes_max: 1 << 20,
+            request_bytes_max: 1536 << 10,
             write_work_max: node::DEFAULT_WORK_MAX,
             first_budget_max: self.first_budget_max,
             client_memory_max: 8 << 30,
@@ -147,6 +180,7 @@ impl MemberSetup {
             strict_reconfig_check: true,
             learners_max: 1,
             may_vote: !self.is_replica,
+            leader_priority: self.priority,
             auto_membership: true,
             disk_stall_timeout: Some(DISK_STALL_TIMEOUT),
             maintenance: node::MaintenanceConfig {
@@ -200,11 +234,7 @@ fn environment(setup: &MemberSetup, network: Network, incarnation: SimProcess) -
     Environment {
         log: setup.disk.log_location(),
         location: Arc::new(setup.store.clone()),
-        dialer: Arc::new(SimDialer {
-            network,
-            from: node,
-            incarnation,
-        }),
+        dialer: Arc::new(SimDialer::new(network, node, incarnation)),
         serve: Arc::new(move |peer| {
             served.serve(
                 node,

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use proto::quoratepb::{
-    AppendRequest, AppendResponse, LogId, Vote, VoteRequest, VoteResponse, append_response::Outcome,
+    AppendRequest, AppendResponse, LogId, SnapshotChunk, Vote, VoteRequest, VoteResponse,
+    append_response::Outcome,
 };
 
 use crate::network::NodeIndex;
@@ -19,6 +20,7 @@ pub(crate) enum Message<'a> {
     VoteResponse(&'a VoteRequest, &'a VoteResponse),
     PreVote(&'a VoteRequest),
     PreVoteResponse(&'a VoteResponse),
+    Chunk(&'a SnapshotChunk),
     /// Any other request, by name.
     Other(&'static str),
     /// A response to such a request.
@@ -115,6 +117,7 @@ impl fmt::Display for Message<'_> {
             Self::PreVote(request) => vote(f, "pre-vote", request),
             Self::VoteResponse(_, response) => voted(f, "vote response", response),
             Self::PreVoteResponse(response) => voted(f, "pre-vote response", response),
+            Self::Chunk(_) => write!(f, "chunk"),
             Self::Other(name) => write!(f, "{name}"),
             Self::OtherResponse(name) => write!(f, "{name} response"),
             Self::Failed(name) => write!(f, "{name} failed"),

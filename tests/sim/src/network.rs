@@ -15,13 +15,15 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use transport::Peer;
 
+use crate::condition::Condition;
 use crate::message::{Message, MessageObserver};
 use crate::trace::{Trace, trace};
+use crate::uplinks::Uplinks;
 
 /// Number of a member in the simulation, from 1.
 pub(crate) type NodeIndex = u64;
 
-/// Condition of one direction between two members.
+/// Faults of one direction between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Link {
     /// No frames arrive.
@@ -29,7 +31,7 @@ pub(crate) struct Link {
     /// No calls arrive, as if a firewall closed the receiver's port. Responses to the receiver's
     /// own calls arrive.
     pub(crate) is_closed: bool,
-    /// Percentage of lost calls, and of the frames of a stream that break it.
+    /// Percentage of the frames that are lost with a reset of their call or stream.
     pub(crate) lost: u64,
     /// Percentage of calls that arrive twice, of those for which this is allowed.
     pub(crate) doubled: u64,
@@ -64,16 +66,6 @@ pub(crate) enum Frame {
     Response,
 }
 
-/// Fate of a call's frame.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FrameOutcome {
-    Arrives {
-        after: Duration,
-        again_after: Option<Duration>,
-    },
-    Lost,
-}
-
 /// A member that can be called.
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -89,6 +81,8 @@ pub(crate) struct Network {
     changed: watch::Sender<u64>,
     observers: Arc<Mutex<Vec<Box<dyn MessageObserver>>>>,
     pub(crate) trace: Trace,
+    pub(crate) condition: Condition,
+    pub(crate) uplinks: Arc<Uplinks>,
 }
 
 struct Shared {
@@ -100,7 +94,7 @@ struct Shared {
 }
 
 impl Network {
-    pub(crate) fn new(rng: Rng, trace: Trace) -> Self {
+    pub(crate) fn new(rng: Rng, condition: Condition, trace: Trace) -> Self {
         Self {
             shared: Arc::new(Mutex::new(Shared {
                 rng,
@@ -111,6 +105,8 @@ impl Network {
             changed: watch::Sender::new(0),
             observers: Arc::default(),
             trace,
+            condition,
+            uplinks: Arc::new(Uplinks::new(condition)),
         }
     }
 
@@ -156,9 +152,7 @@ impl Network {
     /// Waits until the next [`Self::signal_down`] has arrived.
     pub(crate) async fn down(self, from: NodeIndex, to: NodeIndex) {
         self.down_signal(from, to).notified().await;
-        let (least, most) = self.link(to, from).delay;
-        let delay = self.shared.lock().rng.between(least, most);
-        tokio::time::sleep(Duration::from_millis(delay)).await;
+        tokio::time::sleep(self.delay(self.link(to, from))).await;
         trace!(self.trace, "{from} sees that {to} is down");
     }
 
@@ -175,7 +169,7 @@ impl Network {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Removes the faults of all links.
+    /// Removes the faults of all links. The lasting condition stays.
     pub(crate) fn heal(&self) {
         self.shared.lock().links.clear();
         self.changed.send_modify(|count| *count += 1);
@@ -190,56 +184,51 @@ impl Network {
             .unwrap_or_default()
     }
 
-    /// Decides whether and when a frame of a call arrives.
-    pub(crate) fn frame_outcome(
-        &self,
-        from: NodeIndex,
-        to: NodeIndex,
-        frame: Frame,
-    ) -> FrameOutcome {
-        let link = self.link(from, to);
-        let mut shared = self.shared.lock();
-        let rng = &mut shared.rng;
-        if link.stops(frame) || rng.percent(link.lost) {
-            return FrameOutcome::Lost;
-        }
-        let mut after = || Duration::from_millis(rng.between(link.delay.0, link.delay.1));
-        let first = after();
-        let second = after();
-        FrameOutcome::Arrives {
-            after: first,
-            again_after: rng.percent(link.doubled).then_some(second),
-        }
+    /// Draws the time for which a frame is in transit.
+    fn delay(&self, link: Link) -> Duration {
+        let rng = &mut self.shared.lock().rng;
+        let delay = Duration::from_millis(rng.between(link.delay.0, link.delay.1));
+        delay.max(self.condition.transit(rng))
     }
 
-    /// Returns the time of arrival of the next frame of a stream. `last` is that of the previous
-    /// frame. Waits while the link is cut, as a connection does that repeats lost packets.
+    /// Decides whether a call arrives a second time, and after which delay.
+    pub(crate) fn duplicate(&self, from: NodeIndex, to: NodeIndex) -> Option<Duration> {
+        let link = self.link(from, to);
+        let is_doubled = self.shared.lock().rng.percent(link.doubled);
+        is_doubled.then(|| self.delay(link))
+    }
+
+    /// Whether `process` is the one that listens at `node`.
+    pub(crate) fn listens(&self, node: NodeIndex, process: &SimProcess) -> bool {
+        let shared = self.shared.lock();
+        let server = shared.servers.get(&node);
+        server.is_some_and(|server| server.incarnation.is(process))
+    }
+
+    /// Returns the time of arrival of a frame. Waits while the link is cut, as TCP does, which
+    /// repeats lost packets.
     ///
-    /// # Errors
-    ///
-    /// The stream broke: by chance, or because the link was cut for `timeout`.
+    /// Returns `None` if the connection broke: by chance, because the link was cut for `timeout`,
+    /// or because a process at its ends died during the cut.
     pub(crate) async fn arrival(
         &self,
         from: NodeIndex,
         to: NodeIndex,
         frame: Frame,
-        last: Instant,
         timeout: Duration,
-    ) -> Result<Instant, ()> {
-        let mut changed = self.changed.subscribe();
-        let deadline = Instant::now() + timeout;
-        while self.link(from, to).stops(frame) {
-            tokio::time::timeout_at(deadline, changed.changed())
-                .await
-                .map_err(drop)?
-                .map_err(drop)?;
+    ) -> Option<Instant> {
+        if self.link(from, to).stops(frame) {
+            let ends = [from, to].map(|node| Some((node, self.server(node)?.incarnation)));
+            let mut changed = self.changed.subscribe();
+            let repaired = changed.wait_for(|_| !self.link(from, to).stops(frame));
+            tokio::time::timeout(timeout, repaired).await.ok()?.ok()?;
+            let mut ends = ends.iter().flatten();
+            if !ends.all(|(node, process)| self.listens(*node, process)) {
+                return None;
+            }
         }
         let link = self.link(from, to);
-        let mut shared = self.shared.lock();
-        if shared.rng.percent(link.lost) {
-            return Err(());
-        }
-        let delay = Duration::from_millis(shared.rng.between(link.delay.0, link.delay.1));
-        Ok((Instant::now() + delay).max(last))
+        let is_lost = self.shared.lock().rng.percent(link.lost);
+        (!is_lost).then(|| Instant::now() + self.delay(link))
     }
 }

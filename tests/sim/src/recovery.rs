@@ -9,7 +9,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::clients::{Watchers, send_request};
 use crate::cluster::Cluster;
+use crate::condition::Condition;
 use crate::invariants::{self, Invariants};
+use crate::member::has_priorities;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
 
@@ -20,6 +22,15 @@ const QUIET: Duration = Duration::from_secs(12);
 /// Time limit after the last fault until every member responds again.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(15);
 
+/// Returns [`RECOVERY`], or more under a slow condition: an election, a join and the copy of the
+/// log may follow each other there, and each takes many round trips and syncs.
+pub(crate) fn time_limit(cluster: &Cluster) -> Duration {
+    match cluster.condition {
+        Condition::Fast => RECOVERY,
+        _ => 3 * RECOVERY,
+    }
+}
+
 /// Checks a cluster whose failures have just been repaired.
 pub(crate) async fn check(
     seed: u64,
@@ -29,21 +40,16 @@ pub(crate) async fn check(
     invariants: &Invariants,
 ) {
     trace!(cluster.trace, "all failures are repaired");
-    if timeout(RECOVERY, all_serve(cluster, recording))
-        .await
-        .is_err()
-    {
+    let limit = time_limit(cluster);
+    if timeout(limit, all_serve(cluster, recording)).await.is_err() {
         violation!(
             cluster.trace,
             "liveness",
-            "not every member serves {RECOVERY:?} after the last fault"
+            "not every member serves {limit:?} after the last fault"
         );
         return;
     }
-    if timeout(RECOVERY, converged(cluster, watchers))
-        .await
-        .is_err()
-    {
+    if timeout(limit, converged(cluster, watchers)).await.is_err() {
         let revisions: Vec<_> = cluster
             .processes()
             .iter()
@@ -58,15 +64,11 @@ pub(crate) async fn check(
         return;
     }
     invariants::stable_voters::check(cluster).await;
-    invariants::replicas::check(seed, cluster, recording).await;
-    if Rng::for_part(seed, "peace").once_in(4) {
-        invariants::healthy_majority::check(seed, cluster, recording).await;
-    } else {
-        invariants::stable_leader::check(seed, cluster, recording).await;
-        invariants::fast_failover::check(seed, cluster, recording).await;
-        invariants::closed_port::check(seed, cluster, recording).await;
-        invariants::stalled_disks::check(seed, cluster, recording).await;
+    // These checks would take a hand-over by priority for an unstable leader.
+    if cluster.condition == Condition::Fast && !has_priorities(seed) {
+        check_tight_limits(seed, cluster, recording).await;
     }
+    invariants::progress::check(seed, cluster, recording).await;
     sleep(QUIET).await;
     let last = Request::one(Op::List(String::new()));
     send_request(
@@ -78,10 +80,7 @@ pub(crate) async fn check(
         Duration::from_secs(3),
     )
     .await;
-    if timeout(RECOVERY, converged(cluster, watchers))
-        .await
-        .is_err()
-    {
+    if timeout(limit, converged(cluster, watchers)).await.is_err() {
         violation!(
             cluster.trace,
             "liveness",
@@ -90,6 +89,19 @@ pub(crate) async fn check(
     }
     invariants::stable_voters::check(cluster).await;
     invariants::at_the_end(cluster, invariants).await;
+}
+
+/// Runs the checks whose time limits need fast links and disks.
+async fn check_tight_limits(seed: u64, cluster: &Cluster, recording: &Recording) {
+    invariants::replicas::check(seed, cluster, recording).await;
+    if Rng::for_part(seed, "peace").once_in(4) {
+        invariants::healthy_majority::check(seed, cluster, recording).await;
+    } else {
+        invariants::stable_leader::check(seed, cluster, recording).await;
+        invariants::fast_failover::check(seed, cluster, recording).await;
+        invariants::closed_port::check(seed, cluster, recording).await;
+        invariants::stalled_disks::check(seed, cluster, recording).await;
+    }
 }
 
 /// Starts all stopped members, and waits until each has accepted a write.

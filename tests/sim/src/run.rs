@@ -7,10 +7,11 @@ use std::time::Duration;
 use node::ClusterState;
 use testkit::checker::history::Outcome;
 use testkit::{Rng, checker};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use crate::clients::{self, ClientCounts, Watchers};
 use crate::cluster::Cluster;
+use crate::condition::Condition;
 use crate::disaster_recovery;
 use crate::divergence;
 use crate::invariants::Invariants;
@@ -19,13 +20,10 @@ use crate::nemesis::Nemesis;
 use crate::network::NodeIndex;
 use crate::panics;
 use crate::recording::Recording;
-use crate::recovery::{self, RECOVERY};
+use crate::recovery;
 use crate::scenario::Scenario;
 use crate::trace::{Trace, trace, violation};
 use crate::watchdog;
-
-/// Virtual time for which the nemesis acts.
-const FAILURES: Duration = Duration::from_secs(15);
 
 /// Index of the first read replica. The members that an operator adds have lower ones.
 const FIRST_REPLICA: NodeIndex = 11;
@@ -100,7 +98,8 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         cluster.start(node);
     }
     let watchers = Watchers::spawn(&cluster, &recording);
-    let until = Instant::now() + FAILURES;
+    let until = Instant::now() + failure_time(cluster.condition);
+    let limit = recovery::time_limit(&cluster);
     let client_counts = ClientCounts {
         requesters: 4,
         leaseholders: 2,
@@ -113,16 +112,14 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         }
     };
     let failures = Nemesis::new(seed, cluster.clone(), scenario).run(until);
-    if timeout(FAILURES + RECOVERY, async {
-        tokio::join!(failures, operated)
-    })
-    .await
-    .is_err()
+    if timeout_at(until + limit, async { tokio::join!(failures, operated) })
+        .await
+        .is_err()
     {
         violation!(
             trace,
             "liveness",
-            "the operator is not done {RECOVERY:?} after the last fault"
+            "the operator is not done {limit:?} after the last fault"
         );
     }
     while let Some(ended) = client_counts.join_next().await {
@@ -156,9 +153,23 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     }
 }
 
+/// Returns the virtual time for which the nemesis acts. It is longer where elections or starts are
+/// slow, so that failures also meet a cluster that serves.
+fn failure_time(condition: Condition) -> Duration {
+    match condition {
+        Condition::Fast | Condition::Uplinks(_) => Duration::from_secs(15),
+        Condition::Dials(_) => Duration::from_secs(15) + 3 * condition.lookup(),
+        Condition::RoundTrips(_) | Condition::Syncs(_) => Duration::from_secs(30),
+    }
+}
+
 fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
     let mut rng = Rng::for_part(seed, "plan");
-    let size = rng.pick(&[1, 3, 3, 3, 3, 5]);
+    let condition = Condition::of(seed);
+    let size = match condition {
+        Condition::Fast => rng.pick(&[1, 3, 3, 3, 3, 5]),
+        _ => rng.pick(&[3, 3, 3, 5]),
+    };
     let scenario = Scenario::of(seed, size);
     let initial_members: Vec<_> = (1..=size).collect();
     let cluster = Cluster::new(seed, trace.clone());
@@ -186,7 +197,7 @@ fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
     }
     trace!(
         trace,
-        "seed {seed}: {size} members, {replicas} replicas, {scenario:?}"
+        "seed {seed}: {size} members, {replicas} replicas, {scenario:?}, {condition:?}"
     );
     (cluster, scenario)
 }

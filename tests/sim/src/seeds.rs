@@ -1,8 +1,6 @@
 //! Runs many seeds, with one thread for each core. Runs share nothing.
 
 use std::fmt;
-use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -26,10 +24,10 @@ pub(crate) struct Campaign {
 }
 
 /// Runs all seeds, or until enough have failed.
-pub(crate) fn run(seeds: Range<u64>) -> Campaign {
+pub(crate) fn run(seeds: impl Iterator<Item = u64> + Send) -> Campaign {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let began = Instant::now();
-    let next = AtomicU64::new(seeds.start);
+    let seeds = Mutex::new(seeds);
     let empty = Campaign {
         failures: Vec::new(),
         runs: 0,
@@ -44,11 +42,10 @@ pub(crate) fn run(seeds: Range<u64>) -> Campaign {
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end || campaign.lock().failures.len() >= FAILURES_MAX {
+                while campaign.lock().failures.len() < FAILURES_MAX {
+                    let Some(seed) = seeds.lock().next() else {
                         return;
-                    }
+                    };
                     let report = run::run(seed, false);
                     campaign.lock().take(report);
                 }

@@ -2,6 +2,7 @@
 //! responses. If a member does not respond, they change to another one.
 
 mod administrator;
+mod bulk_writer;
 mod contender;
 mod id_reuser;
 mod leaseholder;
@@ -17,9 +18,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
+use crate::condition::Condition;
 use crate::network::NodeIndex;
 use crate::recording::Recording;
 
+pub(crate) use bulk_writer::{LARGE_KEY, put_large};
 use contender::Resource;
 pub(crate) use operator::OperatorTask;
 pub(crate) use requester::send_request;
@@ -132,6 +135,9 @@ pub(crate) fn spawn(
     tasks.spawn(id_reuser::run(client("i", 0)));
     if cluster.tenants.has_authentication {
         tasks.spawn(administrator::run(client("a", 0)));
+    }
+    if matches!(cluster.condition, Condition::Uplinks(_)) {
+        tasks.spawn(bulk_writer::run(client("b", 0)));
     }
     let resource = Rng::for_part(seed, "prize").pick(&[Resource::Lock, Resource::Leadership]);
     for nth in 0..client_counts.contenders {

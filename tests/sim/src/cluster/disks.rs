@@ -15,6 +15,7 @@ use state::StoreLocation;
 use testkit::Rng;
 
 use super::{Cluster, Slot};
+use crate::condition::Condition;
 use crate::connection::url;
 use crate::disk::{Disk, LogImage};
 use crate::member::{CLOCK_START_MS, name};
@@ -39,7 +40,8 @@ impl Slot {
             seed,
             &format!("disk {} after life {}", self.setup.node, self.incarnations),
         );
-        (self.setup.disk, self.setup.store) = (Disk::new(chance), Store::default());
+        self.setup.disk = Disk::new(chance, Condition::of(seed));
+        self.setup.store = Store::default();
         (self.setup.has_left, self.earlier) = (false, None);
     }
 

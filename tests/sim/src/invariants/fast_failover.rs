@@ -16,11 +16,11 @@ use crate::trace::{trace, violation};
 
 use super::stable_leader::leader;
 
-/// Timeout of a request during a fast failover. An ordinary one takes five times as long.
+/// Timeout of a request during a fast failover. An ordinary one takes over ten times as long.
 const FAILOVER: Duration = Duration::from_millis(100);
 
 /// Time in which a signal expires, and in which a former leader catches up.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE: Duration = Duration::from_millis(1200);
 
 const KEY: &str = "failover";
 

@@ -29,6 +29,7 @@ mod member_identity;
 mod monotone;
 pub(crate) mod no_false_alarm;
 mod one_vote;
+pub(crate) mod progress;
 pub(crate) mod replicas;
 pub(crate) mod stable_leader;
 pub(crate) mod stable_voters;

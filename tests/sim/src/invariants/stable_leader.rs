@@ -15,7 +15,7 @@ use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
 
-/// Time for which the member is disconnected: longer than twenty elections.
+/// Time for which the member is disconnected: longer than six elections.
 const APART: Duration = Duration::from_secs(12);
 
 /// Time after the return in which the member could depose the leader.
@@ -24,8 +24,8 @@ const TOGETHER: Duration = Duration::from_secs(3);
 /// Duration of a disk stall. Meanwhile the member responds to heartbeats, but not to entries.
 const STALL: Duration = Duration::from_millis(850);
 
-/// Time for which a follower's responses are delayed. The leader must tolerate that for an election
-/// timeout. The delay is longer than openraft's lease, which is about a third of it.
+/// Time for which a follower's responses are delayed. It gets no further heartbeat meanwhile, so
+/// the delay is below the election timeout.
 const RESPONSE_DELAY: Duration = Duration::from_millis(600);
 
 /// Timeout of a write. It is longer than a disk stall.
