@@ -118,8 +118,8 @@ advisories: ## Known vulnerabilities of dependencies; needs the network
 	tests/deny.sh advisories
 
 sim: SEEDS ?= 100
-sim: ## The simulation: SEEDS=n runs from FROM=n on, or SEED=n with its whole trace
-	QUORATE_SIM_SEEDS=$(SEEDS) QUORATE_SIM_FROM=$(FROM) QUORATE_SIM_SEED=$(SEED) \
+sim: ## The simulation: SEEDS=n runs from FROM=n on, STEP=n apart, or SEED=n with its whole trace
+	QUORATE_SIM_SEEDS=$(SEEDS) QUORATE_SIM_FROM=$(FROM) QUORATE_SIM_STEP=$(STEP) QUORATE_SIM_SEED=$(SEED) \
 		$(CARGO) test --profile sim -p sim --lib no_seed -- --nocapture
 
 bugs: ## Checks that the simulation finds each seeded bug
@@ -129,10 +129,14 @@ kills: CYCLES ?= 1000
 kills: ## Kills a member under load, CYCLES=n times
 	QUORATE_KILL_CYCLES=$(CYCLES) $(CARGO) test $(WORKSPACE) --test it kill_ -- --nocapture
 
-overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, and ONLY="s1 h2"
-	QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
+overload: MEMORY ?= chart machine
+overload: $(if $(PROGRAM),,build) ## The scenarios of SECURITY.md at full size; takes PROGRAM, ONLY="s1 h2" and MEMORY=chart
+	for memory in $(MEMORY); do \
+		QUORATE_OVERLOAD_MEMORY=$$memory \
+		QUORATE_OVERLOAD_PROGRAM="$(abspath $(or $(PROGRAM),$(TARGET_DIR)/release/quorate))" \
 		$(CARGO) test $(WORKSPACE) --test it -- --nocapture --test-threads 1 \
-		$(or $(foreach name,$(ONLY),bursts::$(name) honest::$(name)),cluster::overload)
+		$(or $(foreach name,$(ONLY),bursts::$(name) honest::$(name)),bursts:: honest::) || exit; \
+	done
 
 soak: QUOTA_MIB ?= 64
 soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB

@@ -132,3 +132,28 @@ fn the_audit_log_is_a_file_that_is_opened_anew_at_a_hang_up() {
         "{output}"
     );
 }
+
+#[test]
+#[ignore = "needs `script` of util-linux"]
+fn the_log_on_a_terminal_has_no_colours_with_no_color() {
+    if !crate::prerequisites::is_available(
+        &["script", "-qec", "true", "/dev/null"],
+        "install util-linux",
+    ) {
+        return;
+    }
+    // The member warns of the ignored flag, and then fails at its data directory.
+    let member =
+        r#""$PROGRAM" --max-wals=1 --listen-client-urls=http://127.0.0.1:0 --data-dir=/dev/null/d"#;
+    for (value, has_colours) in [("", true), ("1", false)] {
+        let output = Command::new("script")
+            .args(["-qc", member, "/dev/null"])
+            .env("PROGRAM", env!("CARGO_BIN_EXE_quorate"))
+            .env("NO_COLOR", value)
+            .output()
+            .expect("script runs");
+        let log = String::from_utf8_lossy(&output.stdout);
+        assert!(log.contains("WARN"), "{log}");
+        assert_eq!(log.contains('\x1b'), has_colours, "{log}");
+    }
+}

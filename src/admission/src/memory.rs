@@ -1,5 +1,5 @@
-//! Memory accounts: a tree of member, tenant, and client at an address. A reservation counts in its
-//! account and in all accounts above it.
+//! Memory accounts: a tree of member, tenant, client at an address, and connection. A reservation
+//! counts in its account and in all accounts above it.
 //!
 //! Each [`Purpose`] has a fixed part of each account. So unread responses refuse no request, and
 //! idle streams refuse no keepalive. A part below its limit may exceed the limit once, because one
@@ -30,7 +30,7 @@ pub enum Purpose {
     Keepalives,
     /// Responses and events, until the connection has sent them.
     Responses,
-    /// Open streams, watchers and followed keys.
+    /// Open streams, watchers, followed keys, and requests that wait for memory.
     Streams,
     /// Events that were read from the history, until their streams take them.
     History,
@@ -68,6 +68,7 @@ enum Owner {
     Anonymous,
     Tenant(String),
     Client(String, IpAddr),
+    Connection(usize),
     Namespace(Vec<u8>),
 }
 
@@ -159,6 +160,12 @@ impl MemoryAccount {
         self.fraction(&Owner::Client(name.to_owned(), address), 2)
     }
 
+    /// The account of one of a client's connections, with a quarter of this one.
+    #[must_use]
+    pub fn connection(&self, id: usize) -> Self {
+        self.fraction(&Owner::Connection(id), 4)
+    }
+
     /// The account for the followed keys of a namespace.
     #[must_use]
     pub fn followed_keys(&self, namespace: &[u8]) -> Self {
@@ -183,6 +190,14 @@ impl MemoryAccount {
     #[must_use]
     pub fn bytes_max(&self, purpose: Purpose) -> usize {
         self.0.part(purpose).bytes_max
+    }
+
+    /// Whether this account and those above it use less than `percent` of their part for a purpose.
+    #[must_use]
+    pub fn is_below(&self, purpose: Purpose, percent: usize) -> bool {
+        self.path()
+            .map(|node| node.part(purpose))
+            .all(|part| part.used.load(SeqCst) < (part.bytes_max / 100).saturating_mul(percent))
     }
 
     /// Whether this account or one above it is full, and has refused or delayed a client.

@@ -39,7 +39,7 @@ pub struct Options {
     pub requests_per_second_per_user: Option<NonZeroU32>,
     /// Longest time for the first bytes of a connection, and for the head of an HTTP/1 request.
     pub head_deadline: Duration,
-    /// Idle time after which an HTTP/2 connection gets a ping.
+    /// Time between two pings of an HTTP/2 connection.
     pub ping_after: Duration,
     /// Longest time for the response to a ping.
     pub ping_timeout: Duration,

@@ -30,8 +30,10 @@ use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::exceeds_call_limit;
+use crate::connection::backpressure::{self, AdmittedBody, Framing};
 use crate::connection::purpose::purpose_of;
 use crate::connection::read_ahead::{ReadAhead, RequestBody};
+use crate::connection::receive_windows::IncomingBody;
 use crate::connection::response_memory::Sending;
 use crate::connection::unread_body;
 use crate::encoding_limiter::share_of;
@@ -49,6 +51,10 @@ use crate::wake_queue::WakeQueue;
 /// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes
 /// until the response has ended.
 const HEADERS_MAX: usize = 100;
+
+/// A pending response. The box is for a request that waits before its handler runs.
+pub(crate) type Routed =
+    future::Either<ResponseFuture, BoxFuture<'static, <ResponseFuture as Future>::Output>>;
 
 /// Routes the requests of one connection. Cheap to clone.
 #[derive(Clone)]
@@ -131,86 +137,8 @@ impl RequestRouter {
         ))
     }
 
-    /// Checks the unknown JSON Web Token of a request, and then responds to the request. So the
-    /// request of a user does not depend on the anonymous account, which other clients can fill.
-    /// The request counts in no account meanwhile, so it needs the `permit` of its connection.
-    async fn respond_after_check(
-        self,
-        request: Request<Incoming>,
-        credentials: Credentials,
-        permit: OwnedSemaphorePermit,
-    ) -> <ResponseFuture as Future>::Output {
-        let checking = (permit, self.caller.activity.begin());
-        let identity = credentials
-            .checked_user(&self.routes.handle, &self.routes.access_tokens)
-            .await;
-        if identity.is_none() {
-            // A forged signature costs up to milliseconds, so other tasks run before the next
-            // check.
-            tokio::task::yield_now().await;
-        }
-        let response = self.respond(request, true, identity.as_ref());
-        drop(checking);
-        response.await
-    }
-
-    fn respond(
-        &self,
-        mut request: Request<Incoming>,
-        needs_authentication: bool,
-        identity: Option<&Identity>,
-    ) -> ResponseFuture {
-        let routes = &*self.routes;
-        if !needs_authentication && !self.caller.activity.is_known() {
-            self.caller.activity.mark_trusted();
-        }
-        let active_request = Some(self.caller.activity.begin());
-        let account = self.caller.accounts.open(identity, purpose_of(&request));
-        let speaks_grpc =
-            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
-        self.caller.mark(&mut request, speaks_grpc);
-        let protocol = if speaks_grpc {
-            Protocol::Grpc
-        } else {
-            Protocol::Http
-        };
-        let span = routes
-            .traces
-            .as_ref()
-            .and_then(|traces| traces.begin(&request, protocol));
-        let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
-            account.scope(|| routes.refuse(request.uri().path(), speaks_grpc))
-        } else if request.headers().len() > HEADERS_MAX {
-            Pending::Http(Box::pin(std::future::ready(Ok(
-                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
-            ))))
-        } else if speaks_grpc {
-            routes.call_grpc(with_body(request, &account), &account)
-        } else {
-            routes.call_http(with_body(request, &account), self.apis, &account)
-        };
-        ResponseFuture {
-            response,
-            span,
-            active_request,
-            account,
-        }
-    }
-}
-
-impl std::fmt::Debug for RequestRouter {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RequestRouter").finish_non_exhaustive()
-    }
-}
-
-impl Service<Request<Incoming>> for RequestRouter {
-    type Response = Response<ResponseBody>;
-    type Error = Infallible;
-    type Future =
-        future::Either<ResponseFuture, BoxFuture<'static, <ResponseFuture as Future>::Output>>;
-
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
+    /// Responds to a request.
+    pub(crate) fn route(&self, request: Request<IncomingBody>) -> Routed {
         let needs_authentication = self.needs_authentication();
         let identity = if needs_authentication {
             Credentials::cached_user(
@@ -232,7 +160,107 @@ impl Service<Request<Incoming>> for RequestRouter {
                 permit,
             )));
         }
-        future::Either::Left(self.respond(request, needs_authentication, identity.as_ref()))
+        self.admit(request, needs_authentication, identity.as_ref())
+    }
+
+    /// Checks the unknown JSON Web Token of a request, and then responds to the request. So the
+    /// request of a user does not depend on the anonymous account, which other clients can fill.
+    /// The request counts in no account meanwhile, so it needs the `permit` of its connection.
+    async fn respond_after_check(
+        self,
+        request: Request<IncomingBody>,
+        credentials: Credentials,
+        permit: OwnedSemaphorePermit,
+    ) -> <ResponseFuture as Future>::Output {
+        let checking = (permit, self.caller.activity.begin());
+        let identity = credentials
+            .checked_user(&self.routes.handle, &self.routes.access_tokens)
+            .await;
+        if identity.is_none() {
+            // A forged signature costs up to milliseconds, so other tasks run before the next
+            // check.
+            tokio::task::yield_now().await;
+        }
+        let response = self.admit(request, true, identity.as_ref());
+        drop(checking);
+        response.await
+    }
+
+    /// Responds to a request when it has its memory.
+    fn admit(
+        &self,
+        mut request: Request<IncomingBody>,
+        needs_authentication: bool,
+        identity: Option<&Identity>,
+    ) -> Routed {
+        if !needs_authentication && !self.caller.activity.is_known() {
+            self.caller.activity.mark_trusted();
+        }
+        let active_request = self.caller.activity.begin();
+        let account = self.caller.accounts.open(identity, purpose_of(&request));
+        if account.is_admitted() || !account.may_wait() || ops::is_probe(request.uri().path()) {
+            return future::Either::Left(self.respond(request, account, active_request));
+        }
+        let router = self.clone();
+        future::Either::Right(Box::pin(async move {
+            backpressure::admit(&account, &mut request).await;
+            router.respond(request, account, active_request).await
+        }))
+    }
+
+    fn respond(
+        &self,
+        mut request: Request<IncomingBody>,
+        account: Account,
+        active_request: ActiveRequest,
+    ) -> ResponseFuture {
+        let routes = &*self.routes;
+        let speaks_grpc =
+            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
+        self.caller.mark(&mut request, speaks_grpc);
+        let protocol = if speaks_grpc {
+            Protocol::Grpc
+        } else {
+            Protocol::Http
+        };
+        let span = routes
+            .traces
+            .as_ref()
+            .and_then(|traces| traces.begin(&request, protocol));
+        let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
+            account.scope(|| routes.refuse(request.uri().path(), speaks_grpc))
+        } else if request.headers().len() > HEADERS_MAX {
+            Pending::Http(Box::pin(std::future::ready(Ok(
+                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
+            ))))
+        } else if speaks_grpc {
+            routes.call_grpc(routes.with_body(request, Framing::GRPC, &account), &account)
+        } else {
+            let request = routes.with_body(request, Framing::Http, &account);
+            routes.call_http(request, self.apis, &account)
+        };
+        ResponseFuture {
+            response,
+            span,
+            active_request: Some(active_request),
+            account,
+        }
+    }
+}
+
+impl std::fmt::Debug for RequestRouter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RequestRouter").finish_non_exhaustive()
+    }
+}
+
+impl Service<Request<Incoming>> for RequestRouter {
+    type Response = Response<ResponseBody>;
+    type Error = Infallible;
+    type Future = Routed;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        self.route(request.map(IncomingBody::Left))
     }
 }
 
@@ -321,25 +349,30 @@ impl Routes {
             ServedApis::Grpc => Box::pin(std::future::ready(Ok(only_grpc()))),
         })
     }
-}
 
-/// Begins to [read ahead](ReadAhead) the body of a request, if it is a stream of requests over
-/// HTTP/2.
-fn with_body(request: Request<Incoming>, account: &Account) -> Request<RequestBody> {
-    let path = request.uri().path();
-    let of_gateway = || {
-        !path.starts_with("/v1/")
-            && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"))
-    };
-    let is_stream =
-        request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
-    request.map(|body| {
-        if is_stream {
-            Either::Right(ReadAhead::new(body, account.share()))
-        } else {
-            Either::Left(body)
-        }
-    })
+    /// Wraps the body of a request. A stream of requests over HTTP/2 is [read ahead](ReadAhead).
+    fn with_body(
+        &self,
+        request: Request<IncomingBody>,
+        framing: Framing,
+        account: &Account,
+    ) -> Request<RequestBody> {
+        let path = request.uri().path();
+        let of_gateway = || {
+            !path.starts_with("/v1/")
+                && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"))
+        };
+        let is_stream =
+            request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
+        request.map(|body| {
+            if is_stream {
+                Either::Right(ReadAhead::new(body, account.share()))
+            } else {
+                let bytes_max = self.message_bytes_max;
+                Either::Left(AdmittedBody::new(body, account.clone(), framing, bytes_max))
+            }
+        })
+    }
 }
 
 /// The URI with a single slash at the start of its path. Clients whose endpoint ends with a slash
@@ -494,6 +527,15 @@ pub(crate) struct ResponseBody {
 type Content = Either<Outbound<tonic::body::Body>, axum::body::Body>;
 
 impl ResponseBody {
+    pub(crate) const fn is_grpc(&self) -> bool {
+        matches!(self.content, Content::Left(_))
+    }
+
+    /// The data of an empty frame.
+    pub(crate) fn no_data(&self) -> Sending {
+        Sending::new(&self.account, Bytes::new(), None)
+    }
+
     fn poll_content(
         &mut self,
         cx: &mut Context<'_>,
@@ -508,7 +550,7 @@ impl ResponseBody {
             frame.map_data(|bytes| {
                 self.account.sending(bytes).unwrap_or_else(|| {
                     self.is_over = true;
-                    Sending::new(&self.account, Bytes::new(), None)
+                    self.no_data()
                 })
             })
         });
@@ -588,10 +630,8 @@ impl Body for ResponseBody {
 #[cfg(test)]
 mod tests {
     use std::task::Waker;
-    use std::time::Duration;
 
     use http_body_util::BodyExt;
-    use hyper_util::rt::{TokioExecutor, TokioIo};
 
     use super::*;
     use crate::connection::account::tests as accounts;
@@ -641,39 +681,6 @@ mod tests {
         assert_eq!(read(first).await, StatusCode::OK);
         assert_eq!(read(response(20_000)).await, StatusCode::OK);
         assert!(response(0).body().is_end_stream());
-    }
-
-    /// Event streams rely on this when they wait for permits that other clients need.
-    #[tokio::test]
-    async fn a_pending_body_is_polled_although_its_client_does_not_read() {
-        let (near, far) = tokio::io::duplex(64 * 1024);
-        let (finish, mut finished) = tokio::sync::mpsc::channel(1);
-        let service = hyper::service::service_fn(move |_: Request<Incoming>| {
-            let finish = finish.clone();
-            let frame = async move {
-                tokio::task::yield_now().await;
-                finish.send(()).await.map(|()| Bytes::from_static(b"event"))
-            };
-            let body = axum::body::Body::from_stream(futures::stream::once(frame));
-            std::future::ready(Ok::<_, Infallible>(Response::new(body)))
-        });
-        let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        tokio::spawn(server.serve_connection(TokioIo::new(far), service));
-        let mut client = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
-        client.initial_stream_window_size(0_u32);
-        let (mut sender, connection) = client.handshake(TokioIo::new(near)).await.unwrap();
-        tokio::spawn(connection);
-        let request = Request::get("http://member/")
-            .body(http_body_util::Empty::<Bytes>::new())
-            .unwrap();
-        let _unread = sender.send_request(request).await.unwrap();
-        let timeout = Duration::from_secs(60);
-        assert_eq!(
-            tokio::time::timeout(timeout, finished.recv())
-                .await
-                .unwrap(),
-            Some(())
-        );
     }
 
     #[test]

@@ -45,6 +45,9 @@ pub(crate) use settings::Settings;
 
 use auth_flags::AuthFlags;
 
+/// Default of `--watch-progress-notify-interval`. As in etcd, 0 means the default.
+const WATCH_PROGRESS_INTERVAL: &str = "10m";
+
 /// Default of `--snapshot-count`. As in etcd, 0 means the default.
 const SNAPSHOT_COUNT: u64 = 100_000;
 
@@ -205,8 +208,8 @@ pub(crate) struct ServerFlags {
         default_value_t = 100
     )]
     heartbeat_interval: u64,
-    /// Time without a heartbeat until an election, in milliseconds: at least 5 heartbeat intervals,
-    /// at most 50000
+    /// Silence of the leader that followers tolerate, in milliseconds; they elect before twice that
+    /// time. At least 5 heartbeat intervals, at most 50000
     #[arg(
         long,
         help_heading = "Cluster",
@@ -317,7 +320,7 @@ pub(crate) struct ServerFlags {
         help_heading = "Clients",
         alias = "experimental-watch-progress-notify-interval",
         env = "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL",
-        default_value = "10m"
+        default_value = WATCH_PROGRESS_INTERVAL
     )]
     watch_progress_notify_interval: String,
     #[command(flatten, next_help_heading = "Storage")]

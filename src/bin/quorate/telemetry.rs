@@ -49,7 +49,8 @@ pub(crate) fn start(
     outputs: &[String],
 ) -> Result<(LogLevelHandle, LogQueue)> {
     let outputs = Outputs::open(outputs)?;
-    let with_colours = outputs.is_terminal();
+    let with_colours =
+        outputs.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let queue = LogQueue::spawn(move |line| outputs.write(line))
         .context("cannot start the thread of the log")?;
     let lines = tracing_subscriber::fmt()

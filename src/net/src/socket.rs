@@ -6,11 +6,19 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
 /// An error such as "too many open files" persists until the process closes a file.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Probes keep an idle flow alive in a NAT, and close the connection to a vanished host after 165 s.
+/// The idle time is etcd's (`client/pkg/transport/keepalive_listener.go`), and the rest is Go's.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(30))
+    .with_interval(Duration::from_secs(15))
+    .with_retries(9);
 
 /// An open connection.
 pub type Stream = Either<TcpStream, UnixStream>;
@@ -54,10 +62,11 @@ impl Socket {
         match self {
             Self::Tcp(listener) => {
                 let (stream, address) = listener.accept().await?;
-                // Nagle's algorithm would delay each small response by up to 40 ms. The call fails
+                // Nagle's algorithm would delay each small response by up to 40 ms. The calls fail
                 // only if the client has already disconnected.
                 stream
                     .set_nodelay(true)
+                    .and_then(|()| SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE))
                     .map_err(|_| ErrorKind::ConnectionAborted)?;
                 Ok((Either::Left(stream), Some(address)))
             }

@@ -377,28 +377,13 @@ impl Handle {
         txn.check(self.limits())?;
         self.context().metrics.txns.fetch_add(1, Ordering::Relaxed);
         if txn.is_read_only() {
-            if !txn.is_serializable() {
-                self.confirm_reads().await?;
-            }
-            let txn = Arc::new(txn);
-            let permission =
-                ReadPermission::check(self.auth().current(), &identity, |rights: &Rights| {
-                    rights.may_read_txn(&txn)
-                })?;
-            let _phase = self
-                .slow_requests()
-                .begin(Cause::StoreRead, || "read-only transaction".to_owned());
-            let response = if is_short(&txn) {
-                self.context().reader.read_txn(&txn)?
-            } else {
-                let txn = Arc::clone(&txn);
-                self.read_blocking(&identity, move |reader| reader.read_txn(&txn))
-                    .await?
-            };
-            permission.check_again(&self.auth().current())?;
-            return Ok(response);
+            return self.read_txn(&identity, txn).await;
         }
         let past = txn.reads_past().then(|| txn.clone());
+        if past.is_some() {
+            // On the heap, so that the futures of other transactions stay small.
+            Box::pin(self.check_response_size(&identity, &txn)).await?;
+        }
         let mut response = match self.propose(identity.clone(), Command::Txn(txn)).await? {
             (_, Outcome::Txn(response)) => response,
             (_, other) => unreachable!("a transaction had the outcome {other:?}"),
@@ -420,6 +405,47 @@ impl Handle {
                 })?;
         }
         Ok(response)
+    }
+
+    async fn read_txn(&self, identity: &Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
+        if !txn.is_serializable() {
+            self.confirm_reads().await?;
+        }
+        let txn = Arc::new(txn);
+        let permission =
+            ReadPermission::check(self.auth().current(), identity, |rights: &Rights| {
+                rights.may_read_txn(&txn)
+            })?;
+        let _phase = self
+            .slow_requests()
+            .begin(Cause::StoreRead, || "read-only transaction".to_owned());
+        let response = if is_short(&txn) {
+            self.context().reader.read_txn(&txn)?
+        } else {
+            let txn = Arc::clone(&txn);
+            self.read_blocking(identity, move |reader| reader.read_txn(&txn))
+                .await?
+        };
+        permission.check_again(&self.auth().current())?;
+        Ok(response)
+    }
+
+    /// Refuses a transaction whose response would be too large, before it writes. The state machine
+    /// cannot do that for ranges at past revisions, because it does not read them.
+    async fn check_response_size(
+        &self,
+        identity: &Identity,
+        txn: &TxnRequest,
+    ) -> Result<(), Error> {
+        let reads = request_size::reads_of(txn);
+        if is_short(&reads) {
+            return Ok(());
+        }
+        match self.read_txn(identity, reads).await {
+            // The state machine reports other rejections, in etcd's order.
+            Err(error @ Error::Rejected(_)) if error.limit().is_none() => Ok(()),
+            read => read.map(drop),
+        }
     }
 
     /// Reads keys.

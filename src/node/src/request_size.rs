@@ -46,6 +46,33 @@ fn steps(txn: &TxnRequest, of_branches: fn(usize, usize) -> usize) -> usize {
     compares.sum::<usize>() + of_branches(of_branch(&txn.success), of_branch(&txn.failure))
 }
 
+/// A linearizable, read-only transaction that returns the keys which `txn` would return. It reads
+/// both branches of a nested transaction.
+pub(crate) fn reads_of(txn: &TxnRequest) -> TxnRequest {
+    TxnRequest {
+        compares: txn.compares.clone(),
+        success: txn.success.iter().flat_map(reads_of_operation).collect(),
+        failure: txn.failure.iter().flat_map(reads_of_operation).collect(),
+    }
+}
+
+fn reads_of_operation(op: &Op) -> Vec<Op> {
+    let range = match op {
+        Op::Range(range) => RangeRequest {
+            serializable: false,
+            ..range.clone()
+        },
+        Op::Put(put) if put.prev_kv => RangeRequest::new(KeyRange::Single(put.key.clone())),
+        Op::Delete(delete) if delete.prev_kv => RangeRequest::new(delete.range.clone()),
+        Op::Put(_) | Op::Delete(_) => return Vec::new(),
+        Op::Txn(txn) => {
+            let ops = txn.success.iter().chain(&txn.failure);
+            return ops.flat_map(reads_of_operation).collect();
+        }
+    };
+    vec![Op::Range(range)]
+}
+
 /// Approximate size of the response to a range.
 pub(crate) fn response_kib(reader: &Reader, range: &RangeRequest) -> i64 {
     let data = reader.size_within(&range.range);

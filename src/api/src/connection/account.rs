@@ -20,7 +20,7 @@ use crate::connection::stalled_readers::StalledReaders;
 use crate::refusals::{Refusal, Refusals};
 
 /// Bytes that a request occupies until its response is sent.
-const REQUEST_BYTES: usize = 8 * 1024;
+pub(super) const REQUEST_BYTES: usize = 8 * 1024;
 
 /// The same for a stream of events, with its queue and its tasks.
 const STREAM_BYTES: usize = 16 * 1024;
@@ -58,6 +58,8 @@ struct Client {
     tenant: String,
     name: String,
     memory: MemoryAccount,
+    /// The account of the connection, below `memory`.
+    of_connection: OnceLock<MemoryAccount>,
     /// The tenant's share for encoding. Otherwise each request would look it up, or create it.
     encoding: OnceLock<Share>,
 }
@@ -75,12 +77,19 @@ pub(super) struct RequestState {
     /// Empty while the request is anonymous.
     client: OnceLock<Arc<Client>>,
     admission: Mutex<Admission>,
-    /// The memory of a body that has arrived. The handler keeps it in decoded form.
-    body: Mutex<Option<MemoryReservation>>,
+    body: Mutex<BodyMemory>,
 }
 
-/// A refused request has neither memory nor a pass.
-#[derive(Debug)]
+/// The memory of a body. It counts after the arrival too: the handler keeps the decoded form.
+#[derive(Debug, Default)]
+struct BodyMemory {
+    reserved: Option<MemoryReservation>,
+    /// Bytes of the largest form of the body so far.
+    used: usize,
+}
+
+/// A refused or waiting request has neither memory nor a pass.
+#[derive(Debug, Default)]
 struct Admission {
     memory: Option<MemoryReservation>,
     /// Passes do not count in an account. The limit of connections bounds them.
@@ -93,6 +102,8 @@ pub(super) struct Unsent {
     pub(super) bytes: AtomicUsize,
     /// Whether the connection has sent bytes since the last check for stalled readers.
     pub(super) has_advanced: AtomicBool,
+    /// Whether it has sent the end of a frame since then.
+    pub(super) has_ended_frame: AtomicBool,
     /// Whether that check knows the request.
     pub(super) is_listed: AtomicBool,
     /// The memory for the next frame.
@@ -131,7 +142,7 @@ impl ConnectionAccounts {
     }
 
     /// Counts a new request. `identity` is `None` for an anonymous one, and empty without
-    /// authentication. Refuse the request unless it [is admitted](Account::is_admitted).
+    /// authentication. Serve the request only if it [is admitted](Account::is_admitted).
     pub(crate) fn open(self: &Arc<Self>, identity: Option<&Identity>, purpose: Purpose) -> Account {
         let client = identity.map(|identity| self.client(identity));
         let memory = match &client {
@@ -167,6 +178,7 @@ impl ConnectionAccounts {
                     .client(&name, self.address),
                 tenant: tenant.to_owned(),
                 name: name.into_owned(),
+                of_connection: OnceLock::new(),
                 encoding: OnceLock::new(),
             })
         }))
@@ -215,6 +227,82 @@ impl Account {
         admission.memory.is_some() || admission.pass.is_some()
     }
 
+    /// Whether the request waits if its account is full. Streams stay, so a wait would not help.
+    /// Anonymous clients must not reserve memory by announcing it.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.0.purpose != Purpose::Streams && self.0.client.get().is_some()
+    }
+
+    /// The same for its body. That of a keepalive can be a stream.
+    pub(super) fn may_wait_for_body(&self) -> bool {
+        self.0.purpose == Purpose::Requests && self.may_wait()
+    }
+
+    /// Waits for memory or a pass.
+    pub(super) async fn wait_for_admission(&self) {
+        let account = self.memory();
+        tokio::select! {
+            biased;
+            memory = account.wait(self.0.purpose, REQUEST_BYTES) => {
+                self.0.admission.lock().memory = Some(memory);
+            }
+            pass = self.connection().activity.wait_for_pass() => {
+                self.0.admission.lock().pass = pass;
+            }
+        }
+    }
+
+    /// Replaces the memory of the body, without a wait. Returns whether the body has `bytes` now.
+    pub(super) fn try_reserve_body(&self, bytes: usize) -> bool {
+        let mut body = self.0.body.lock();
+        body.reserved = None;
+        body.reserved = self.connection_memory().try_wait(Purpose::Requests, bytes);
+        body.reserved.is_some()
+    }
+
+    /// Waits for the memory of the body. The request gives up its own memory meanwhile: otherwise
+    /// waiting requests could fill the account.
+    pub(super) async fn wait_for_body(&self, bytes: usize) {
+        *self.0.admission.lock() = Admission::default();
+        let reserved = self
+            .connection_memory()
+            .wait(Purpose::Requests, bytes)
+            .await;
+        self.0.body.lock().reserved = Some(reserved);
+        let memory = self.memory().count(Purpose::Requests, REQUEST_BYTES);
+        self.0.admission.lock().memory = Some(memory);
+    }
+
+    /// Records that a form of the body has `bytes` bytes. Returns whether they are reserved.
+    pub(super) fn use_body(&self, bytes: usize) -> bool {
+        let mut body = self.0.body.lock();
+        body.used = body.used.max(bytes);
+        bytes <= body.reserved.as_ref().map_or(0, MemoryReservation::bytes)
+    }
+
+    /// Releases the reserved memory that the body has not used.
+    pub(super) fn trim_body(&self) {
+        let BodyMemory { reserved, used } = &mut *self.0.body.lock();
+        if let Some(reserved) = reserved {
+            reserved.set(reserved.bytes().min(*used));
+        }
+    }
+
+    /// A number that no other open connection has.
+    pub(super) fn connection_id(&self) -> usize {
+        Arc::as_ptr(&self.0.connection).addr()
+    }
+
+    /// The account for large bodies and events of the request's connection. With it, one slow
+    /// connection leaves memory for the others of its client.
+    pub(super) fn connection_memory(&self) -> MemoryAccount {
+        let look_up = || self.memory().connection(self.connection_id());
+        match self.0.client.get() {
+            Some(client) => client.of_connection.get_or_init(look_up).clone(),
+            None => self.memory(),
+        }
+    }
+
     pub(crate) fn connection(&self) -> &ConnectionAccounts {
         &self.0.connection
     }
@@ -260,7 +348,7 @@ impl Account {
                 memory: Some(memory),
                 pass: None,
             };
-            if let Some(body) = &mut *self.0.body.lock() {
+            if let Some(body) = &mut self.0.body.lock().reserved {
                 *body = self.memory().count(self.0.purpose, body.bytes());
             }
         }
@@ -271,10 +359,11 @@ impl Account {
     pub(super) fn keep_body(&self, memory: MemoryReservation) {
         let mut body = self.0.body.lock();
         if body
+            .reserved
             .as_ref()
             .is_none_or(|kept| kept.bytes() < memory.bytes())
         {
-            *body = Some(memory);
+            body.reserved = Some(memory);
         }
     }
 }

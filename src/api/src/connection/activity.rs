@@ -2,11 +2,13 @@
 //! user. At the connection limit, the server chooses by these which connection it closes
 //! (`admission.rs`).
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 use model::Grant;
+use net::send_queue::SendQueue;
 use node::in_own_task;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -52,6 +54,8 @@ struct Inner {
     /// Its holder checks the token of a request before the request counts in an account.
     early_check: Arc<Semaphore>,
     task: OnceLock<AbortHandle>,
+    /// The local and the remote address of a TCP connection.
+    addresses: OnceLock<(SocketAddr, SocketAddr)>,
 }
 
 /// The priority of a connection. The one with the lowest is closed first. Connections of
@@ -95,6 +99,7 @@ impl Activity {
             passes: Arc::new(Semaphore::new(PASSES)),
             early_check: Arc::new(Semaphore::new(1)),
             task: OnceLock::new(),
+            addresses: OnceLock::new(),
         }))
     }
 
@@ -112,6 +117,11 @@ impl Activity {
         Arc::clone(&self.0.passes).try_acquire_owned().ok()
     }
 
+    /// Waits for a [pass](Self::pass).
+    pub(crate) async fn wait_for_pass(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0.passes).acquire_owned().await.ok()
+    }
+
     /// The right to check the token of a request before the request counts in an account. `None`:
     /// another request has it.
     pub(crate) fn early_check(&self) -> Option<OwnedSemaphorePermit> {
@@ -126,6 +136,17 @@ impl Activity {
     /// Number of such writes so far.
     pub(crate) fn writes(&self) -> u64 {
         self.0.writes.load(Ordering::Relaxed)
+    }
+
+    /// Records the addresses of a TCP connection.
+    pub(crate) fn set_addresses(&self, local: SocketAddr, peer: SocketAddr) {
+        self.0.addresses.get_or_init(|| (local, peer));
+    }
+
+    /// The state of the socket, if the kernel tells it.
+    pub(crate) fn send_queue(&self) -> Option<SendQueue> {
+        let (local, peer) = self.0.addresses.get()?;
+        SendQueue::of(*local, *peer)
     }
 
     /// Whether requests are in progress.

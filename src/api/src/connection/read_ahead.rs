@@ -14,11 +14,11 @@ use axum::BoxError;
 use bytes::Bytes;
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Either};
-use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::connection::backpressure::AdmittedBody;
 use crate::connection::request_memory::MemoryShare;
 
 /// Maximum number of bytes that wait in one stream. Beyond it, the stream fails.
@@ -28,7 +28,7 @@ const BYTES_MAX: usize = 16 * 1024 * 1024;
 const FRAME_BYTES_MAX: usize = 4096;
 
 /// The body of any request from a connection.
-pub(crate) type RequestBody = Either<Incoming, ReadAhead>;
+pub(crate) type RequestBody = Either<AdmittedBody, ReadAhead>;
 
 /// A body that is read ahead. It has no trailers.
 #[derive(Debug)]

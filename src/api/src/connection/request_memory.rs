@@ -1,5 +1,6 @@
 //! The memory for the bodies of requests. A client can begin many, over many connections, before it
-//! authenticates.
+//! authenticates. Most large bodies have waited for their memory (`backpressure.rs`). The others
+//! take it as they arrive, and a full account refuses them.
 
 use std::error::Error as StdError;
 use std::pin::Pin;
@@ -17,7 +18,11 @@ use crate::connection::account::{Account, INCLUDED_BYTES};
 use crate::error::status;
 
 /// Largest body in bytes that an admitted request may send although its account is full.
-const SMALL_BYTES_MAX: usize = 8 * 1024;
+pub(super) const SMALL_BYTES_MAX: usize = 8 * 1024;
+
+/// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on
+/// top.
+pub(crate) const JSON_FACTOR: usize = 2;
 
 /// Longest time for a complete body to arrive. A longer one is a stream, whose parts are not kept.
 pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
@@ -118,9 +123,11 @@ impl MemoryShare {
     /// Records the received bytes of an incomplete message. Returns whether they have the memory.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if bytes <= INCLUDED_BYTES {
+        if bytes <= INCLUDED_BYTES || self.account.use_body(bytes) {
             self.reserved = None;
-        } else if bytes <= before {
+            return true;
+        }
+        if bytes <= before {
             self.reserved
                 .iter_mut()
                 .for_each(|reserved| reserved.set(bytes));

@@ -94,7 +94,11 @@ impl ResponsePermit {
         let account = Account::current();
         // Requests that held memory while they waited for more could wait for each other.
         *account.0.unsent.permit.lock() = None;
-        let memory = account.memory();
+        let memory = if account.0.purpose == Purpose::Streams {
+            account.connection_memory()
+        } else {
+            account.memory()
+        };
         if let Some(reserved) = memory.try_wait(Purpose::Responses, bytes) {
             return Self(Some(reserved));
         }
@@ -197,6 +201,7 @@ impl Buf for Sending {
 impl Drop for Sending {
     fn drop(&mut self) {
         self.account.0.unsent.bytes.fetch_sub(self.length, SeqCst);
+        self.account.0.unsent.has_ended_frame.store(true, SeqCst);
     }
 }
 

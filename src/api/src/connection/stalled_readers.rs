@@ -1,16 +1,21 @@
 //! Frees the memory of clients that have stopped reading, when others need it.
 //!
-//! The member closes the whole connection. hyper does not poll a blocked stream, so it could only
-//! cancel it, and etcd's clients do not retry that. After a lost connection, they resume their
-//! watches by revision.
+//! A slow network blocks writes too, but closing its connections would only add load. So the time
+//! for which the kernel waits for the network does not count against a client.
+//!
+//! The member closes the whole connection. It could only cancel a blocked stream, and etcd's
+//! clients do not retry that. After a lost connection, they resume their watches by revision.
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admission::{LogThrottle, Purpose};
+use net::send_queue::SendQueue;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use tokio::task::coop::consume_budget;
 
 use crate::connection::account::{Account, RequestState};
 
@@ -23,7 +28,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const STALLED_CHECKS: u32 = 25;
 
 /// The same for a stream of events, if its whole connection makes no progress.
-const FROZEN_CHECKS: u32 = 5;
+const FROZEN_CHECKS: u32 = 10;
+
+/// Checks for which a client may read one frame while other connections wait.
+const TRICKLING_CHECKS: u32 = 150;
+
+/// Checks without an acknowledgement after which the network no longer excuses a client. They
+/// cover several lost retransmissions in a row.
+const SILENT_CHECKS: u32 = 100;
+
+/// Bytes in a socket from which responses wait for it. Fewer can be the traffic of other streams.
+const BACKLOG_BYTES: u32 = 16 * 1024;
 
 /// Observes the responses that have unsent bytes.
 #[derive(Debug, Default)]
@@ -35,11 +50,19 @@ pub(crate) struct StalledReaders {
     pub(crate) ended: Counter,
 }
 
+/// The sockets that one check has looked up, by connection.
+type SendQueues = HashMap<usize, Option<SendQueue>>;
+
+#[derive(Default)]
 struct Observed {
     request: Weak<RequestState>,
     /// Checks since the last progress of the response, and of its connection.
     stalled_checks: u32,
     frozen_checks: u32,
+    /// Checks in which the client has delayed the current frame, and other connections.
+    trickling_checks: u32,
+    /// Checks since the connection's last write.
+    silent_checks: u32,
     /// The number of the connection's writes at the last check.
     writes: u64,
 }
@@ -67,11 +90,15 @@ impl StalledReaders {
             let new = self.new.lock().replace(Vec::new());
             observed.extend(new.into_iter().flatten().map(|request| Observed {
                 request,
-                stalled_checks: 0,
-                frozen_checks: 0,
-                writes: 0,
+                ..Observed::default()
             }));
-            observed.retain_mut(|response| self.check(response));
+            let mut queues = SendQueues::new();
+            for mut response in std::mem::take(&mut observed) {
+                if self.check(&mut response, &mut queues) {
+                    observed.push(response);
+                }
+                consume_budget().await;
+            }
             if observed.is_empty() && self.new.lock().take_if(|new| new.is_empty()).is_some() {
                 return;
             }
@@ -79,7 +106,7 @@ impl StalledReaders {
     }
 
     /// Returns whether to check the response again.
-    fn check(&self, response: &mut Observed) -> bool {
+    fn check(&self, response: &mut Observed, queues: &mut SendQueues) -> bool {
         let Some(account) = response.request.upgrade().map(Account) else {
             return false;
         };
@@ -89,7 +116,16 @@ impl StalledReaders {
             // A frame may have come between these two lines.
             return unsent.bytes.load(SeqCst) > 0 && !unsent.is_listed.swap(true, SeqCst);
         }
-        if !response.is_stalled(&account) || !account.memory().is_contended() {
+        response.count_check(&account);
+        let own = account.connection_memory();
+        let delays_own_events = own.is_contended() && !own.is_below(Purpose::Responses, 100);
+        if !delays_own_events && !account.memory().is_contended() {
+            return true;
+        }
+        let queue = queues
+            .entry(account.connection_id())
+            .or_insert_with(|| account.connection().activity.send_queue());
+        if !response.is_stalled(&account, *queue) {
             return true;
         }
         self.ended.inc();
@@ -98,7 +134,7 @@ impl StalledReaders {
             tracing::warn!(
                 address = %account.connection().address,
                 user = account.user(),
-                "closed the connection of a client that does not read: see --max-client-memory"
+                "closed the connection of a client that reads too little: see --max-client-memory"
             );
         }
         false
@@ -106,20 +142,58 @@ impl StalledReaders {
 }
 
 impl Observed {
-    /// Counts a check.
-    fn is_stalled(&mut self, account: &Account) -> bool {
+    fn count_check(&mut self, account: &Account) {
         self.stalled_checks += 1;
         self.frozen_checks += 1;
+        self.silent_checks += 1;
         if account.0.unsent.has_advanced.swap(false, SeqCst) {
             self.stalled_checks = 0;
+        }
+        if account.0.unsent.has_ended_frame.swap(false, SeqCst) {
+            self.trickling_checks = 0;
         }
         let writes = account.connection().activity.writes();
         if std::mem::replace(&mut self.writes, writes) != writes {
             self.frozen_checks = 0;
+            self.silent_checks = 0;
         }
-        self.stalled_checks >= STALLED_CHECKS
+    }
+
+    /// Judges a response whose memory is wanted.
+    fn is_stalled(&mut self, account: &Account, queue: Option<SendQueue>) -> bool {
+        if let Some(queue) = queue {
+            if self.waits_for_network(queue) {
+                self.stalled_checks = 0;
+                self.frozen_checks = 0;
+                return false;
+            }
+            // A full socket can send for seconds before it takes the next write.
+            if queue.bytes >= BACKLOG_BYTES && !queue.is_window_open {
+                self.stalled_checks = self.stalled_checks.min(checks_in(queue.since_send));
+                self.frozen_checks = self.frozen_checks.min(checks_in(queue.since_send));
+            }
+        }
+        let is_stalled = self.stalled_checks >= STALLED_CHECKS;
+        // The stricter rules protect other connections, and must not mistake a slow network.
+        if queue.is_none() || !account.memory().is_contended() {
+            return is_stalled;
+        }
+        self.trickling_checks += 1;
+        is_stalled
+            || self.trickling_checks >= TRICKLING_CHECKS
             || (self.frozen_checks >= FROZEN_CHECKS && account.0.purpose == Purpose::Streams)
     }
+
+    /// Whether the client would take more bytes than the network delivers.
+    fn waits_for_network(&self, queue: SendQueue) -> bool {
+        let is_ack_late = queue.bytes > 0 && queue.since_ack >= CHECK_INTERVAL;
+        let is_silent = self.silent_checks.min(checks_in(queue.since_ack)) >= SILENT_CHECKS;
+        queue.is_window_open && (queue.bytes >= BACKLOG_BYTES || is_ack_late) && !is_silent
+    }
+}
+
+fn checks_in(time: Duration) -> u32 {
+    u32::try_from(time.as_millis() / CHECK_INTERVAL.as_millis()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
@@ -129,10 +203,52 @@ mod tests {
     use super::*;
     use crate::connection::account::tests::{request, server};
 
+    /// The second in which a stream without writes loses its connection, if a neighbour waits. The
+    /// socket sends data, and gets an acknowledgement, once in `period` checks.
+    fn closed_in_second(bytes: u32, is_window_open: bool, period: u32) -> Option<u64> {
+        let account = request(&server(), Purpose::Streams);
+        let _full = account.memory().count(Purpose::Responses, 2 << 20);
+        assert!(account.memory().reserve(Purpose::Responses, 1).is_err());
+        let mut response = Observed::default();
+        let last = (1..1000).find(|check| {
+            let idle = CHECK_INTERVAL * (check % period);
+            let queue = SendQueue {
+                bytes,
+                is_window_open,
+                since_send: idle,
+                since_ack: idle,
+            };
+            response.count_check(&account);
+            response.is_stalled(&account, Some(queue))
+        })?;
+        Some((CHECK_INTERVAL * last).as_secs())
+    }
+
+    #[test]
+    fn the_socket_tells_a_slow_network_from_a_frozen_client() {
+        const NEVER: u32 = u32::MAX;
+        for (case, bytes, is_window_open, period, second) in [
+            ("busy link", 100_000, true, 1, None),
+            ("lost retransmissions", 100_000, true, 60, None),
+            ("lost last segment", 1000, true, 60, None),
+            ("vanished host", 100_000, true, NEVER, Some(21)),
+            ("closed TCP window", 100_000, false, NEVER, Some(2)),
+            ("closed HTTP/2 window", 0, true, NEVER, Some(2)),
+            ("closed HTTP/2 window and pings", 17, true, 1, Some(2)),
+            ("trickling reader", 100_000, false, 8, Some(30)),
+        ] {
+            assert_eq!(
+                closed_in_second(bytes, is_window_open, period),
+                second,
+                "{case}"
+            );
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn only_stalled_readers_end_and_only_if_their_memory_is_wanted() {
         for (purpose, is_reading, is_wanted, ends_in_second) in [
-            (Purpose::Streams, false, true, Some(1)),
+            (Purpose::Streams, false, true, Some(5)),
             (Purpose::Requests, false, true, Some(5)),
             (Purpose::Streams, true, true, None),
             (Purpose::Streams, false, false, None),

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::connection::request_memory::{
-    ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body,
+    ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
 };
 use crate::encoding_limiter::convert;
 use crate::error::status;
@@ -27,10 +27,6 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 
 /// Marks a request through the gateway for the services. The value is the client's `Accept`.
 const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
-
-/// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on
-/// top.
-const JSON_FACTOR: usize = 2;
 
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;

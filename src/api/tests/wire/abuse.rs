@@ -4,6 +4,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use admission::{MemoryReservation, Purpose};
 use api::Options;
 use proto::etcdserverpb::{
     AuthUserDeleteRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
@@ -238,8 +239,12 @@ async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
 }
 
 /// Opens a connection whose requests never get their bodies. Returns when the member refuses
-/// further ones.
-async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
+/// further ones, because no more can wait.
+async fn unfinished_requests(member: &Member, token: &str) -> (TcpStream, MemoryReservation) {
+    // Streams leave 1 MiB for waiting requests, so that the flood can be short.
+    let memory = member.handle().memory().clone();
+    let bytes = memory.bytes_max(Purpose::Streams) / 4 * 3 - (1 << 20);
+    let streams = memory.count(Purpose::Streams, bytes);
     let mut stream = open(member, &[]).await;
     let head = [
         &[0x83, 0x86][..],
@@ -263,7 +268,7 @@ async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
         }
     };
     timeout(TIMEOUT, first_response).await.expect("a bound");
-    stream
+    (stream, streams)
 }
 
 /// All clients of this test have the same address. An orchestrator among them would end a healthy
@@ -487,5 +492,26 @@ async fn the_rate_limit_of_an_address_exempts_releases() {
         .expect("releases are never refused");
     let health = member.http("GET /health HTTP/1.1").await;
     assert!(health.starts_with("HTTP/1.1 200 "), "{health}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_client_that_ignores_pings_is_hung_up_on() {
+    let member = Member::start_with(Options {
+        ping_after: Duration::from_millis(100),
+        ping_timeout: Duration::from_secs(3),
+        ..Options::default()
+    })
+    .await;
+    let mut watch = Stream::open(&member).await;
+    watch
+        .create(WatchCreateRequest {
+            key: "other".into(),
+            ..Default::default()
+        })
+        .await;
+    assert!(!got_enhance_your_calm(open(&member, &[]).await).await);
+    assert_serves(&member).await;
+    assert_eq!(watch.next().await.events.len(), 1);
     member.stop().await;
 }

@@ -4,6 +4,7 @@ mod abuse;
 mod audit;
 mod auth;
 mod auth_refusals;
+mod backpressure;
 mod cluster;
 mod election;
 mod encoding;

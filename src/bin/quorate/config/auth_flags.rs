@@ -3,10 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use api::AccessTokens;
 use clap::Args;
 use node::{AuthConfig, BcryptCost, TokenKind};
+
+/// Default of `--auth-token-ttl`. As in etcd, 0 means the default.
+const TOKEN_TTL_SECONDS: u64 = 300;
 
 /// Flags of authentication.
 #[derive(Clone, Debug, Args)]
@@ -19,7 +22,7 @@ pub(crate) struct AuthFlags {
     #[arg(long, env = "ETCD_AUTH_TOKEN", default_value = "simple")]
     auth_token: TokenKind,
     /// Seconds after which an unused simple token expires
-    #[arg(long, env = "ETCD_AUTH_TOKEN_TTL", default_value_t = 300)]
+    #[arg(long, env = "ETCD_AUTH_TOKEN_TTL", default_value_t = TOKEN_TTL_SECONDS)]
     auth_token_ttl: u64,
     /// Cost of password hashes, as a power of two: 4 to 31
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value = "10")]
@@ -42,12 +45,14 @@ impl AuthFlags {
     }
 
     /// Returns the settings of authentication.
-    pub(crate) fn auth(&self) -> Result<AuthConfig> {
-        ensure!(self.auth_token_ttl > 0, "--auth-token-ttl must be above 0");
-        Ok(AuthConfig {
+    pub(crate) fn auth(&self) -> AuthConfig {
+        AuthConfig {
             tokens: self.auth_token.clone(),
-            simple_ttl: Duration::from_secs(self.auth_token_ttl),
+            simple_ttl: Duration::from_secs(match self.auth_token_ttl {
+                0 => TOKEN_TTL_SECONDS,
+                seconds => seconds,
+            }),
             bcrypt_cost: self.bcrypt_cost,
-        })
+        }
     }
 }

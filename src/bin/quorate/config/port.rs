@@ -34,7 +34,7 @@ pub(crate) struct PortFlags {
         default_value_t = 0
     )]
     max_requests_per_second_per_user: u32,
-    /// Idle time after which a client's connection is pinged
+    /// Time between two pings of a client's HTTP/2 connection
     #[arg(long, env = "ETCD_GRPC_KEEPALIVE_INTERVAL", default_value = "2h")]
     grpc_keepalive_interval: String,
     /// Time after which a connection that does not respond to a ping is closed
@@ -77,9 +77,22 @@ impl PortFlags {
             self.max_connections > 0,
             "--max-connections must be above 0"
         );
+        let defaults = Options::default();
+        let mut ping_after =
+            go_duration(&self.grpc_keepalive_interval).context("--grpc-keepalive-interval")?;
+        let mut ping_timeout =
+            go_duration(&self.grpc_keepalive_timeout).context("--grpc-keepalive-timeout")?;
+        // If one of them is 0, etcd ignores both.
+        if ping_after.is_zero() || ping_timeout.is_zero() {
+            ping_after = defaults.ping_after;
+            ping_timeout = defaults.ping_timeout;
+        }
         Ok(Options {
             message_bytes_max: request_bytes_max.saturating_add(REQUEST_OVERHEAD_BYTES),
-            max_concurrent_streams: self.max_concurrent_streams,
+            max_concurrent_streams: match self.max_concurrent_streams {
+                0 => defaults.max_concurrent_streams,
+                streams => streams,
+            },
             connections_max: self.max_connections,
             connections_per_address_max: match self.max_connections_per_address {
                 0 => usize::MAX,
@@ -87,14 +100,12 @@ impl PortFlags {
             },
             requests_per_second: NonZeroU32::new(self.max_requests_per_second),
             requests_per_second_per_user: NonZeroU32::new(self.max_requests_per_second_per_user),
-            ping_after: go_duration(&self.grpc_keepalive_interval)
-                .context("--grpc-keepalive-interval")?,
-            ping_timeout: go_duration(&self.grpc_keepalive_timeout)
-                .context("--grpc-keepalive-timeout")?,
+            ping_after,
+            ping_timeout,
             serves_gateway: self.enable_grpc_gateway,
             hosts: Names::of(&self.host_whitelist),
             origins: Names::of(&self.cors),
-            ..Options::default()
+            ..defaults
         })
     }
 }

@@ -12,7 +12,7 @@ use tls::{Callers, Expiry, Trust};
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
 use super::{
     CompactionMode, Listen, ListenAddress, LogFormat, SLOW_REQUEST, SNAPSHOT_COUNT, ServerFlags,
-    Url, flag_of, is_peer_url_secured,
+    Url, WATCH_PROGRESS_INTERVAL, flag_of, is_peer_url_secured,
 };
 
 /// Checked settings of a member.
@@ -80,11 +80,6 @@ impl ServerFlags {
         );
         self.check_timing()?;
         ensure!(
-            self.snapshot_catchup_entries > 0,
-            "--snapshot-catchup-entries must be above 0"
-        );
-        ensure!(self.max_txn_ops > 0, "--max-txn-ops must be above 0");
-        ensure!(
             self.max_client_memory.is_none_or(|bytes| bytes >= 16 << 20),
             "--max-client-memory must be at least 16MiB"
         );
@@ -140,7 +135,10 @@ impl ServerFlags {
                     0 => SNAPSHOT_COUNT,
                     count => count,
                 },
-                catch_up_entries: self.snapshot_catchup_entries,
+                catch_up_entries: match self.snapshot_catchup_entries {
+                    0 => node::CATCH_UP_ENTRIES,
+                    entries => entries,
+                },
                 request_bytes_max: self.max_request_bytes,
                 client_memory_max: self
                     .max_client_memory
@@ -151,17 +149,16 @@ impl ServerFlags {
                     txn_ops_max: self.max_txn_ops,
                 },
                 auto_compaction: self.auto_compaction()?,
-                watch_progress_interval: go_duration(&self.watch_progress_notify_interval)
-                    .context("--watch-progress-notify-interval")?
-                    .max(Duration::from_millis(100)),
+                watch_progress_interval: self.watch_progress_interval()?,
                 slow_request_threshold: self.slow_request_threshold()?,
                 strict_reconfig_check: self.strict_reconfig_check,
                 learners_max: self.max_learners,
                 may_vote: self.membership.vote,
+                leader_priority: self.membership.leader_priority,
                 auto_membership: self.membership.auto_membership,
                 disk_stall_timeout: self.maintenance.disk_stall_timeout()?,
                 maintenance: self.maintenance.maintenance()?,
-                auth: self.auth.auth()?,
+                auth: self.auth.auth(),
             },
             listen,
             client_tls,
@@ -182,6 +179,15 @@ impl ServerFlags {
             log_outputs: self.log_outputs.clone(),
             warnings,
         })
+    }
+
+    fn watch_progress_interval(&self) -> Result<Duration> {
+        let interval = match go_duration(&self.watch_progress_notify_interval) {
+            Ok(Duration::ZERO) => go_duration(WATCH_PROGRESS_INTERVAL),
+            given => given,
+        };
+        let interval = interval.context("--watch-progress-notify-interval")?;
+        Ok(interval.max(Duration::from_millis(100)))
     }
 
     fn slow_request_threshold(&self) -> Result<Duration> {

@@ -322,7 +322,6 @@ fn authentication_is_set_up_in_etcds_words() {
     assert!(refusal(&["--auth-token=magic"]).contains("is no kind of token"));
     assert!(refusal(&["--auth-token=jwt,sign-method=none"]).contains("is no sign-method"));
     assert!(refusal(&["--bcrypt-cost=3"]).contains("4 to 31"));
-    assert!(refusal(&["--auth-token-ttl=0"]).contains("--auth-token-ttl"));
 }
 
 #[test]
@@ -924,10 +923,26 @@ fn peers_are_identified_by_their_hosts_or_by_their_common_names() {
 
 #[test]
 fn zero_means_the_default_as_in_etcd() {
-    let flags = ["--snapshot-count=0", "--warning-unary-request-duration=0s"];
-    let node = settings(&flags).expect("valid flags").node;
-    assert_eq!(node.snapshot_count, 100_000);
-    assert_eq!(node.slow_request_threshold.as_millis(), 300);
+    let described = |flags: &[&str]| format!("{:?}", settings(flags).expect("valid flags"));
+    for flag in [
+        "--auth-token-ttl=0",
+        "--bcrypt-cost=0",
+        "--grpc-keepalive-interval=0",
+        "--grpc-keepalive-timeout=0",
+        "--max-concurrent-streams=0",
+        "--snapshot-catchup-entries=0",
+        "--snapshot-count=0",
+        "--warning-unary-request-duration=0s",
+        "--watch-progress-notify-interval=0",
+    ] {
+        assert_eq!(described(&[flag]), described(&[]), "{flag}");
+    }
+}
+
+#[test]
+fn zero_operations_in_a_transaction_are_a_limit_as_in_etcd() {
+    let node = settings(&["--max-txn-ops=0"]).expect("a valid flag").node;
+    assert_eq!(node.limits.txn_ops_max, 0);
 }
 
 #[test]

@@ -86,7 +86,7 @@ async fn revoke(context: &Context, flags: &Permission) -> Result<Confirmation, E
     let what = if range_end.is_empty() {
         [b"key ", key.as_bytes()].concat()
     } else {
-        [b"range ", &range(&start, &range_end)[..]].concat()
+        [b"range ", &range(key.as_bytes(), &range_end)[..]].concat()
     };
     let request = AuthRoleRevokePermissionRequest {
         role: role.to_owned(),

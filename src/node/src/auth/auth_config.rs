@@ -110,6 +110,10 @@ impl FromStr for BcryptCost {
     type Err = AuthConfigError;
 
     fn from_str(text: &str) -> Result<Self, AuthConfigError> {
+        // As in etcd, 0 means the default.
+        if text == "0" {
+            return Ok(Self::default());
+        }
         let cost = text.parse().ok().filter(|cost| BCRYPT_COSTS.contains(cost));
         cost.map(Self)
             .ok_or_else(|| AuthConfigError::BcryptCost(text.to_owned()))

@@ -44,10 +44,19 @@ pub(super) struct Reply {
 
 impl Connection {
     pub(super) async fn open(url: &str, token: Option<&str>) -> Result<Self> {
+        Self::open_with_window(url, token, STREAM_WINDOW_BYTES).await
+    }
+
+    /// Opens a connection whose streams take `window` unread bytes.
+    pub(super) async fn open_with_window(
+        url: &str,
+        token: Option<&str>,
+        window: u32,
+    ) -> Result<Self> {
         let socket = TcpStream::connect(url.trim_start_matches("http://")).await?;
         socket.set_nodelay(true)?;
         let (sender, mut connection) = Builder::new()
-            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_window_size(window)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(STREAM_WINDOW_BYTES)
             .handshake(socket)

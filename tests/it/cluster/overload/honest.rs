@@ -1,4 +1,4 @@
-//! H1 to H4: workloads that etcd serves. All clients are one user at one address, and use one
+//! H1 to H5: workloads that etcd serves. All clients are one user at one address, and use one
 //! member. The healthy ones get etcd's results. The last test checks that the estimates of work fit
 //! an honest consumer.
 
@@ -19,7 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::connection::{Connection, Reply};
 use super::requests::{RANGE, TXN, concurrently, field, list, put, txn};
 use super::stage::{Authentication, MEMBERS, Stage};
-use super::{HANG_TIMEOUT, MIB, sized};
+use super::{HANG_TIMEOUT, MIB, chart_memory, sized};
+use crate::server::{Server, fresh};
 
 /// Longest time from a put to its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,7 +28,8 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 #[tokio::test]
 async fn h1_a_frozen_client_stops_no_other_watch() -> Result<()> {
     // So little that the frozen client fills its account on any machine.
-    let memory = format!("--max-client-memory={}", sized(64, 2048) * MIB);
+    let bytes = sized(64 * MIB, chart_memory().unwrap_or(2048 * MIB));
+    let memory = format!("--max-client-memory={bytes}");
     with_and_without_authentication(&[&memory], async |stage| {
         let healthy = stage.alice(stage.follower).await?;
         let mut events = healthy.watch("/a/other").await?;
@@ -120,12 +122,72 @@ async fn h3_a_transaction_reads_two_large_ranges_of_the_past() -> Result<()> {
 }
 
 #[tokio::test]
+async fn h3_beyond_the_response_limit_writes_nothing() -> Result<()> {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let client = Connection::open(&server.url, None).await?;
+    client.fill("large/", 3, MIB, 0).await?;
+    let past = client.put("key", 1, 0).await?;
+    // 150 MiB each.
+    let reads = |revision| {
+        vec![
+            Request::RequestRange(RangeRequest {
+                revision,
+                ..list("large/")
+            });
+            50
+        ]
+    };
+    let write = vec![Request::RequestPut(put("written".into(), "v".into(), 0))];
+    for more in [
+        reads(past),
+        reads(0),
+        vec![Request::RequestTxn(txn(reads(past)))],
+    ] {
+        let request = txn([reads(past), more, write.clone()].concat());
+        let refusal = client
+            .call::<()>(TXN, &request)
+            .await
+            .expect_err("too large");
+        ensure!(client.count("written").await? == 0);
+        ensure!(
+            format!("{refusal:#}").contains("response-size"),
+            "{refusal:#}"
+        );
+    }
+    let mut other_branch = txn(write);
+    other_branch.failure = txn([reads(past), reads(past)].concat()).success;
+    client.call(TXN, &other_branch).await
+}
+
+#[tokio::test]
 async fn h4_one_connection_has_many_streams() -> Result<()> {
     with_and_without_authentication(&[], async |stage| {
         let alice = stage.alice(stage.follower).await?;
-        let _idle = concurrently(sized(300, 9000), async |_| alice.watch("/a/idle").await).await?;
+        // With the chart's memory, the limit for a user at one address is about 5,800.
+        let streams = chart_memory().map_or(9000, |_| 5000);
+        let _idle =
+            concurrently(sized(300, streams), async |_| alice.watch("/a/idle").await).await?;
         let mut events = alice.watch("/a/key").await?;
         expect_event(&alice, &mut events, "/a/key", 1).await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn h5_bursts_of_requests_wait_for_memory() -> Result<()> {
+    let flag = sized("--max-client-memory=64MiB", "--quota-backend-bytes=8GiB");
+    with_and_without_authentication(&[flag], async |stage| {
+        let puts = sized(20, 300);
+        for connections in sized(vec![1], vec![1, 10, puts]) {
+            let clients =
+                concurrently(connections, async |_| stage.alice(stage.follower).await).await?;
+            let burst = |requests| clients.iter().cycle().take(requests);
+            let bytes = sized(500_000, 1_000_000);
+            try_join_all(burst(puts).map(|client| client.put("/a/key", bytes, 0))).await?;
+            try_join_all(burst(sized(1000, 20_000)).map(|client| client.count("/a/none"))).await?;
+        }
+        Ok(())
     })
     .await
 }

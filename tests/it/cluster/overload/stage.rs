@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::bob::Bob;
 use super::connection::Connection;
 use super::requests::{RANGE, list};
-use super::{HANG_TIMEOUT, full_program, sized};
+use super::{HANG_TIMEOUT, chart_memory, full_program, sized};
 use crate::cluster::convert::prefix_end;
 use crate::cluster::members::{Cluster, LONG_ELECTION_TIMEOUT};
 
@@ -37,7 +37,14 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) async fn start(authentication: Authentication, flags: &[&str]) -> Result<Self> {
+        let has_memory = flags
+            .iter()
+            .any(|flag| flag.starts_with("--max-client-memory"));
+        let memory = chart_memory()
+            .filter(|_| !has_memory)
+            .map(|bytes| format!("--max-client-memory={bytes}"));
         let mut flags = [flags, &["--bcrypt-cost=4", "--auth-token-ttl=3600"]].concat();
+        flags.extend(memory.as_deref());
         flags.extend(sized(Some(LONG_ELECTION_TIMEOUT), None));
         let mut cluster = Cluster::prepare(MEMBERS, 0, &flags).await;
         for member in 0..MEMBERS {

@@ -1,0 +1,162 @@
+//! An HTTP/2 connection: its limits, its pings, and a task for each request.
+//!
+//! It uses h2 without hyper, whose receive windows are fixed. With fixed windows, requests that
+//! wait for memory would block all others of their connection (`receive_windows.rs`).
+
+mod responder;
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use h2::server::{Builder, Connection};
+use h2::{Ping, PingPong};
+use http::Request;
+use net::cork::Corked;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use crate::connection::http2::responder::Responder;
+use crate::connection::receive_windows::{Demand, IncomingBody, ReceiveWindows};
+use crate::connection::response_memory::Sending;
+use crate::draining::Draining;
+use crate::options::Options;
+use crate::request_router::RequestRouter;
+use crate::wake_queue::Queueable;
+
+/// Largest header list in bytes, as HTTP/2 counts it.
+const HEADERS_BYTES_MAX: u32 = 16 * 1024;
+
+/// Maximum number of bytes of a response that wait for the network.
+const SEND_BUFFER_BYTES: usize = 512 * 1024;
+
+/// Maximum number of concurrent streams of a connection, even if the options allow more. Each
+/// occupies memory before its client is authenticated.
+const STREAMS_MAX: u32 = 65_536;
+
+/// Maximum number of streams that a client may open and reset before they are served (rapid reset,
+/// CVE-2023-44487).
+const RESET_STREAMS_MAX: usize = 20;
+
+/// Maximum number of streams that the server resets for a client's errors before it closes the
+/// connection (CVE-2025-8671).
+const LOCAL_RESETS_MAX: usize = 1024;
+
+/// Serves HTTP/2 connections.
+#[derive(Clone, Debug)]
+pub(super) struct Http2 {
+    builder: Builder,
+    /// The tasks of requests. They can outlive their connection for a moment.
+    requests: TaskTracker,
+    ping_after: Duration,
+    ping_timeout: Duration,
+}
+
+impl Http2 {
+    pub(super) fn new(options: &Options) -> Self {
+        let requests = TaskTracker::new();
+        requests.close();
+        let mut builder = ReceiveWindows::builder();
+        builder
+            .max_concurrent_streams(options.max_concurrent_streams.min(STREAMS_MAX))
+            .max_send_buffer_size(SEND_BUFFER_BYTES)
+            .max_header_list_size(HEADERS_BYTES_MAX)
+            .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
+            .max_local_error_reset_streams(Some(LOCAL_RESETS_MAX));
+        Self {
+            builder,
+            requests,
+            ping_after: options.ping_after,
+            ping_timeout: options.ping_timeout,
+        }
+    }
+
+    /// Serves a connection to its end.
+    ///
+    /// # Errors
+    ///
+    /// The connection broke, or the client violated the protocol.
+    pub(super) async fn serve(
+        &self,
+        stream: Corked,
+        router: RequestRouter,
+        mut draining: Draining,
+    ) -> Result<(), h2::Error> {
+        let mut connection = Box::pin(self.builder.handshake(stream)).await?;
+        let mut windows = ReceiveWindows::new();
+        let demand = windows.demand();
+        let pings = connection
+            .ping_pong()
+            .expect("the first call has the pings");
+        let mut silence = pin!(self.ping_until_silent(pings, &demand));
+        let mut is_draining = false;
+        loop {
+            let serving = poll_fn(|cx| self.poll(cx, &mut connection, &mut windows, &router));
+            tokio::select! {
+                biased;
+                served = serving => return served,
+                silent = &mut silence => return silent,
+                () = draining.begun(), if !is_draining => is_draining = true,
+            }
+            connection.graceful_shutdown();
+        }
+    }
+
+    /// Returns when no connection has a request in progress.
+    pub(super) async fn requests_ended(&self) {
+        self.requests.wait().await;
+    }
+
+    fn poll(
+        &self,
+        cx: &mut Context<'_>,
+        connection: &mut Connection<Corked, Sending>,
+        windows: &mut ReceiveWindows,
+        router: &RequestRouter,
+    ) -> Poll<Result<(), h2::Error>> {
+        // Otherwise h2 would announce space that a request has only borrowed.
+        windows.adjust(cx, connection);
+        loop {
+            match connection.poll_accept(cx)? {
+                Poll::Ready(Some((request, reply))) => {
+                    let (head, stream) = request.into_parts();
+                    let body = IncomingBody::Right(windows.body(&head.headers, stream));
+                    let response = router.route(Request::from_parts(head, body));
+                    let responder = Responder::Head { response, reply };
+                    self.requests
+                        .spawn(Queueable::new(responder.in_current_span()));
+                }
+                Poll::Ready(None) => return Poll::Ready(Ok(())),
+                Poll::Pending => {
+                    if !windows.adjust(cx, connection) {
+                        return Poll::Pending;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns when the client has neither responded to a ping nor sent a part of a request.
+    async fn ping_until_silent(
+        &self,
+        mut pings: PingPong,
+        demand: &Demand,
+    ) -> Result<(), h2::Error> {
+        loop {
+            sleep(self.ping_after).await;
+            demand.take_has_received();
+            pings.send_ping(Ping::opaque())?;
+            while timeout(self.ping_timeout, poll_fn(|cx| pings.poll_pong(cx)))
+                .await
+                .is_err()
+            {
+                if !demand.take_has_received() {
+                    tracing::debug!("a client did not respond to a ping");
+                    return Ok(());
+                }
+            }
+        }
+    }
+}

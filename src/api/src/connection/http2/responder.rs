@@ -1,0 +1,122 @@
+//! The task of an HTTP/2 request: it waits for the response, and sends it as the client's windows
+//! allow. A reset of the stream ends the task, and so cancels the request.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::SystemTime;
+
+use bytes::Buf;
+use h2::server::SendResponse;
+use h2::{Reason, SendStream};
+use http::header::{CONTENT_LENGTH, DATE};
+use http::{HeaderValue, Response};
+use http_body::{Body, Frame};
+
+use crate::connection::response_memory::Sending;
+use crate::request_router::{ResponseBody, Routed};
+
+/// The part of the response that is sent next.
+pub(super) enum Responder {
+    Head {
+        response: Routed,
+        reply: SendResponse<Sending>,
+    },
+    Body(BodySender),
+}
+
+pub(super) struct BodySender {
+    body: ResponseBody,
+    stream: SendStream<Sending>,
+    /// Data that wait for the client's window.
+    blocked: Option<Sending>,
+}
+
+impl Future for Responder {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if let Err(error) = ready!(self.poll_send(cx)) {
+            tracing::debug!(%error, "a response ended early");
+        }
+        Poll::Ready(())
+    }
+}
+
+impl Responder {
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        let (response, reply) = match self {
+            Self::Head { response, reply } => (response, reply),
+            Self::Body(sender) => return sender.poll_send(cx),
+        };
+        let Poll::Ready(Ok(response)) = Pin::new(response).poll(cx) else {
+            return reply.poll_reset(cx).map_ok(drop);
+        };
+        let (mut head, body) = response.into_parts();
+        if !body.is_grpc()
+            && let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now()))
+        {
+            head.headers.insert(DATE, now);
+        }
+        let is_empty = body.is_end_stream();
+        if !is_empty && let Some(length) = body.size_hint().exact() {
+            head.headers
+                .entry(CONTENT_LENGTH)
+                .or_insert_with(|| length.into());
+        }
+        let stream = reply.send_response(Response::from_parts(head, ()), is_empty)?;
+        if is_empty {
+            return Poll::Ready(Ok(()));
+        }
+        *self = Self::Body(BodySender {
+            body,
+            stream,
+            blocked: None,
+        });
+        self.poll_send(cx)
+    }
+}
+
+impl BodySender {
+    /// Polls a pending body even if the client does not read. Otherwise the body would keep a
+    /// permit that it waits for.
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        loop {
+            ready!(self.poll_window(cx))?;
+            if let Some(data) = self.blocked.take() {
+                let is_last = self.body.is_end_stream();
+                self.stream.send_data(data, is_last)?;
+                if is_last {
+                    return Poll::Ready(Ok(()));
+                }
+            }
+            let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+                return self.stream.poll_reset(cx).map_ok(drop);
+            };
+            match frame.map(|frame| frame.map(Frame::into_data)) {
+                Some(Ok(Ok(data))) => self.blocked = Some(data),
+                Some(Ok(Err(trailers))) => {
+                    let trailers = trailers.into_trailers().unwrap_or_default();
+                    return Poll::Ready(self.stream.send_trailers(trailers));
+                }
+                Some(Err(error)) => {
+                    tracing::debug!(%error, "the body of a response has failed");
+                    self.stream.send_reset(Reason::INTERNAL_ERROR);
+                    return Poll::Ready(Ok(()));
+                }
+                None => return Poll::Ready(self.stream.send_data(self.body.no_data(), true)),
+            }
+        }
+    }
+
+    /// Waits until the stream can send the first of the blocked bytes. h2 queues the rest.
+    fn poll_window(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
+        if self.blocked.as_ref().is_some_and(Buf::has_remaining) {
+            self.stream.reserve_capacity(1);
+            while self.stream.capacity() == 0 {
+                let capacity = ready!(self.stream.poll_capacity(cx));
+                capacity.unwrap_or_else(|| Err(Reason::STREAM_CLOSED.into()))?;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}
