@@ -5,7 +5,8 @@
 //! suffices while leaders last longer. If the last leader did not, its abandoned leases have no
 //! checkpoint. So the next leader is quicker: the delays of any row of short-lived leaders together
 //! stay below an eighth of the TTL. An abandoned lease ends within twice its TTL and one grace for
-//! each election, provided that leaders last for half a second.
+//! each election. After a very short leadership, the next leader does not wait at all. Then one
+//! commit fixes the end of a lease, and the next keepalive of a living one costs a commit.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use tokio::time::Instant;
 /// checkpoints.
 const SHORT_TERM_DIVISOR: u32 = 4;
 
-/// Minimum time until the first checkpoints of a leader.
-const FIRST_AFTER_MIN: Duration = Duration::from_millis(500);
+/// Number of election timeouts below which a leadership is very short.
+const UNSTABLE_TIMEOUTS: u32 = 5;
 
 /// Maximum time until a checkpoint, even for a long TTL. Restarts of all members lose everything
 /// that is not in the log, and may be more frequent than a TTL.
@@ -28,19 +29,24 @@ const LEFT_MIN: Duration = Duration::from_secs(5);
 /// The changes of leadership that a member has seen.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointPace {
-    /// Time at which this member first had the present leader.
+    /// Time at which this member first had the present leader; `None` without a leader.
     began: Option<Instant>,
-    /// Duration of the leadership before, including the election after it.
+    /// Duration of the leadership before, until its end or the loss of its quorum.
     last: Option<Duration>,
 }
 
 impl CheckpointPace {
-    /// Records a change of the leader at `now`.
+    /// Records that a leadership begins at `now`, or continues after an interruption.
     pub(crate) fn leader_changed(&mut self, now: Instant) {
-        self.last = self
-            .began
-            .replace(now)
-            .map(|began| now.saturating_duration_since(began));
+        self.leader_lost(now);
+        self.began = Some(now);
+    }
+
+    /// Records that no leader is known from `now` on.
+    pub(crate) fn leader_lost(&mut self, now: Instant) {
+        if let Some(began) = self.began.take() {
+            self.last = Some(now.saturating_duration_since(began));
+        }
     }
 
     /// Time after a renewal or a grant until a lease with this `lifetime` counts as abandoned.
@@ -52,13 +58,17 @@ impl CheckpointPace {
     /// checkpoint. `left` is its remaining life at that start.
     pub(crate) fn first_after(&self, left: Duration, grace: Duration) -> Duration {
         let healthy = Self::healthy_after(left);
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("first checkpoint that waits for a stable leader") {
+            return healthy.min(grace / 2);
+        }
         match self.last {
-            // The bound is half the life and the time of an election, because the measured duration
-            // includes the election.
-            Some(last) if last < left / 2 + 2 * grace => {
-                healthy.min((last / SHORT_TERM_DIVISOR).max(FIRST_AFTER_MIN))
-            }
-            Some(_) | None => healthy,
+            // This member has just started, and so may each leader before it.
+            None => Duration::ZERO,
+            Some(last) if last < UNSTABLE_TIMEOUTS * grace => Duration::ZERO,
+            // A follower notices the end of a leadership late.
+            Some(last) if last < left / 2 + 2 * grace => healthy.min(last / SHORT_TERM_DIVISOR),
+            Some(_) => healthy,
         }
     }
 }

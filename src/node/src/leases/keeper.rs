@@ -169,8 +169,6 @@ pub(crate) struct Keeper {
     /// Grants after `applied_index` that the table already has. A further request must not start
     /// their clocks again.
     early_grants: BTreeSet<(LogIndex, LeaseId)>,
-    /// The last known leader, and its term.
-    known: Option<(Leadership, Term)>,
     /// Term in which this member leads, as far as the keeper has followed.
     leading: latest::Sender<Option<Term>>,
     /// Last term in which this member led.
@@ -199,7 +197,6 @@ pub(crate) fn spawn(
         checkpoints: Checkpoints::default(),
         applied_index: LogIndex::default(),
         early_grants: BTreeSet::new(),
-        known: None,
         leading,
         led: None,
         grace,
@@ -306,16 +303,14 @@ impl Keeper {
 
     fn follow_leadership(&mut self) {
         let leadership = *self.leadership.borrow_and_update();
-        if leadership != Leadership::None {
+        if leadership == Leadership::None {
+            self.table.leader_lost(Instant::now());
+        } else {
             self.context
                 .metrics
                 .leader_changes
                 .fetch_add(1, Ordering::Relaxed);
-            let known = Some((leadership, self.context.consensus.term()));
-            if self.known != known {
-                self.known = known;
-                self.table.leader_changed(Instant::now());
-            }
+            self.table.leader_changed(Instant::now());
         }
         let term = match leadership {
             Leadership::Leader { term } => Some(term),

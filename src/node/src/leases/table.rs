@@ -116,10 +116,13 @@ impl LeaseTable {
     }
 
     /// Records a checkpoint that was applied at about `now`. `remaining` is the life in seconds at
-    /// its proposal; zero voids the checkpoint before.
+    /// its proposal; zero voids the checkpoint before. Otherwise that one still holds, so repeated
+    /// checkpoints do not add up their rounding.
     pub(crate) fn checkpoint(&mut self, id: LeaseId, remaining: i64, now: Instant) {
         if let Some(lease) = self.leases.get_mut(&id) {
-            lease.checkpoint = (remaining > 0).then(|| now + seconds(remaining));
+            let end = now + seconds(remaining);
+            let end = lease.checkpoint.map_or(end, |earlier| earlier.min(end));
+            lease.checkpoint = (remaining > 0).then_some(end);
         }
     }
 
@@ -142,6 +145,11 @@ impl LeaseTable {
     /// Records a change of the leader at `now`. The new leader may be this member.
     pub(crate) fn leader_changed(&mut self, now: Instant) {
         self.pace.leader_changed(now);
+    }
+
+    /// Records that no leader is known from `now` on.
+    pub(crate) fn leader_lost(&mut self, now: Instant) {
+        self.pace.leader_lost(now);
     }
 
     /// Starts all clocks, because this member leads from `now` on. Each lease gets its full TTL and
@@ -193,13 +201,8 @@ impl LeaseTable {
             let deadline = deadline.max(earliest);
             let left = deadline - now;
             self.set_deadline(id, Some(deadline));
-            let is_checkpointed = self.leases[&id].checkpoint.is_some();
-            let after = if is_checkpointed {
-                again_after(left)
-            } else {
-                Some(self.pace.first_after(left, grace))
-            };
-            self.set_checkpoint_at(id, after.map(|after| now + after));
+            // Also for a lease that has one: a member that restarts counts from the last checkpoint.
+            self.set_checkpoint_at(id, Some(now + self.pace.first_after(left, grace)));
         }
     }
 
@@ -305,9 +308,11 @@ impl LeaseTable {
                 .deadline
                 .expect("a lease is due for a checkpoint while its clock runs");
             let left = deadline.saturating_duration_since(now);
+            // Each leader adds the grace to a checkpoint, so a further one must not include it.
+            let end = lease.checkpoint.map_or(deadline, |end| end.min(deadline));
             lease.in_flight = true;
             self.set_checkpoint_at(id, again_after(left).map(|after| now + after));
-            taken.push((id, i64::try_from(left.as_secs() + 1).unwrap_or(i64::MAX)));
+            taken.push((id, whole_seconds(end.saturating_duration_since(now))));
         }
         taken
     }
@@ -353,6 +358,8 @@ impl LeaseTable {
             if self.leases.get(id).is_none_or(|known| known.ttl != *ttl) {
                 self.grant(*id, *ttl, now);
             }
+            // A missed entry may have voided the known checkpoint.
+            self.checkpoint(*id, 0, now);
             self.checkpoint(*id, *remaining, now);
         }
     }
@@ -416,6 +423,12 @@ fn seconds(ttl: i64) -> Duration {
     consensus::by_clock(Duration::from_secs(
         u64::try_from(ttl).unwrap_or(0).min(CENTURY),
     ))
+}
+
+/// The inverse of [`seconds`], rounded up. It is at least one, because zero voids a checkpoint.
+fn whole_seconds(duration: Duration) -> i64 {
+    let count = duration.as_nanos().div_ceil(seconds(1).as_nanos());
+    i64::try_from(count).unwrap_or(i64::MAX).max(1)
 }
 
 fn seconds_of_rank(rank: usize) -> Duration {

@@ -21,7 +21,7 @@ struct Plan {
     ttl: i64,
     /// Tenure of the first leader.
     tenure: Duration,
-    /// Tenure of the next leader, in percent of the first one; at least a second.
+    /// Tenure of the next leader, in percent of the first one; at least a step.
     next: u32,
     /// Time between the start of the first leader and the grant of the lease.
     phase: Duration,
@@ -75,6 +75,9 @@ impl Members {
         if let Some(leader) = self.leader.take() {
             self.tables[leader].demote(now);
         }
+        for table in &mut self.tables {
+            table.leader_lost(now);
+        }
     }
 
     /// Applies an entry: at once on the leader, later on the followers.
@@ -120,7 +123,7 @@ fn run(plan: Plan) -> Run {
             None if now >= deposed_at + ELECTION => {
                 members.elect(now);
                 run.elections += 1;
-                tenure = (tenure * plan.next / 100).max(Duration::from_secs(1));
+                tenure = (tenure * plan.next / 100).max(STEP);
                 deposed_at = now + tenure;
             }
             Some(_) | None => {}
@@ -173,12 +176,12 @@ fn check(plan: Plan) -> Run {
     run
 }
 
-/// Times between elections: from a second to more than a TTL.
+/// Times between elections: from a step to more than a TTL.
 fn tenures(ttl: i64) -> impl Iterator<Item = Duration> {
     let lifetime = seconds(ttl);
     (1..=24)
         .map(move |sixteenths| lifetime * sixteenths / 16)
-        .filter(|tenure| *tenure >= Duration::from_secs(1))
+        .chain([STEP])
 }
 
 #[test]
@@ -213,6 +216,33 @@ fn k32_a_leader_change_every_half_ttl_does_not_keep_a_lease_alive() {
         });
         assert!(run.elections >= 2, "{run:?}");
     }
+}
+
+#[test]
+fn a_dead_lease_ends_although_each_leader_soon_restarts() {
+    const TTL: i64 = 60;
+    let tenure = Duration::from_millis(2_300);
+    let start = Instant::now();
+    let mut members = Members::new(TTL, start);
+    let mut logged = 0;
+    let mut now = start;
+    loop {
+        members.elect(now);
+        let leader = members.leader.unwrap();
+        for (_, remaining) in members.tables[leader].take_checkpoints(now, 10) {
+            members.apply(leader, remaining, now);
+            logged = remaining;
+        }
+        now += tenure;
+        if members.tables[leader].take_due(now).is_some() {
+            break;
+        }
+        assert!(now - start < 2 * seconds(TTL), "{logged} s are left");
+        members.depose(now);
+        members.tables[leader] = LeaseTable::default();
+        members.tables[leader].reconcile(&[(LEASE, TTL, logged)], now);
+    }
+    assert!(now - start >= seconds(TTL));
 }
 
 #[test]

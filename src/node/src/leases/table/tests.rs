@@ -192,7 +192,7 @@ fn a_checkpoint_that_a_leader_sent_before_it_was_unsure_shortens_nothing_that_is
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 80, start);
-    assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 51)]);
+    assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 50)]);
     table.demote(after(start, 31));
     table.resume(after(start, 32), GRACE, |_| String::new());
     assert_eq!(
@@ -200,8 +200,8 @@ fn a_checkpoint_that_a_leader_sent_before_it_was_unsure_shortens_nothing_that_is
         Renewal::Checkpointed { ttl: 80 },
         "it may still be applied"
     );
-    table.checkpoint(id(1), 51, after(start, 34));
-    table.shorten(id(1), 51, after(start, 34));
+    table.checkpoint(id(1), 50, after(start, 34));
+    table.shorten(id(1), 50, after(start, 34));
     assert_eq!(table.next_deadline(), Some(after(start, 113)));
 }
 
@@ -249,7 +249,7 @@ fn a_checkpoint_that_may_be_in_the_log_is_voided_before_more_is_promised() {
     let start = Instant::now();
     let mut table = leading(start);
     table.grant(id(1), 80, start);
-    assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 51)]);
+    assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 50)]);
     assert_eq!(
         table.renew(id(1), after(start, 31)),
         Renewal::Checkpointed { ttl: 80 },
@@ -276,12 +276,12 @@ fn a_checkpoint_that_failed_is_due_again() {
     table.grant(id(2), 80, start);
     assert_eq!(
         table.take_checkpoints(after(start, 30), 1),
-        [(id(1), 51)],
+        [(id(1), 50)],
         "no more than asked for"
     );
     table.checkpoint_again_at([id(1), id(3)].into_iter(), after(start, 33));
-    assert_eq!(table.take_checkpoints(after(start, 32), 10), [(id(2), 49)]);
-    assert_eq!(table.take_checkpoints(after(start, 33), 10), [(id(1), 48)]);
+    assert_eq!(table.take_checkpoints(after(start, 32), 10), [(id(2), 48)]);
+    assert_eq!(table.take_checkpoints(after(start, 33), 10), [(id(1), 47)]);
 }
 
 #[test]
