@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("net", &[]),
     ("disk", &[]),
     ("wal", &["disk"]),
-    ("transport", &["proto", "tls", "net"]),
+    ("transport", &["model", "proto", "tls", "net"]),
     ("bolt", &["proto"]),
     ("jwt", &["tls", "net"]),
     ("recipes", &["model"]),

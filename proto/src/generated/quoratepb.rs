@@ -220,6 +220,9 @@ pub struct AppendRequest {
 /// Result of one AppendRequest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {
+    /// With `conflict`: the follower's last entry, if it has one. It spares the leader a search.
+    #[prost(message, optional, tag = "4")]
+    pub conflict_hint: ::core::option::Option<LogId>,
     /// The result.
     #[prost(oneof = "append_response::Outcome", tags = "1, 2, 3")]
     pub outcome: ::core::option::Option<append_response::Outcome>,
@@ -294,6 +297,9 @@ pub struct TransferLeaderRequest {
     /// The entry that the target must have before it requests votes. Absent: none.
     #[prost(message, optional, tag = "4")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// Reason for the transfer.
+    #[prost(enumeration = "TransferReason", tag = "5")]
+    pub reason: i32,
 }
 /// A member's response to the announcement of a leadership transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -491,6 +497,10 @@ pub struct RenewLeasesRequest {
     /// rights.
     #[prost(uint64, repeated, tag = "4")]
     pub checked_at: ::prost::alloc::vec::Vec<u64>,
+    /// The sender's vote after the keepalives arrived. If the sender and the leader are a quorum, the
+    /// leader needs no other confirmation.
+    #[prost(message, optional, tag = "5")]
+    pub vote: ::core::option::Option<Vote>,
 }
 /// The leader's response to keepalives.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -877,6 +887,15 @@ pub struct ReportResponse {
     /// Whether a process on another machine can act as a member at the peer port.
     #[prost(bool, tag = "23")]
     pub is_peer_port_open: bool,
+    /// The member's --leader-priority.
+    #[prost(uint32, tag = "24")]
+    pub leader_priority: u32,
+    /// On the leader: ids of the members that lack entries, and take none.
+    #[prost(uint64, repeated, tag = "25")]
+    pub stuck: ::prost::alloc::vec::Vec<u64>,
+    /// The member's disk and links that are too slow for its election timeout, for operators.
+    #[prost(string, repeated, tag = "26")]
+    pub slow_parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Revision of a member's store after a log entry. It must be equal on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -973,6 +992,13 @@ pub struct ProbeResponse {
     /// Recent waits of the member's storage. Absent: the member must not become the leader now.
     #[prost(message, optional, tag = "12")]
     pub storage_waits: ::core::option::Option<StorageWaits>,
+    /// The member's --leader-priority.
+    #[prost(uint32, tag = "13")]
+    pub leader_priority: u32,
+    /// Milliseconds for which the member has been fit to replace its present leader. Only a member
+    /// with a priority measures this.
+    #[prost(uint64, tag = "14")]
+    pub fit_for_ms: u64,
 }
 /// The longest recent times without progress in a member's storage, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1140,6 +1166,39 @@ impl EntryKind {
             "ENTRY_KIND_BLANK" => Some(Self::Blank),
             "ENTRY_KIND_COMMAND" => Some(Self::Command),
             "ENTRY_KIND_MEMBERSHIP" => Some(Self::Membership),
+            _ => None,
+        }
+    }
+}
+/// Reason for which a leader transfers its leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TransferReason {
+    /// The leader stops, or cannot serve well.
+    Unfit = 0,
+    /// An operator has chosen the target.
+    Requested = 1,
+    /// The target has a higher priority than the leader.
+    Priority = 2,
+}
+impl TransferReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unfit => "TRANSFER_REASON_UNFIT",
+            Self::Requested => "TRANSFER_REASON_REQUESTED",
+            Self::Priority => "TRANSFER_REASON_PRIORITY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRANSFER_REASON_UNFIT" => Some(Self::Unfit),
+            "TRANSFER_REASON_REQUESTED" => Some(Self::Requested),
+            "TRANSFER_REASON_PRIORITY" => Some(Self::Priority),
             _ => None,
         }
     }

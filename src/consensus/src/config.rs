@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use model::{ClusterId, MemberId};
 use openraft::{SnapshotPolicy, StepDownPolicy};
+use transport::Timing;
 
 use crate::{Error, MemberInfo, Reconfiguration};
-
-/// Minimum timeout of a request. If members are far apart, it is half an election timeout.
-const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// Log entries kept behind a snapshot, so that a member that was absent briefly catches up without
 /// one (etcd's figure).
@@ -27,10 +25,6 @@ const API_CHANNEL: u64 = 8_192;
 /// snapshot also sends fewer in a message, so that members in simulations often have only a part of
 /// it.
 const PAYLOAD_ENTRIES_MAX: u64 = 1_024;
-
-/// Milliseconds for which a leader that lost its vote keeps leading, so that its followers learn of
-/// the change.
-const REMOVED_LEADER_STEP_DOWN_MS: u64 = 150;
 
 /// Minimum number of heartbeats in an election timeout (etcd's rule).
 const HEARTBEATS_MIN: u32 = 5;
@@ -50,10 +44,10 @@ pub struct Config {
     pub others: Vec<Vec<String>>,
     /// Admission of new members; default: every member without a cluster token.
     pub join_policy: JoinPolicy,
-    /// Time between heartbeats of a leader (`--heartbeat-interval`); default 100 ms.
-    pub heartbeat: Duration,
-    /// Time within which the failure of a leader is detected (`--election-timeout`); default 1 s.
-    pub election_timeout: Duration,
+    /// The heartbeat interval and the election timeout.
+    pub timing: Timing,
+    /// A leader hands over to a fit voter with a higher value (`--leader-priority`); default 0.
+    pub leader_priority: u32,
     /// Time after which a disk call that has not returned is a fault (`--disk-stall-timeout`);
     /// default none.
     pub disk_stall_timeout: Option<Duration>,
@@ -105,8 +99,8 @@ impl Config {
                 token: String::new(),
                 is_authenticated: true,
             },
-            heartbeat: Duration::from_millis(100),
-            election_timeout: Duration::from_secs(1),
+            timing: Timing::default(),
+            leader_priority: 0,
             disk_stall_timeout: None,
             snapshot_count: 10_000,
             catch_up_entries: CATCH_UP_ENTRIES,
@@ -122,30 +116,6 @@ impl Config {
         }
     }
 
-    /// Maximum time that a follower waits for its leader before an election. A leader without a
-    /// response from a quorum for as long may have been replaced. It exceeds the minimum by at
-    /// least half a heartbeat, so that members do not all become candidates at once.
-    pub(crate) fn lease(&self) -> Duration {
-        (self.election_timeout * 3 / 10).max(self.shortest_timeout() + self.heartbeat / 2)
-    }
-
-    /// Timeout of a request to a member.
-    pub(crate) fn response_timeout(&self) -> Duration {
-        RESPONSE_TIMEOUT_MIN.max(self.election_timeout / 2)
-    }
-
-    /// Length of the pauses in which a leader without a quorum sends no heartbeats. Each of its
-    /// followers becomes a candidate before the pause ends.
-    pub(crate) fn heartbeat_pause(&self) -> Duration {
-        2 * (self.lease() + self.heartbeat)
-    }
-
-    /// Minimum election timeout: followers keep a leader whose heartbeat is late by half an
-    /// interval.
-    fn shortest_timeout(&self) -> Duration {
-        (self.election_timeout / 5).max(self.heartbeat * 3 / 2)
-    }
-
     /// Maximum number of entries kept behind a snapshot, since openraft purges in batches.
     pub(crate) fn kept_entries(&self) -> u64 {
         self.catch_up_entries + PURGE_BATCH
@@ -153,29 +123,32 @@ impl Config {
 
     /// openraft's settings.
     ///
-    /// A follower waits for the leader's lease, which is the longest timeout, and then for a random
-    /// one between the shortest and the longest. So it tolerates silence for half of etcd's
-    /// `--election-timeout`, and replaces a failed leader soon afterwards.
-    ///
     /// # Errors
     ///
     /// [`Error::Config`] when the timeouts contradict each other.
     pub(crate) fn raft(&self) -> Result<openraft::Config, Error> {
-        if self.election_timeout < self.heartbeat * HEARTBEATS_MIN {
+        let Timing {
+            heartbeat,
+            election_timeout,
+        } = self.timing;
+        if election_timeout < heartbeat * HEARTBEATS_MIN {
             return Err(Error::Config(format!(
-                "an election timeout of {:?} is shorter than {HEARTBEATS_MIN} heartbeats of {:?}",
-                self.election_timeout, self.heartbeat
+                "an election timeout of {election_timeout:?} is shorter than {HEARTBEATS_MIN} \
+                 heartbeats of {heartbeat:?}"
             )));
         }
-        let heartbeat = milliseconds(self.heartbeat);
-        let shortest = milliseconds(self.shortest_timeout());
-        let longest = milliseconds(self.lease());
+        let heartbeat = milliseconds(heartbeat);
+        let election_timeout = milliseconds(election_timeout);
         let config = openraft::Config {
             cluster_name: self.cluster.to_string(),
             heartbeat_interval: heartbeat,
-            heartbeat_min_interval: Some(heartbeat_suppression(heartbeat, shortest)),
-            election_timeout_min: shortest,
-            election_timeout_max: longest,
+            // A message that was acknowledged so recently replaces the next heartbeat.
+            heartbeat_min_interval: Some(heartbeat * 3 / 4),
+            // `election_timer` starts elections. The maximum is still the leader's lease, and a
+            // transfer of the leadership expires between the two.
+            enable_elect: false,
+            election_timeout_min: election_timeout * 9 / 10,
+            election_timeout_max: election_timeout,
             // Otherwise a former leader raises the term at its start, without a pre-vote, and may
             // depose its successor.
             enable_leader_restore: Some(false),
@@ -192,7 +165,8 @@ impl Config {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: self.catch_up_entries,
             purge_batch_size: PURGE_BATCH.min(self.catch_up_entries),
-            removed_leader_step_down: StepDownPolicy::After(REMOVED_LEADER_STEP_DOWN_MS),
+            // A leader that lost its vote sends one more heartbeat, so that its followers learn it.
+            removed_leader_step_down: StepDownPolicy::After(heartbeat * 3 / 2),
             api_channel_size: Some(API_CHANNEL),
             max_payload_entries: PAYLOAD_ENTRIES_MAX.min(self.catch_up_entries),
             broadcast_submitted_on_append: Some(true),
@@ -207,14 +181,6 @@ impl Config {
             .validate()
             .map_err(|error| Error::Config(error.to_string()))
     }
-}
-
-/// Time for which an acknowledged message replaces the next heartbeat: at most one interval. The
-/// sum of interval, suppression and a fifth of an interval for late timers stays below the
-/// shortest election timeout.
-fn heartbeat_suppression(heartbeat: u64, shortest: u64) -> u64 {
-    let gap = heartbeat + heartbeat / 5 + 1;
-    shortest.saturating_sub(gap + 1).min(heartbeat)
 }
 
 pub(crate) fn milliseconds(duration: Duration) -> u64 {
@@ -241,7 +207,7 @@ mod tests {
         assert_eq!(raft.allow_log_reversion, None);
         assert_eq!(raft.snapshot_policy, SnapshotPolicy::Never);
         assert_eq!(raft.max_in_snapshot_log_to_keep, 5_000);
-        assert!(raft.enable_tick && raft.enable_heartbeat && raft.enable_elect);
+        assert!(raft.enable_tick && raft.enable_heartbeat);
     }
 
     #[test]
@@ -259,20 +225,6 @@ mod tests {
     }
 
     #[test]
-    fn etcds_flags_become_a_failover_within_the_election_timeout() {
-        let raft = config().raft().unwrap();
-        assert_eq!(
-            (
-                raft.heartbeat_interval,
-                raft.election_timeout_min,
-                raft.election_timeout_max
-            ),
-            (100, 200, 300)
-        );
-        assert_eq!(raft.heartbeat_min_interval, Some(78));
-    }
-
-    #[test]
     fn every_timing_that_etcd_accepts_is_accepted() {
         // etcd requires five heartbeats in an election timeout, and at most 50 s.
         for (heartbeat, election) in [
@@ -284,22 +236,24 @@ mod tests {
             (7, 36),
         ] {
             let config = Config {
-                heartbeat: Duration::from_millis(heartbeat),
-                election_timeout: Duration::from_millis(election),
+                timing: Timing {
+                    heartbeat: Duration::from_millis(heartbeat),
+                    election_timeout: Duration::from_millis(election),
+                },
                 ..config()
             };
             let result = config.raft();
-            assert!(
-                result.is_ok() || heartbeat == 1,
-                "{heartbeat}/{election}: {result:?}"
-            );
+            assert!(result.is_ok(), "{heartbeat}/{election}: {result:?}");
         }
     }
 
     #[test]
     fn contradicting_timeouts_are_refused() {
         let config = Config {
-            election_timeout: Duration::from_millis(300),
+            timing: Timing {
+                election_timeout: Duration::from_millis(300),
+                ..Timing::default()
+            },
             ..config()
         };
         assert!(matches!(config.raft(), Err(Error::Config(_))));

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use model::{LogIndex, MemberId, Term};
 use openraft::ServerState;
@@ -23,6 +24,7 @@ use crate::log::log_reader::LogView;
 use crate::membership::refused_joins::RefusedJoins;
 use crate::membership::roster::Roster;
 use crate::membership::silent_members::SilentMembers;
+use crate::near_limit::NearLimit;
 use crate::peers::Peers;
 use crate::peers::key_hashes::HashSource;
 use crate::peers::metrics::{Metrics, RaftMetrics};
@@ -76,10 +78,14 @@ pub struct Shared {
     pub(crate) is_stopping: AtomicBool,
     /// The waits of each stage of the storage.
     pub(crate) waits: Mutex<[Waits; Stage::ALL.len()]>,
+    /// The recent syncs of the log.
+    pub(crate) syncs: Mutex<NearLimit>,
     /// The sender of the last heartbeat, even if Raft has not seen that heartbeat yet.
     pub(crate) heartbeat_sender: Mutex<Option<MemberId>>,
     /// The vote of a leader whose port has just begun to refuse this member.
     pub(crate) down_leader: Mutex<Option<Vote>>,
+    /// A term, and the time for which this follower has been fit to lead in it.
+    pub(crate) fit_in_term: Mutex<Option<(Term, Duration)>>,
 }
 
 /// The applied state, and the progress of the apply worker.
@@ -180,6 +186,12 @@ impl Handle {
             applied: LogIndex::new(applied),
             last: LogIndex::new(last.max(committed)),
         }
+    }
+
+    /// The deadlines between members.
+    #[must_use]
+    pub fn timing(&self) -> transport::Timing {
+        self.config.timing
     }
 
     /// The metrics since the start.

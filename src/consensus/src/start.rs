@@ -26,9 +26,10 @@ use crate::leader::keepalives::{KEEPALIVE_INBOX, KeepaliveTask};
 use crate::leader::known_commit::KnownCommit;
 use crate::leader::last_heartbeat::LastHeartbeat;
 use crate::leader::leadership::{LeaderLease, LeadershipTask};
+use crate::leader::priority;
 use crate::leader::reachability::ReachabilityTask;
 use crate::leader::read_index::{READ_INBOX, ReadIndexTask};
-use crate::leader::{failover, succession};
+use crate::leader::{election_timer, failover, succession};
 use crate::log::log_reader::LogView;
 use crate::log::log_store::{LogStore, LogThread};
 use crate::log::owner::Owner;
@@ -126,6 +127,7 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     } = Storage::new(&config, identity, log, machine, sink, &fault)?;
     let peers = Peers::new(
         identity,
+        config.timing,
         applied.roster.clone(),
         dialer,
         applied.metrics.clone(),
@@ -147,7 +149,6 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
     let heartbeat_pause = Arc::<AtomicBool>::default();
     let network = Network {
         peers: peers.clone(),
-        idle: 2 * config.election_timeout,
         heartbeat_pause: heartbeat_pause.clone(),
         known_commit: known_commit.clone(),
     };
@@ -291,8 +292,7 @@ fn serve(
         roster: applied.roster.clone(),
         data: raft.data_metrics(),
         last_heartbeat: LastHeartbeat::new(),
-        lease: config.lease(),
-        leader_timeout: config.election_timeout,
+        lease: config.timing.election_timeout,
     };
     let (leadership_sender, leadership) = watch::channel(Leadership::None);
     let task = LeadershipTask {
@@ -302,10 +302,10 @@ fn serve(
         leadership: leadership_sender,
         quorum: CheckQuorum::new(
             heartbeat_pause,
-            config.election_timeout,
-            config.heartbeat_pause(),
+            config.timing.down_after(),
+            config.timing.heartbeat_pause(),
         ),
-        tick: config.heartbeat,
+        tick: config.timing.heartbeat,
     };
     tasks.spawn("the leadership task", task.run());
     let (submissions, inbox) = mpsc::channel(SUBMISSION_INBOX);
@@ -325,6 +325,7 @@ fn serve(
     let (keepalives, inbox) = mpsc::channel(KEEPALIVE_INBOX);
     let task = KeepaliveTask {
         peers: peers.clone(),
+        log: log.clone(),
         inbox,
     };
     tasks.spawn_until_stopping("the forwarding of keepalives", task.run());
@@ -352,19 +353,17 @@ fn serve(
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
         waits: Mutex::default(),
+        syncs: Mutex::default(),
         heartbeat_sender: Mutex::default(),
         down_leader: Mutex::default(),
+        fit_in_term: Mutex::default(),
     };
     let handle = Handle {
         shared: Arc::new(shared),
     };
-    let confirmation = Confirmation {
-        handle: handle.clone(),
-        passed: 0,
-    };
+    let confirmation = Confirmation::new(handle.clone());
     let task = ReadIndexTask {
         inbox,
-        leadership: handle.leadership(),
         confirmation,
     };
     tasks.spawn_until_stopping("the read-index loop", task.run());
@@ -377,20 +376,21 @@ fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
     let rivals = rivals::watch(handle.clone(), removal.fault.clone());
     tasks.spawn_until_stopping("the search for rival clusters", rivals);
     tasks.spawn_until_stopping(
-        "the calls of a member without a vote",
+        "the calls of a member without a leader",
         call_voters(handle.clone()),
     );
     tasks.spawn_until_stopping("the membership task", removal.run());
     let task = ReachabilityTask {
         handle: handle.clone(),
-        interval: config.response_timeout(),
     };
     tasks.spawn_until_stopping("the calls to the leader", task.run());
+    tasks.spawn_until_stopping("the election timer", election_timer::run(handle.clone()));
     tasks.spawn_until_stopping("the fast failover", failover::run(handle.clone()));
+    tasks.spawn_until_stopping("the leader priorities", priority::run(handle.clone()));
     let drops = config.reconfiguration.is_automatic && config.join_policy.is_authenticated;
     let task = VotesTask {
         handle,
-        interval: config.election_timeout.min(CHECK_INTERVAL_MAX),
+        interval: config.timing.election_timeout.min(CHECK_INTERVAL_MAX),
         drops,
     };
     tasks.spawn_until_stopping("the votes task", task.run());

@@ -69,6 +69,8 @@ pub struct Config {
     pub learners_max: usize,
     /// Whether this member may vote. One that may not is a read replica.
     pub may_vote: bool,
+    /// Preference for this member as the leader. A leader hands over to a higher value.
+    pub leader_priority: u32,
     /// Whether members join, heal and get votes without an operator's command.
     pub auto_membership: bool,
     /// Maintenance without requests.
@@ -176,6 +178,22 @@ impl Config {
     /// Whether the settings name other members, or a service that finds them.
     pub(crate) fn expects_others(&self) -> bool {
         self.discovery.is_some() || self.others().next().is_some()
+    }
+
+    /// The deadlines between members.
+    #[must_use]
+    pub fn timing(&self) -> consensus::Timing {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("election after half of the timeout") {
+            return consensus::Timing {
+                heartbeat: self.heartbeat_interval / 2,
+                election_timeout: self.election_timeout / 2,
+            };
+        }
+        consensus::Timing {
+            heartbeat: self.heartbeat_interval,
+            election_timeout: self.election_timeout,
+        }
     }
 
     /// Timeout of a request: etcd's five seconds and two election timeouts.

@@ -56,6 +56,7 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         strict_reconfig_check: true,
         learners_max: 1,
         may_vote: true,
+        leader_priority: 0,
         auto_membership: true,
         disk_stall_timeout: None,
         auth: crate::AuthConfig::default(),

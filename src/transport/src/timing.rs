@@ -160,6 +160,13 @@ impl Timing {
         Duration::from_secs(bytes as u64) / (64 * 1024)
     }
 
+    /// Time without progress after which a snapshot's connection is abandoned. It includes the
+    /// receiver's work on its disk.
+    #[must_use]
+    pub fn snapshot_idle(self) -> Duration {
+        30 * self.connection_unit()
+    }
+
     /// Deadline of a TCP connection to one address. It begins after the DNS lookup.
     pub(crate) fn connect(self) -> Duration {
         2 * self.connection_unit()

@@ -288,6 +288,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         strict_reconfig_check: true,
         learners_max: 1,
         may_vote: true,
+        leader_priority: 0,
         auto_membership: true,
         disk_stall_timeout: None,
         maintenance,

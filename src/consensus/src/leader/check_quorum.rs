@@ -3,12 +3,11 @@
 //!
 //! A follower with a leader votes for no other candidate. If a leader reaches only one follower,
 //! and the others need that follower's vote, no entry could ever be committed. So a leader without
-//! a response from a quorum for an election timeout, like in etcd, sends no heartbeats for longer
-//! than its followers wait. Then it tries again for as long, and so on.
+//! a response from a quorum for two election timeouts sends no heartbeats for longer than
+//! its followers wait. Then it tries again for as long, and so on.
 //!
-//! openraft has such a rule, but applies it as soon as its lease ends, in less than a third of that
-//! time. Then every late response of a needed follower, for example on a congested link, would
-//! cause an election.
+//! openraft has such a rule, but applies it as soon as its lease ends, in half of that time. Then a
+//! late response of a needed follower, for example on a congested link, would cause an election.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,7 +58,7 @@ impl CheckQuorum {
     fn pauses(&self, unacknowledged: Duration) -> bool {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("leader that steps down too soon") {
-            return unacknowledged > self.timeout / 3;
+            return unacknowledged > self.timeout / 6;
         }
         let over = unacknowledged.checked_sub(self.timeout);
         over.is_some_and(|over| (over.as_nanos() / self.round.as_nanos().max(1)).is_multiple_of(2))

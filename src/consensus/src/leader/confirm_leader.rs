@@ -4,8 +4,8 @@
 //! A later leader needs votes from a quorum, so every quorum has a member that voted for it. If no
 //! member of some quorum had done so when a read arrived, then this leader has committed all writes
 //! acknowledged before that read. In a cluster of three, two members are a quorum, so the vote of a
-//! single other member suffices: a follower sends it with its own request, and the leader asks one
-//! member for its own reads. In larger clusters it asks all.
+//! single other member suffices: a follower sends it with its own request, and a busy leader asks
+//! only the nearest member for its own reads. Otherwise it asks all.
 //!
 //! The confirmation does not rely on a lease, since clocks may differ, and a fast failover ends it
 //! early. Nor on metrics, which lag: votes are read from Raft's own state or log. A vote from
@@ -18,9 +18,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::RaftState;
+use parking_lot::Mutex;
 use proto::quoratepb::read_index_response::Outcome;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::ReadIndexError;
 use crate::apply::machine::Raft;
@@ -29,8 +30,8 @@ use crate::membership::roster::are_quorum;
 use crate::peers::frames;
 use crate::types::{TypeConfig, Vote};
 
-/// Time after which all members are asked instead of one.
-const TIMEOUT: Duration = Duration::from_millis(20);
+/// Time after which the other members are asked too. The first request continues meanwhile.
+const HEDGE_AFTER: Duration = Duration::from_millis(20);
 
 /// Members with the votes that they had when they were asked.
 type Votes = Vec<(u64, Vote)>;
@@ -111,17 +112,23 @@ fn follows(vote: &Vote, leader: &Vote) -> bool {
 /// Confirms this member.
 pub(crate) struct Confirmation {
     pub(crate) handle: Handle,
-    /// Number of times that a member took too long; the next one in turn is asked.
-    pub(crate) passed: usize,
+    /// The member that responded first when all were asked, and the time of that request. None if
+    /// it was slow, or if its vote alone did not suffice.
+    nearest: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Confirmation {
+    pub(crate) fn new(handle: Handle) -> Self {
+        let nearest = Mutex::default();
+        Self { handle, nearest }
+    }
+
     /// The index for which the present reads must wait; none if the request has to be repeated.
     ///
     /// # Errors
     ///
     /// [`ReadIndexError::Stopped`]: this member is shutting down. Fail the waiting reads.
-    pub(crate) async fn index(&mut self) -> Result<Option<u64>, ReadIndexError> {
+    pub(crate) async fn index(&self) -> Result<Option<u64>, ReadIndexError> {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("read index without a quorum")
             || (model::seeded_bug("read index confirmed by the lease")
@@ -136,28 +143,21 @@ impl Confirmation {
                 .local_committed
                 .map(|id| id.index));
         }
-        let others = self
-            .handle
-            .applied
-            .roster
-            .others_of_three(self.handle.config.member.get());
-        let Some(other) = others.get(self.passed % others.len().max(1)) else {
+        let nearest = *self.nearest.lock();
+        let heartbeat = self.handle.config.timing.heartbeat;
+        let Some((other, _)) = nearest.filter(|(_, at)| at.elapsed() < heartbeat) else {
             return self.query_all().await;
         };
-        let reply = {
-            let mut request = std::pin::pin!(self.query_one(*other));
-            match timeout(TIMEOUT, &mut request).await {
-                Ok(Some(index)) => return Ok(Some(index)),
-                Ok(None) => self.query_all().await,
-                Err(_elapsed) => tokio::select! {
-                    biased;
-                    Some(index) = request => Ok(Some(index)),
-                    reply = self.query_all() => reply,
-                },
-            }
-        };
-        self.passed += 1;
-        reply
+        let mut request = std::pin::pin!(self.query_one(other));
+        match timeout(HEDGE_AFTER, &mut request).await {
+            Ok(Some(index)) => Ok(Some(index)),
+            Ok(None) => self.query_all().await,
+            Err(_elapsed) => tokio::select! {
+                biased;
+                Some(index) = request => Ok(Some(index)),
+                reply = self.query_all() => reply,
+            },
+        }
     }
 
     async fn query_one(&self, other: u64) -> Option<u64> {
@@ -185,6 +185,7 @@ impl Confirmation {
         };
         let request = |other| async move { Some((other, self.request_vote(other).await?)) };
         let mut request: FuturesUnordered<_> = others.into_iter().map(request).collect();
+        let requested_at = Instant::now();
         let mut votes = Votes::new();
         while let Some(reply) = request.next().await {
             votes.extend(reply);
@@ -195,6 +196,11 @@ impl Confirmation {
             )
             .await?
             {
+                let is_quick = requested_at.elapsed() < HEDGE_AFTER;
+                *self.nearest.lock() = match votes[..] {
+                    [(first, _)] if is_quick => Some((first, requested_at)),
+                    _ => None,
+                };
                 return Ok(Some(index));
             }
         }
@@ -206,7 +212,7 @@ impl Confirmation {
         match self
             .handle
             .peers
-            .request_reads(other, None, self.handle.config.response_timeout())
+            .request_reads(other, None, self.handle.config.timing.call())
             .await?
         {
             Outcome::Vote(vote) => frames::read_vote(Some(vote)).ok(),

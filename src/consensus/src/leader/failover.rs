@@ -10,7 +10,8 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::time::{sleep, timeout};
@@ -62,7 +63,7 @@ async fn watch_leader(handle: &Handle, known: Leadership) {
     };
     let Some(peer) = handle.peers.to(leader.get()) else {
         // This member has not applied the membership with the leader's address yet.
-        return sleep(handle.config.heartbeat).await;
+        return sleep(handle.config.timing.heartbeat).await;
     };
     peer.down().await;
     let vote = handle.server.borrow_watched().vote;
@@ -71,7 +72,11 @@ async fn watch_leader(handle: &Handle, known: Leadership) {
     }
     *handle.down_leader.lock() = Some(vote);
     // The signal expires, so that unrelated faults of several followers make no majority.
-    let _ = timeout(handle.config.lease(), campaign(handle, vote)).await;
+    let _ = timeout(
+        handle.config.timing.election_timeout,
+        campaign(handle, vote),
+    )
+    .await;
 }
 
 /// Starts an election as soon as this member is the successor.
@@ -82,11 +87,7 @@ async fn campaign(handle: &Handle, leader: Vote) {
         if !membership.voter_ids().any(|voter| voter == member) {
             return;
         }
-        let reports = membership
-            .voter_ids()
-            .filter(|voter| *voter != leader.leader_id().voted_for)
-            .map(|voter| async move { Some((voter, report_of(handle, voter, leader).await?)) });
-        let reports: Vec<_> = join_all(reports).await.into_iter().flatten().collect();
+        let reports = reports_of(handle, membership.membership(), leader).await;
         if successor(&reports, membership.membership()) == Some(member) {
             break;
         }
@@ -102,7 +103,33 @@ async fn campaign(handle: &Handle, leader: Vote) {
     let _ = handle.raft.handle_transfer_leader(transfer).await;
 }
 
-/// The report of a voter; none if it does not respond within a heartbeat interval.
+/// The reports of the voters other than the leader. When a quorum has reported, the rest get one
+/// more heartbeat interval. So slow links are tolerated, and a silent voter costs little time.
+async fn reports_of(
+    handle: &Handle,
+    membership: &Membership,
+    leader: Vote,
+) -> Vec<(u64, LeaderReport)> {
+    let requests: FuturesUnordered<_> = membership
+        .voter_ids()
+        .filter(|voter| *voter != leader.leader_id().voted_for)
+        .map(|voter| async move { Some((voter, report_of(handle, voter, leader).await?)) })
+        .collect();
+    let mut responses = requests.filter_map(std::future::ready);
+    let mut reports = Vec::new();
+    let mut voters = Vec::new();
+    while !are_quorum(&voters, membership)
+        && let Some((voter, report)) = responses.next().await
+    {
+        voters.push(voter);
+        reports.push((voter, report));
+    }
+    let rest = responses.take_until(sleep(handle.config.timing.heartbeat));
+    reports.extend(rest.collect::<Vec<_>>().await);
+    reports
+}
+
+/// The report of a voter; none if it does not respond.
 async fn report_of(handle: &Handle, voter: u64, leader: Vote) -> Option<LeaderReport> {
     let member = handle.config.member.get();
     if voter == member {
@@ -113,7 +140,7 @@ async fn report_of(handle: &Handle, voter: u64, leader: Vote) -> Option<LeaderRe
     request.leadership_transfer_from = Some(leader);
     let request = frames::vote_request(handle.peers.header(voter), &request);
     let peer = handle.peers.to(voter)?;
-    let response = peer.pre_vote(request, handle.config.heartbeat).await;
+    let response = peer.pre_vote(request, handle.config.timing.call()).await;
     frames::read_vote_response(response.ok()?).ok()
 }
 

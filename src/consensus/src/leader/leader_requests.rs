@@ -13,6 +13,7 @@ use crate::leader::keepalives::Keepalive;
 use crate::leader::lease_source::{KeepaliveResult, LeaseSource, NotLeading};
 use crate::own_task::send_to_shared;
 use crate::peers::time_left;
+use crate::types::Vote;
 
 /// Interval at which leases are renewed again while the response waits for committed entries to be
 /// applied.
@@ -83,14 +84,12 @@ impl Handle {
         leader: MemberId,
         id: LeaseId,
         checked_at: Option<LogIndex>,
-        deadline: Instant,
     ) -> KeepaliveResult {
         let (reply, response) = oneshot::channel();
         let keepalive = Keepalive {
             leader,
             id,
             checked_at,
-            deadline,
             reply,
         };
         send_to_shared(&self.keepalives, keepalive)
@@ -127,11 +126,24 @@ impl Handle {
     where
         F: Future<Output = Result<T, E>>,
     {
+        self.query_with_vote(None, request).await
+    }
+
+    /// Like [`Self::query_as_leader`], but the vote of a `follower` counts towards the quorum. That
+    /// member must discard a response that comes an election timeout after it read its vote.
+    pub(crate) async fn query_with_vote<T, E: From<NotLeading>, F>(
+        &self,
+        follower: Option<(u64, Vote)>,
+        request: impl Fn() -> F,
+    ) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("renewal on a stale leader") {
             return request().await;
         }
-        let (mut requested_at, index) = self.confirm_leadership().await?;
+        let (mut requested_at, index) = self.confirm_leadership(follower).await?;
         while timeout(RENEW_EVERY, self.applied.watermark.reached(index))
             .await
             .is_err()
@@ -140,21 +152,25 @@ impl Handle {
         }
         loop {
             let reply = request().await?;
-            if requested_at.elapsed() < self.config.election_timeout {
+            if requested_at.elapsed() < self.config.timing.lease_grace() {
                 return Ok(reply);
             }
-            (requested_at, _) = self.confirm_leadership().await?;
+            (requested_at, _) = self.confirm_leadership(None).await?;
         }
     }
 
     /// Lets a quorum confirm that this member leads. Returns the time of the request, and the
     /// index for which reads must wait.
-    async fn confirm_leadership(&self) -> Result<(Instant, u64), NotLeading> {
+    async fn confirm_leadership(
+        &self,
+        follower: Option<(u64, Vote)>,
+    ) -> Result<(Instant, u64), NotLeading> {
         let requested_at = Instant::now();
-        let index = self
-            .confirmed_index(requested_at + self.config.election_timeout)
-            .await
-            .map_err(|_unconfirmed| NotLeading)?;
-        Ok((requested_at, index))
+        let deadline = requested_at + self.config.timing.lease_grace();
+        let index = match follower {
+            Some((member, vote)) => self.index_for(member, vote, deadline).await,
+            None => self.confirmed_index(deadline).await.ok(),
+        };
+        Ok((requested_at, index.ok_or(NotLeading)?))
     }
 }

@@ -44,11 +44,9 @@ pub(crate) struct LeaderLease {
     /// openraft's record of the last time a quorum responded to this member as the leader.
     pub(crate) data: DataMetrics,
     pub(crate) last_heartbeat: LastHeartbeat,
-    /// Time after which another leader may have been elected if this one was cut off: openraft's
-    /// lease.
+    /// The election timeout. After so much silence another leader may have been elected, so neither
+    /// the leader nor a follower names the old one.
     pub(crate) lease: Duration,
-    /// Time without messages after which a follower stops naming its leader.
-    pub(crate) leader_timeout: Duration,
 }
 
 impl LeaderLease {
@@ -151,7 +149,7 @@ impl LeadershipTask {
                 let is_heard = self
                     .leader_lease
                     .last_heartbeat
-                    .is_within(self.leader_lease.leader_timeout);
+                    .is_within(self.leader_lease.lease);
                 if is_heard {
                     Leadership::Follower { leader }
                 } else {

@@ -7,55 +7,14 @@
 //! Each such hand-over doubles the wait for its target, until the target has led for long. All
 //! voters count the announcements, because a member in a crash loop would forget its own count.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{AlarmKind, MemberId, Term};
+use model::{AlarmKind, MemberId};
 use proto::quoratepb::{ProbeResponse, TransferReason};
 use tokio::time::{Instant, sleep};
 
 use crate::Leadership;
 use crate::handle::Handle;
-
-/// The announcement of a transfer of the leadership.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Announcement {
-    /// The term of the leader that hands over.
-    pub(crate) term: Term,
-    pub(crate) target: MemberId,
-    pub(crate) reason: TransferReason,
-}
-
-/// The announcements that this member has made or received.
-#[derive(Debug, Default)]
-pub(crate) struct Announcements {
-    last: Option<Announcement>,
-    /// Number of hand-overs by priority to each member, since it has last led for long.
-    attempts: BTreeMap<MemberId, u32>,
-}
-
-impl Announcements {
-    pub(crate) fn record(&mut self, announcement: Announcement) {
-        if announcement.reason == TransferReason::Priority {
-            *self.attempts.entry(announcement.target).or_default() += 1;
-        }
-        self.last = Some(announcement);
-    }
-
-    /// The reason of the last announcement. openraft's request has no field for it.
-    pub(crate) fn reason(&self) -> TransferReason {
-        self.last.map(|last| last.reason).unwrap_or_default()
-    }
-
-    /// Whether an operator has made `leader` the leader of `term`.
-    fn is_requested(&self, leader: MemberId, term: Term) -> bool {
-        self.last.is_some_and(|last| {
-            last.reason == TransferReason::Requested
-                && last.target == leader
-                && last.term.get().saturating_add(1) == term.get()
-        })
-    }
-}
 
 impl Handle {
     /// Time for which this member has been fit to replace its present leader.

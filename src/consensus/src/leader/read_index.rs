@@ -1,9 +1,9 @@
 //! Linearizable reads: this member asks a confirmed leader for the commit index, and the read waits
 //! until that index is applied here (Raft thesis 6.4; etcd's `linearizableReadLoop`).
 //!
-//! At most one request is in progress. Reads that arrive meanwhile share the next one, because an
-//! index confirmed for an earlier request may miss writes that were acknowledged before they
-//! arrived. So a burst of some thousand reads costs two rounds.
+//! Reads that arrive during a request share a later one (`pipeline.rs`), because an index confirmed
+//! for an earlier request may miss writes that were acknowledged before they arrived. So a burst of
+//! some thousand reads costs two rounds.
 //!
 //! `confirm_leader.rs` confirms the leader.
 
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use model::MemberId;
 use proto::quoratepb::read_index_response::Outcome;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::handle::{Handle, ReadWaiter};
 use crate::leader::confirm_leader::{Confirmation, confirmed_by};
 use crate::own_task::send_to_shared;
-use crate::propose::batch::drain;
+use crate::peers::pipeline::Pipeline;
 use crate::types::Vote;
 use crate::{Leadership, ReadIndexError};
 
@@ -29,7 +29,7 @@ pub(crate) const READ_INBOX: usize = 8_192;
 /// Maximum number of reads in one round.
 const ROUND_READERS_MAX: usize = 4_096;
 
-/// Time after which an outstanding request is repeated (etcd's figure).
+/// Backoff after a failed request (etcd's figure).
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Handle {
@@ -94,62 +94,72 @@ impl Handle {
     }
 }
 
-/// Asks for the read index, one round after the other.
+/// Asks for the read index, in one round for each batch of reads.
 pub(crate) struct ReadIndexTask {
     pub(crate) inbox: mpsc::Receiver<ReadWaiter>,
-    pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) confirmation: Confirmation,
 }
 
 impl ReadIndexTask {
     /// Runs until it is dropped; waiting reads then find their channel closed.
     pub(crate) async fn run(mut self) {
-        let mut readers = Vec::new();
-        while drain(&mut self.inbox, &mut readers, ROUND_READERS_MAX).await {
-            let reply = self.round(&mut readers).await;
+        let mut rounds = Pipeline::new(1);
+        loop {
+            let mut readers = Vec::new();
+            rounds
+                .ready(&mut self.inbox, &mut readers, ROUND_READERS_MAX)
+                .await;
+            rounds.start(round(&self.confirmation, readers));
+        }
+    }
+}
+
+/// Repeats the request until it gets a response or no read waits any more. A change of the
+/// leadership ends an attempt, because the former leader may be frozen.
+async fn round(confirmation: &Confirmation, mut readers: Vec<ReadWaiter>) {
+    let mut leadership = confirmation.handle.leadership();
+    while !readers.is_empty() {
+        let known = *leadership.borrow_and_update();
+        let reply = tokio::select! {
+            biased;
+            reply = attempt(confirmation, known) => reply.transpose(),
+            changed = leadership.changed() => changed.err().map(|_| Err(ReadIndexError::Stopped)),
+        };
+        if let Some(reply) = reply {
             for reader in readers.drain(..) {
                 // The reader may have given up.
                 let _ = reader.send(reply.clone());
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the
-        // others.
-        std::future::pending().await
+        readers.retain(|reader| !reader.is_closed());
     }
+}
 
-    /// One round: repeats the request until it gets a response or no read waits any more. A
-    /// follower asks the leader.
-    async fn round(&mut self, readers: &mut Vec<ReadWaiter>) -> Result<u64, ReadIndexError> {
-        loop {
-            let known = *self.leadership.borrow_and_update();
-            let reply = match known {
-                Leadership::Follower { leader } => self.send_request(leader).await,
-                Leadership::Leader { .. } | Leadership::None => self.confirmation.index().await?,
-            };
-            if let Some(index) = reply {
-                return Ok(index);
-            }
-            if let Ok(Err(_closed)) = timeout(RETRY_INTERVAL, self.leadership.changed()).await {
-                return Err(ReadIndexError::Stopped);
-            }
-            readers.retain(|reader| !reader.is_closed());
-            if readers.is_empty() {
-                return Err(ReadIndexError::NoLeader);
-            }
-        }
+/// The read index; none, after a backoff, if the request has to be repeated.
+async fn attempt(
+    confirmation: &Confirmation,
+    known: Leadership,
+) -> Result<Option<u64>, ReadIndexError> {
+    let index = match known {
+        Leadership::Follower { leader } => request_index(&confirmation.handle, leader).await,
+        Leadership::Leader { .. } | Leadership::None => confirmation.index().await?,
+    };
+    if index.is_none() {
+        sleep(RETRY_INTERVAL).await;
     }
+    Ok(index)
+}
 
-    /// The leader's response; none if the request has to be repeated.
-    async fn send_request(&self, leader: MemberId) -> Option<u64> {
-        let handle = &self.confirmation.handle;
-        let vote = handle.log.vote()?;
-        match handle
-            .peers
-            .request_reads(leader.get(), Some(vote), handle.config.response_timeout())
-            .await?
-        {
-            Outcome::ReadLogId(id) => Some(id.index),
-            Outcome::Vote(_) => None,
-        }
+/// The leader's read index; none if it does not respond with one.
+async fn request_index(handle: &Handle, leader: MemberId) -> Option<u64> {
+    let vote = handle.log.vote()?;
+    let timeout = handle.config.timing.call();
+    match handle
+        .peers
+        .request_reads(leader.get(), Some(vote), timeout)
+        .await?
+    {
+        Outcome::ReadLogId(id) => Some(id.index),
+        Outcome::Vote(_) => None,
     }
 }

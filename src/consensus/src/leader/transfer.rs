@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Leadership;
 use crate::handle::Handle;
-use crate::leader::priority::Announcement;
+use crate::leader::announcements::Announcement;
 use crate::peers::time_left;
 
 /// Reason why the leadership was not transferred.

@@ -20,9 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use transport::{Absent, Dialer, Header, Peer, PeerCall, PeerReply, ProbeResponse, ResponseFuture};
 
 use crate::log::owner::Owner;
-use crate::membership::probe::{
-    PROBE_TIMEOUT, is_waiting, leader_of, non_member_header, probe_all,
-};
+use crate::membership::probe::{is_waiting, leader_of, non_member_header, probe_all};
 use crate::membership::roster::Member;
 use crate::peers::frames;
 use crate::types::MemberInfo;
@@ -30,9 +28,6 @@ use crate::{Error, Handle, OpenedLog};
 
 /// Backoff between two rounds.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-
-/// Timeout of the admission by the leader.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time after which a reason to wait is logged, because all members may be starting; and interval
 /// of the repetition.
@@ -171,24 +166,18 @@ pub async fn find_cluster(
     }
 }
 
-/// Calls the voters while this member has no vote and no leader. Raft makes no calls for such a
-/// member, so a voter that has lost its data would found an empty cluster beside it. Runs until it
-/// is dropped.
+/// Calls the voters while this member has no leader. Raft then makes rare calls or none, so a voter
+/// that has lost its data would found an empty cluster beside it. The call counts, not its
+/// response. Runs until it is dropped.
 pub(crate) async fn call_voters(handle: Handle) {
-    let interval = handle.config.heartbeat;
+    let interval = handle.config.timing.heartbeat;
     loop {
         sleep(interval).await;
-        if handle.has_vote() || handle.leader_lease.last_heartbeat.is_within(2 * interval) {
+        if handle.is_followed() || handle.leader_lease.last_heartbeat.is_within(2 * interval) {
             continue;
         }
-        let members = handle.members();
-        let voters = members.iter().filter(|member| member.votes);
-        let call = |voter: &Member| {
-            handle
-                .peers
-                .request_reads(voter.id.get(), None, 2 * interval)
-        };
-        future::join_all(voters.map(call)).await;
+        let call = |voter: MemberId| handle.peers.request_reads(voter.get(), None, 2 * interval);
+        future::join_all(handle.other_voters().into_iter().map(call)).await;
     }
 }
 
@@ -332,7 +321,7 @@ impl Search<'_> {
 
     /// Asks all members once.
     async fn round(&self) -> Result<Found, Error> {
-        let responses = probe_all(&self.peers, PROBE_TIMEOUT).await;
+        let responses = probe_all(&self.peers, self.dialer.timing().call()).await;
         // Prefers a cluster with a leader. If there is none, prefers one that lists this member,
         // then the successor of another cluster, then the member with the newest membership.
         let rank = |reply: &&ProbeResponse| {
@@ -502,7 +491,7 @@ impl Search<'_> {
         };
         let leader = self.dialer.dial(&leader.peer_urls);
         leader
-            .change_members(request, ADMISSION_TIMEOUT)
+            .change_members(request, self.dialer.timing().admission())
             .await
             .ok()?
             .outcome

@@ -6,7 +6,6 @@
 //! disk. The new member gets no vote before it has the log (`voter_selection`).
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use model::MemberId;
 use thiserror::Error;
@@ -18,9 +17,6 @@ use crate::membership::reconfiguration::{Draft, Health, Step};
 use crate::membership::roster::Member;
 use crate::types::{MemberInfo, StoredMembership, VotingRole};
 use crate::{JoinPolicy, WaitingMember};
-
-/// Timeout of the call back.
-const CALL_BACK: Duration = Duration::from_secs(2);
 
 /// Number of consecutive checks (`voter_selection`) without a response after which a member does
 /// not count as running.
@@ -135,12 +131,9 @@ impl Handle {
         }
         let name = &member.info.name;
         let urls = member.info.peer_urls.join(",");
-        let reply = self
-            .peers
-            .dialer()
-            .dial(&member.info.peer_urls)
-            .probe(CALL_BACK)
-            .await;
+        let peer = self.peers.dialer().dial(&member.info.peer_urls);
+        peer.resolved().await;
+        let reply = peer.probe(self.config.timing.call()).await;
         let found = match reply {
             Ok(reply) if reply.member_id == member.id.get() => return Ok(()),
             Ok(reply) => format!(

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use model::{ClusterVersion, MemberId, Term};
+use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftPayload;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -31,9 +32,6 @@ use crate::{Leadership, MemberChange, MembersError};
 
 /// Time after which a change that met another one is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Timeout of the handover before a removal, and of the notice after it. The removal needs neither.
-const REMOVAL_STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// All members, as of the newest membership that is known to be committed.
@@ -127,7 +125,7 @@ impl Handle {
         if *change == MemberChange::Remove(self.config.member)
             && plan(&before, change, &self.health()).is_ok()
         {
-            let deadline = deadline.min(Instant::now() + REMOVAL_STEP_TIMEOUT);
+            let deadline = deadline.min(Instant::now() + self.config.timing.hand_over());
             self.hand_over(|_| true, deadline).await;
         }
         if let MemberChange::Promote(id) = change {
@@ -192,7 +190,8 @@ impl Handle {
             change: Some(encode(&MemberChange::Confirm(id))),
         };
         let peer = self.peers.dialer().dial(&info.peer_urls);
-        tokio::spawn(async move { peer.change_members(request, REMOVAL_STEP_TIMEOUT).await });
+        let timeout = self.config.timing.call();
+        tokio::spawn(async move { peer.change_members(request, timeout).await });
     }
 
     /// Whether a majority confirms that this member still leads in `term`.
@@ -307,22 +306,27 @@ impl Handle {
     #[must_use]
     pub fn reachable(&self) -> Option<BTreeSet<MemberId>> {
         let leads = self.status().leader == Some(self.config.member);
-        leads.then(|| {
-            self.health()
-                .active
-                .into_iter()
-                .map(MemberId::new)
-                .collect()
-        })
+        leads.then(|| self.responding().into_iter().map(MemberId::new).collect())
+    }
+
+    /// This leader, and the members that have responded to it recently.
+    pub(crate) fn responding(&self) -> BTreeSet<u64> {
+        let down_after = self.config.timing.down_after();
+        let data = self.leader_lease.data.borrow_watched();
+        let heartbeats = data.heartbeat.iter().flatten();
+        heartbeats
+            .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < down_after))
+            .map(|(id, _)| *id)
+            .chain([self.config.member.get()])
+            .collect()
     }
 
     pub(crate) fn health(&self) -> Health {
-        let data = self.raft.data_metrics();
-        let data = data.borrow_watched();
+        let active = &self.responding() - &self.stuck();
         Health::now(
             self.config.member.get(),
-            &data,
-            self.config.heartbeat,
+            &self.leader_lease.data.borrow_watched(),
+            active,
             self.config.reconfiguration,
         )
     }

@@ -4,6 +4,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod join_requests;
 pub(crate) mod members;
 pub(crate) mod probe;
+mod progress_check;
 pub(crate) mod reconfiguration;
 pub(crate) mod refused_joins;
 pub(crate) mod removal;

@@ -9,17 +9,13 @@ use model::{ClusterId, MemberId};
 use proto::quoratepb as pb;
 use transport::{Dialer, Header, Peer, ProbeResponse};
 
-/// Timeout of a response. A connection that takes longer to open serves the next request.
-pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Timeout for a leader's confirmation.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Probes all peers at once; none for each that does not respond in time.
+/// Probes all peers at once; none for each that does not respond in time. Callers take that for
+/// absence, so the time begins when DNS has responded or failed for all peers.
 pub(crate) async fn probe_all(
     peers: &[Arc<dyn Peer>],
     timeout: Duration,
 ) -> Vec<Option<ProbeResponse>> {
+    join_all(peers.iter().map(|peer| peer.resolved())).await;
     join_all(
         peers
             .iter()
@@ -77,10 +73,9 @@ pub(crate) async fn confirmed_leader(
             header: Some(non_member_header(reply, MemberId::new(0))),
             vote,
         };
-        let request = dialer
-            .dial(&leader.peer_urls)
-            .read_index(request, CONFIRM_TIMEOUT)
-            .await;
+        let peer = dialer.dial(&leader.peer_urls);
+        peer.resolved().await;
+        let request = peer.read_index(request, dialer.timing().call()).await;
         if matches!(
             request.ok().and_then(|response| response.outcome),
             Some(Outcome::ReadLogId(_))

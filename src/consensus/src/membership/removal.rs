@@ -16,9 +16,7 @@ use transport::ProbeResponse;
 use crate::Error;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
-use crate::membership::probe::{
-    PROBE_TIMEOUT, is_waiting, leader_of, non_member_header, probe_all,
-};
+use crate::membership::probe::{is_waiting, leader_of, non_member_header, probe_all};
 use crate::membership::reconfiguration::quorum;
 
 /// Time between the detection and the stop. Meanwhile a leader that removed itself hands over, and
@@ -31,9 +29,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of consecutive searches after which initial members that still wait for this cluster are
 /// reported. They join within a second if they can reach it.
 const CHECKS_FOR_JOINING: u32 = 3;
-
-/// Timeout of the leader's response.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks whether the cluster continues without this member.
 pub(crate) struct RemovalTask {
@@ -95,7 +90,7 @@ impl RemovalTask {
         let peers: Vec<_> = urls
             .map(|urls| self.handle.peers.dialer().dial(urls))
             .collect();
-        let responses = probe_all(&peers, PROBE_TIMEOUT).await;
+        let responses = probe_all(&peers, self.handle.config.timing.call()).await;
         for reply in responses.iter().flatten() {
             if let Some(error) = self.check_membership(reply).await {
                 return self.fault.report(error);
@@ -161,7 +156,7 @@ impl RemovalTask {
         let response = peers
             .dialer()
             .dial(&leader.peer_urls)
-            .change_members(request, REQUEST_TIMEOUT)
+            .change_members(request, peers.timing().call())
             .await
             .ok()?;
         let Some(Outcome::Refused(refusal)) = response.outcome else {

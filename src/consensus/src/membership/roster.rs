@@ -125,17 +125,6 @@ impl Roster {
             .count()
     }
 
-    /// The other voters, if any one of them makes a quorum with `member`; otherwise none.
-    pub(crate) fn others_of_three(&self, member: u64) -> Vec<u64> {
-        let newest = self.newest.borrow();
-        let others = newest.voter_ids().filter(|voter| *voter != member);
-        if newest.voter_ids().count() <= 3 {
-            others.collect()
-        } else {
-            Vec::new()
-        }
-    }
-
     /// Whether these members are a quorum.
     pub(crate) fn is_quorum(&self, members: &[u64]) -> bool {
         are_quorum(members, self.newest.borrow().membership())

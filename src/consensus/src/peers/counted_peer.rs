@@ -254,6 +254,10 @@ impl Peer for CountedPeer {
         self.inner.probe(timeout)
     }
 
+    fn resolved(&self) -> BoxFuture<'static, ()> {
+        self.inner.resolved()
+    }
+
     fn down(&self) -> BoxFuture<'static, ()> {
         self.inner.down()
     }

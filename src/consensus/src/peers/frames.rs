@@ -3,8 +3,8 @@
 
 use model::{ClusterVersion, MemberId};
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
 use state::StreamPosition;
@@ -170,14 +170,19 @@ pub(crate) fn read_append(
 
 pub(crate) fn appended(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Outcome;
+    let mut conflict_hint = None;
     let outcome = match result {
         Ok(last) => Outcome::Appended(pb::Appended {
             last_log_id: last.map(log_id),
         }),
-        Err(AppendError::Conflict { log_id: at, .. }) => Outcome::Conflict(log_id(at)),
+        Err(AppendError::Conflict { log_id: at, hint }) => {
+            conflict_hint = hint.and_then(|hint| hint.log_ids.last().copied().map(log_id));
+            Outcome::Conflict(log_id(at))
+        }
         Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(vote(&higher)),
     };
     pb::AppendResponse {
+        conflict_hint,
         outcome: Some(outcome),
     }
 }
@@ -188,10 +193,14 @@ pub(crate) fn read_appended(
     use pb::append_response::Outcome;
     Ok(match due(response.outcome, "an append without outcome")? {
         Outcome::Appended(appended) => Ok(appended.last_log_id.map(read_log_id)),
-        // Without a hint, the leader finds the matching entry by binary search.
+        // Without a hint, the leader finds the matching entry by binary search, which takes
+        // a dozen round trips.
         Outcome::Conflict(at) => Err(AppendError::Conflict {
             log_id: read_log_id(at),
-            hint: None,
+            hint: response
+                .conflict_hint
+                .filter(|last| last.index < at.index)
+                .map(|last| ConflictHint::new(vec![read_log_id(last)])),
         }),
         Outcome::HigherVote(higher) => Err(AppendError::HigherVote(read_vote(Some(higher))?)),
     })
@@ -242,12 +251,14 @@ pub(crate) fn read_vote_response(
 pub(crate) fn transfer(
     header: Header,
     request: &TransferLeaderRequest<TypeConfig>,
+    reason: pb::TransferReason,
 ) -> pb::TransferLeaderRequest {
     pb::TransferLeaderRequest {
         header: Some(header),
         from_leader: Some(vote(request.from_leader())),
         target_id: *request.to_node_id(),
         last_log_id: request.last_log_id().copied().map(log_id),
+        reason: reason.into(),
     }
 }
 

@@ -7,6 +7,7 @@ mod heartbeat_failures;
 pub(crate) mod key_hashes;
 pub(crate) mod metrics;
 pub(crate) mod network;
+pub(crate) mod pipeline;
 mod read_ahead;
 pub(crate) mod reports;
 pub(crate) mod service;
@@ -17,14 +18,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use admission::LogThrottle;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use proto::quoratepb::read_index_response::Outcome;
 use proto::quoratepb::{ReadIndexRequest, Refusal};
 use tokio::time::Instant;
-use transport::{CallError, Dialer, Header, Peer};
+use transport::{CallError, Dialer, Header, Peer, Timing};
 
+use crate::config::milliseconds;
+use crate::leader::announcements::Announcements;
 use crate::log::owner::Owner;
 use crate::membership::roster::Roster;
+use crate::membership::stuck_members::StuckMembers;
+use crate::near_limit::NearLimit;
 use crate::peers::counted_peer::CountedPeer;
 use crate::peers::metrics::Metrics;
 use crate::snapshot::log_retention::LogRetention;
@@ -38,6 +43,7 @@ pub(crate) struct Peers {
 
 struct Shared {
     identity: Owner,
+    timing: Timing,
     roster: Roster,
     dialer: Arc<dyn Dialer>,
     /// Locked only briefly, never across an await.
@@ -45,6 +51,8 @@ struct Shared {
     metrics: Metrics,
     snapshots: AtomicU64,
     log_retention: LogRetention,
+    stuck_members: StuckMembers,
+    announcements: Mutex<Announcements>,
 }
 
 struct Connection {
@@ -52,11 +60,13 @@ struct Connection {
     peer: Arc<dyn Peer>,
     /// Limits the warnings that a member refuses this one.
     refused: Arc<LogThrottle>,
+    round_trips: NearLimit,
 }
 
 impl Peers {
     pub(crate) fn new(
         identity: Owner,
+        timing: Timing,
         roster: Roster,
         dialer: Arc<dyn Dialer>,
         metrics: Metrics,
@@ -66,12 +76,15 @@ impl Peers {
         let log_retention = LogRetention::default();
         let shared = Shared {
             identity,
+            timing,
             roster,
             dialer,
             connections,
             metrics,
             snapshots,
             log_retention,
+            stuck_members: StuckMembers::default(),
+            announcements: Mutex::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -96,6 +109,7 @@ impl Peers {
             urls: urls.to_vec(),
             peer: peer.clone(),
             refused: Arc::default(),
+            round_trips: NearLimit::default(),
         };
         connections.insert(member, connection);
         peer
@@ -112,6 +126,34 @@ impl Peers {
         &*self.shared.dialer
     }
 
+    pub(crate) fn timing(&self) -> Timing {
+        self.shared.timing
+    }
+
+    /// Records the duration of a call that needed no disk, and warns if the link stays slow.
+    pub(crate) fn record_round_trip(&self, member: u64, name: &str, took: Duration) {
+        let advice = (self.shared.connections.lock().get_mut(&member))
+            .and_then(|connection| connection.round_trips.record(took, self.timing()));
+        if let Some(advice) = advice {
+            tracing::warn!(
+                name,
+                round_trip_ms = milliseconds(took),
+                "round trips to a member are slow for the election timeout: check the link and the \
+                 member's CPU, or {advice}"
+            );
+        }
+    }
+
+    /// The last round trip to a member in milliseconds, if the link stays slow.
+    pub(crate) fn slow_round_trip_ms(&self, member: u64) -> Option<u64> {
+        self.shared
+            .connections
+            .lock()
+            .get(&member)?
+            .round_trips
+            .slow_ms()
+    }
+
     /// The header of a call to a member.
     pub(crate) fn header(&self, to: u64) -> Header {
         Header {
@@ -123,7 +165,7 @@ impl Peers {
     }
 
     /// Asks a member about reads; `ReadIndexRequest` explains the vote. None if the member does not
-    /// response.
+    /// respond.
     pub(crate) async fn request_reads(
         &self,
         member: u64,
@@ -148,6 +190,16 @@ impl Peers {
     /// Snapshots in transit to members.
     pub(crate) fn log_retention(&self) -> &LogRetention {
         &self.shared.log_retention
+    }
+
+    /// Progress of the members that lack entries.
+    pub(crate) fn stuck_members(&self) -> &StuckMembers {
+        &self.shared.stuck_members
+    }
+
+    /// Announced transfers of the leadership. Hold the lock only briefly.
+    pub(crate) fn announcements(&self) -> MutexGuard<'_, Announcements> {
+        self.shared.announcements.lock()
     }
 
     /// Logs the refusal of a frequent call to `member`, at most once a minute, and returns the

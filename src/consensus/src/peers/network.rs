@@ -4,7 +4,8 @@
 //! Replication, heartbeats and snapshots use separate connections to each member, so that they do
 //! not delay each other. The transport decides about the connections.
 //!
-//! openraft never cancels a call, so each call must have a timeout in the transport.
+//! openraft never cancels a call, so each call must have a timeout in the transport. It also
+//! counts a response after its own timeouts, which are far too short for slow links and disks.
 
 use std::future::Future;
 use std::io;
@@ -25,7 +26,8 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::quoratepb as pb;
-use transport::{CallError, Peer};
+use tokio::time::Instant;
+use transport::{CallError, Peer, ResponseFuture};
 
 use crate::leader::known_commit::KnownCommit;
 use crate::peers::Peers;
@@ -44,8 +46,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
-    /// Time without progress after which the replication stream is opened again.
-    pub(crate) idle: Duration,
     /// Whether heartbeats are paused.
     pub(crate) heartbeat_pause: Arc<AtomicBool>,
     /// Decides whether this member may be a candidate.
@@ -112,6 +112,19 @@ impl Link {
             .unwrap_or_else(|| Arc::clone(&self.first))
     }
 
+    fn timeout(&self) -> Duration {
+        self.network.peers.timing().call()
+    }
+
+    /// Waits for the response to a call that needs no disk, and records its round trip.
+    async fn timed<T>(&self, call: ResponseFuture<T>) -> Result<T, CallError> {
+        let sent = Instant::now();
+        let response = call.await?;
+        let peers = &self.network.peers;
+        peers.record_round_trip(self.target, &self.name, sent.elapsed());
+        Ok(response)
+    }
+
     /// Logs the refusal of a call.
     fn log_refusal<T>(&self, outcome: Result<T, CallError>) -> Result<T, CallError> {
         self.network.peers.log_refusal(self.target, outcome)
@@ -125,7 +138,8 @@ impl Link {
         let mut header = Some(self.network.peers.header(self.target));
         let requests = read_ahead(input).map(move |request| frames::append(header.take(), request));
         let requests = coalesce(requests).boxed();
-        let opened = self.peer().append(requests, self.network.idle).await;
+        let idle = self.network.peers.timing().down_after();
+        let opened = self.peer().append(requests, idle).await;
         let responses = self.log_refusal(opened).map_err(rpc_error)?;
         let results = responses.map(move |response| {
             let response = self.log_refusal(response).map_err(rpc_error)?;
@@ -201,7 +215,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if self.network.heartbeat_pause.load(Ordering::Relaxed) {
             return Err(rpc_error(CallError::Unreachable(
@@ -209,7 +223,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
             )));
         }
         let request = frames::append(Some(self.network.peers.header(self.target)), rpc);
-        let reply = self.peer().heartbeat(request, option.soft_ttl()).await;
+        let timeout = self.timeout();
+        #[cfg(feature = "seeded-bugs")]
+        let timeout = if model::seeded_bug("late heartbeat response that is dropped") {
+            Duration::from_millis(75)
+        } else {
+            timeout
+        };
+        let reply = self.timed(self.peer().heartbeat(request, timeout)).await;
         self.record(reply.as_ref().err());
         frames::read_appended(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
@@ -239,10 +260,17 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = self.candidacy(&rpc)?;
-        let reply = self.peer().vote(request, option.soft_ttl()).await;
+        let timeout = self.timeout();
+        #[cfg(feature = "seeded-bugs")]
+        let timeout = if model::seeded_bug("late vote that is dropped") {
+            Duration::from_millis(150)
+        } else {
+            timeout
+        };
+        let reply = self.peer().vote(request, timeout).await;
         frames::read_vote_response(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
 
@@ -251,10 +279,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = self.candidacy(&rpc)?;
-        let reply = self.peer().pre_vote(request, option.soft_ttl()).await;
+        let reply = self
+            .timed(self.peer().pre_vote(request, self.timeout()))
+            .await;
         frames::read_vote_response(self.log_refusal(reply).map_err(rpc_error)?).map_err(unreadable)
     }
 
@@ -287,10 +317,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let frame = frames::transfer(self.network.peers.header(self.target), &request);
-        let reply = self.peer().transfer_leader(frame, option.soft_ttl()).await;
+        let reason = self.network.peers.announcements().reason();
+        let frame = frames::transfer(self.network.peers.header(self.target), &request, reason);
+        let reply = self.peer().transfer_leader(frame, self.timeout()).await;
         let response = self.log_refusal(reply).map_err(rpc_error)?;
         frames::read_transferred(&request, response).map_err(unreadable)
     }

@@ -19,9 +19,11 @@ use transport::{
 };
 
 use crate::apply::machine;
+use crate::config::milliseconds;
 use crate::error::MembersError;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
+use crate::leader::announcements::Announcement;
 use crate::leader::failover;
 use crate::leader::keepalives::RETRY_BACKOFF;
 use crate::leader::known_commit::KnownCommit;
@@ -35,7 +37,7 @@ use crate::peers::key_hashes::KeysHash;
 use crate::propose::forward;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::snapshot::send::SnapshotSender;
-use crate::types::{TypeConfig, model_log_id};
+use crate::types::{TypeConfig, Vote, model_log_id};
 use crate::{Error, Leadership, MemberChange};
 
 /// The response of the lease keeper.
@@ -111,6 +113,7 @@ impl Service {
     /// The response of this member's lease keeper, if the member leads.
     async fn query_lease_source<T>(
         &self,
+        follower: Option<(u64, Vote)>,
         time_limit: Duration,
         request: impl Fn(&dyn LeaseSource) -> LeaseResponse<T>,
     ) -> Result<T, NotLeading> {
@@ -122,7 +125,7 @@ impl Service {
             .ok_or(NotLeading)?;
         timeout(
             time_limit,
-            self.handle.query_as_leader(|| request(&**source)),
+            self.handle.query_with_vote(follower, || request(&**source)),
         )
         .await
         .unwrap_or(Err(NotLeading))
@@ -159,7 +162,7 @@ impl Service {
                 PeerReply::Propose(self.propose_all(request.commands, timeout).await)
             }
             PeerCall::RenewLeases(request) => {
-                PeerReply::RenewLeases(self.renew_leases(request, timeout).await)
+                PeerReply::RenewLeases(self.renew_leases(from, request, timeout).await)
             }
             PeerCall::LeaseLifetime(request) => {
                 PeerReply::LeaseLifetime(self.lease_lifetime(request, timeout).await)
@@ -211,7 +214,13 @@ impl Service {
         self,
         request: pb::TransferLeaderRequest,
     ) -> Result<pb::TransferLeaderResponse, CallError> {
+        let reason = request.reason();
         let request = frames::read_transfer(request)?;
+        self.handle.peers.announcements().record(Announcement {
+            term: model::Term::new(request.from_leader().leader_id().term),
+            target: model::MemberId::new(*request.to_node_id()),
+            reason,
+        });
         let response = self.handle.raft.handle_transfer_leader(request).await;
         Ok(frames::transferred(
             &response.map_err(|_stopped| CallError::NotServing)?,
@@ -252,6 +261,7 @@ impl Service {
 
     async fn renew_leases(
         self,
+        from: u64,
         request: pb::RenewLeasesRequest,
         timeout: Duration,
     ) -> pb::RenewLeasesResponse {
@@ -270,7 +280,10 @@ impl Service {
             }
             source.renew(Vec::clone(&leases)).map(Ok).boxed()
         };
-        let outcome = match self.query_lease_source(timeout, renew).await {
+        let follower = frames::read_vote(request.vote)
+            .ok()
+            .map(|vote| (from, vote));
+        let outcome = match self.query_lease_source(follower, timeout, renew).await {
             Ok(ttls) => {
                 let ttls = ttls
                     .into_iter()
@@ -294,7 +307,9 @@ impl Service {
         let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
         let checked_at = request.checked_at.map(LogIndex::new);
         let outcome = match self
-            .query_lease_source(timeout, |source| source.lifetimes(ids.clone(), checked_at))
+            .query_lease_source(None, timeout, |source| {
+                source.lifetimes(ids.clone(), checked_at)
+            })
             .await
         {
             Ok(lifetimes) => {
@@ -571,6 +586,8 @@ impl Peer for Service {
             membership_log_id: (*known.log_id()).map(frames::log_id),
             succeeded: successions.iter().map(Wire::encode).collect(),
             storage_waits: self.handle.fitness(),
+            leader_priority: self.handle.config.leader_priority,
+            fit_for_ms: milliseconds(self.handle.fit_for()),
             ..pb::ProbeResponse::default()
         };
         future::ready(Ok(response)).boxed()

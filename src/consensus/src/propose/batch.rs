@@ -6,8 +6,14 @@
 //! become a hundred batches. Each batch costs a round of the consensus, a sync of the log and a
 //! message to every peer. With 64 clients, batches save a third of the CPU for a put.
 
+use std::time::Duration;
+
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
+
+/// Maximum time for which a batch delays the next one. Where a batch takes longer, as between
+/// regions, several are in flight.
+pub(crate) const LINGER: Duration = Duration::from_millis(2);
 
 /// Number of yields: the first runs the tasks of connections, which wake those of their requests;
 /// the second runs these.
@@ -27,11 +33,16 @@ pub(crate) async fn drain<T>(
     if queue.recv_many(batch, most).await == 0 {
         return false;
     }
+    gather(queue, batch, most).await;
+    true
+}
+
+/// Lets ready tasks run, and then adds queued items to `batch` until it has `most`.
+pub(crate) async fn gather<T>(queue: &mut mpsc::Receiver<T>, batch: &mut Vec<T>, most: usize) {
     for _ in 0..YIELDS {
         yield_now().await;
     }
     fill(queue, batch, most);
-    true
 }
 
 /// Adds queued items to `batch` until it has `most`, and does not wait.

@@ -1,7 +1,5 @@
-//! Proposals of a follower, sent to its leader. Those that queue during a call share the next one,
-//! so that a busy follower costs the leader few calls.
-
-use std::time::Duration;
+//! Proposals of a follower, sent to its leader. They share calls (`pipeline.rs`), so that a
+//! busy follower costs the leader few calls.
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -14,8 +12,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use transport::CallError;
 
+use crate::peers::pipeline::Pipeline;
 use crate::peers::{Peers, time_left};
-use crate::propose::batch::drain;
 use crate::{Committed, Leadership, ProposeError};
 
 /// Maximum number of waiting proposals. Admission keeps it below.
@@ -27,12 +25,12 @@ const BATCH_MAX: usize = 512;
 /// Maximum size of the proposals in one call in bytes; a single one may be larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of concurrent calls. Few, so that proposals gather meanwhile; more than one, so
-/// that a slow commit does not stop the rest.
-const CALLS_MAX: usize = 4;
+/// Number of concurrent calls that start without lingering.
+const PROMPT_CALLS: usize = 4;
 
-/// Remaining time for the responses of a former leader.
-const FORMER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Size of the waiting proposals in bytes above which only [`PROMPT_CALLS`] are in progress. Many
+/// large calls would share a slow link, and all miss their deadlines.
+const PIPELINED_BYTES_MAX: usize = 256 << 10;
 
 /// A proposal to send.
 pub(crate) struct Forward {
@@ -65,34 +63,31 @@ pub(crate) struct ForwardTask {
 impl ForwardTask {
     /// Runs until it is dropped; the outcomes of proposals in progress are then unknown.
     pub(crate) async fn run(mut self) {
-        let mut calls: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
+        let mut calls = Pipeline::new(PROMPT_CALLS);
         // Calls to a former leader, which may be paused or cut off. The next leader does not wait
         // for them.
         let mut former = FuturesUnordered::new();
-        let mut queue = Vec::new();
+        let former_timeout = self.peers.timing().election_timeout;
+        let mut queue: Vec<Forward> = Vec::new();
         loop {
-            while calls.len() < CALLS_MAX && !queue.is_empty() {
-                calls.push(self.call(take_batch(&mut queue)));
-            }
+            let ready = async {
+                calls.ready(&mut self.inbox, &mut queue, BATCH_MAX).await;
+                let bytes: usize = queue.iter().map(|forward| forward.payload.len()).sum();
+                if bytes > PIPELINED_BYTES_MAX {
+                    calls.nearly_idle().await;
+                }
+            };
             tokio::select! {
                 biased;
-                Some(()) = calls.next() => {}
                 Some(_) = former.next() => {}
                 Ok(()) = self.leadership.changed() => {
-                    former.extend(
-                        std::mem::take(&mut calls)
-                            .into_iter()
-                            .map(|call| timeout(FORMER_TIMEOUT, call))
-                    );
+                    let calls = calls.take_calls().into_iter();
+                    former.extend(calls.map(|call| timeout(former_timeout, call)));
                     respond_to_all(std::mem::take(&mut queue), Forwarded::Again);
                 }
-                more = drain(&mut self.inbox, &mut queue, BATCH_MAX),
-                    if queue.is_empty() => if !more { break },
+                () = ready => calls.start(self.call(take_batch(&mut queue))),
             }
         }
-        // All handles are gone, so there is nothing to do, but the task must not end before the
-        // others.
-        std::future::pending().await
     }
 
     fn call(&self, batch: Vec<Forward>) -> BoxFuture<'static, ()> {

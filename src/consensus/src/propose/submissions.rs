@@ -5,7 +5,6 @@
 //! while the batch before them is in flight, for at most [`LINGER`].
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -15,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::ProposeError;
 use crate::apply::machine::Raft;
 use crate::apply::watermark::Watermark;
-use crate::propose::batch::{drain, fill};
+use crate::propose::batch::{LINGER, drain, fill};
 use crate::types::{Command, Outcome, ProposalResponder};
 
 /// Maximum number of waiting proposals. Admission keeps it below.
@@ -23,10 +22,6 @@ pub(crate) const SUBMISSION_INBOX: usize = 8_192;
 
 /// Maximum number of proposals in a batch.
 const BATCH_MAX: usize = 512;
-
-/// Maximum time for which a batch delays the next one. Where a commit takes longer, as between
-/// regions, several batches are in flight.
-const LINGER: Duration = Duration::from_millis(2);
 
 /// Size from which a batch delays the next one. With fewer clients little would gather, and the
 /// hand-off of a lock would wait for an unrelated commit.

@@ -23,9 +23,6 @@ const SEARCH_TIME: Duration = Duration::from_secs(15);
 /// Backoff before they are asked again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Timeout of one request.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// An operator's claim that the cluster of a stopped member has lost its majority.
 #[derive(Debug)]
 pub struct LostMajority {
@@ -78,8 +75,8 @@ impl LostMajority {
         let deadline = Instant::now() + SEARCH_TIME;
         loop {
             let (of_voters, of_listed) = join(
-                responses_of(&voters, PROBE_TIMEOUT),
-                responses_of(&listed, PROBE_TIMEOUT),
+                responses_of(&voters, dialer.timing().call()),
+                responses_of(&listed, dialer.timing().call()),
             )
             .await;
             if let Some(reason) = self.objection(&of_voters, &of_listed) {

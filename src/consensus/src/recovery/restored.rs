@@ -24,7 +24,7 @@ use super::{Starting, dial_all, origin, responses_of};
 use crate::format::decode_stored_membership;
 use crate::log::small_file;
 use crate::membership::bootstrap::Report;
-use crate::membership::probe::{PROBE_TIMEOUT, confirmed_leader};
+use crate::membership::probe::confirmed_leader;
 use crate::membership::reconfiguration::quorum;
 use crate::snapshot::Durable;
 use crate::types::{StoredMembership, raft_log_id};
@@ -215,7 +215,7 @@ impl Founding {
         loop {
             serve(Arc::new(Starting(own.clone())));
             sleep(RETRY_BACKOFF).await;
-            let responses = responses_of(&peers, PROBE_TIMEOUT).await;
+            let responses = responses_of(&peers, dialer.timing().call()).await;
             if let Some(succession) = self.cluster_to_join(&responses, dialer).await {
                 return succession;
             }

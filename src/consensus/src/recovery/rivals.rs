@@ -31,12 +31,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum addition to that interval for a member that waits, in milliseconds.
 const JITTER_MS: u64 = 2000;
 
-/// Timeout of a probe. A rival that is slower counts as absent.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The same at a start without any sign of a recovery. A dead machine delays it by this time.
-const START_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Time without a leader after which a running member yields. A majority that was only unreachable
 /// finds a leader much earlier.
 const YIELDS_AFTER: Duration = Duration::from_secs(60);
@@ -72,9 +66,10 @@ pub fn yield_to_rivals<'a>(
         let mut peers = dial_all(dialer, others.map(|member| &member.peer_urls));
         peers.extend(dial_all(dialer, &outside_addresses(&own, listed)));
         let mut timeout = if own.succeeded.is_empty() {
-            START_TIMEOUT
+            // Nothing hints at a recovery, and a dead machine delays the start by this time.
+            dialer.timing().down_after()
         } else {
-            PROBE_TIMEOUT
+            dialer.timing().call()
         };
         let throttle = LogThrottle::default();
         let mut successor = None;
@@ -110,7 +105,7 @@ pub fn yield_to_rivals<'a>(
                     );
                 }
                 has_waited = true;
-                timeout = PROBE_TIMEOUT;
+                timeout = dialer.timing().call();
                 sleep(CHECK_INTERVAL + Duration::from_millis(secret()[0] % JITTER_MS)).await;
             }
             if !has_waited {
@@ -164,7 +159,7 @@ async fn check(handle: &Handle, is_led: bool) -> Result<(), Error> {
         dialer,
         &outside_addresses(&own, &handle.config.others),
     ));
-    let mut responses = responses_of(&peers, PROBE_TIMEOUT).await;
+    let mut responses = responses_of(&peers, dialer.timing().call()).await;
     let rival = if is_led {
         responses.retain(|reply| {
             reply.leader_id != 0 && are_rivals(&own, reply) && precedence(reply) > precedence(&own)

@@ -19,9 +19,6 @@ use crate::types::DataMetrics;
 /// both disks.
 pub(crate) const KEPT: Duration = Duration::from_secs(60);
 
-/// Time that a member may take for the entries written meanwhile, after the snapshot has arrived.
-const CATCH_UP: Duration = Duration::from_secs(10);
-
 /// Snapshots in transit to other members. Clones are cheap and share all state.
 #[derive(Clone, Default)]
 pub(crate) struct LogRetention {
@@ -41,8 +38,13 @@ struct Shared {
 enum Stage {
     /// The transfer is in progress; the member last accepted data at this time.
     InProgress(Instant),
-    /// The snapshot had arrived at this time, and the member still lacked the log up to this index.
-    Arrived(Instant, u64),
+    /// The snapshot has arrived, and the member needs the log up to `goal`. It was first seen at
+    /// `matched` at the time `advanced`.
+    Arrived {
+        goal: u64,
+        matched: u64,
+        advanced: Instant,
+    },
 }
 
 impl LogRetention {
@@ -67,7 +69,11 @@ impl LogRetention {
             .progress
             .get()
             .and_then(|progress| progress.borrow_watched().last_log);
-        let arrived = Stage::Arrived(Instant::now(), last.map_or(0, |last| last.index));
+        let arrived = Stage::Arrived {
+            goal: last.map_or(0, |last| last.index),
+            matched: 0,
+            advanced: Instant::now(),
+        };
         self.shared.newest.lock().insert(member, arrived);
     }
 
@@ -76,7 +82,16 @@ impl LogRetention {
         let newest = &mut self.shared.newest.lock();
         newest.retain(|member, stage| match stage {
             Stage::InProgress(taken) => taken.elapsed() < KEPT,
-            Stage::Arrived(at, goal) => at.elapsed() < CATCH_UP && self.lacks(*member, *goal),
+            Stage::Arrived {
+                goal,
+                matched,
+                advanced,
+            } => self.matched(*member).is_some_and(|now| {
+                if std::mem::replace(matched, now) < now {
+                    *advanced = Instant::now();
+                }
+                now < *goal && advanced.elapsed() < KEPT
+            }),
         });
         !newest.is_empty()
     }
@@ -97,16 +112,10 @@ impl LogRetention {
             .is_some_and(|index| matched < *index)
     }
 
-    /// Whether a member lacks entries up to that index, as far as is known here.
-    fn lacks(&self, member: u64, goal: u64) -> bool {
-        let Some(progress) = self.shared.progress.get() else {
-            return false;
-        };
-        let progress = progress.borrow_watched();
-        let matched = progress
-            .replication
-            .as_ref()
-            .and_then(|members| members.get(&member));
-        matched.is_some_and(|matched| matched.is_none_or(|matched| matched.index < goal))
+    /// The last index that a member has acknowledged; none if this one does not replicate to it.
+    fn matched(&self, member: u64) -> Option<u64> {
+        let progress = self.shared.progress.get()?.borrow_watched();
+        let matched = progress.replication.as_ref()?.get(&member)?;
+        Some(matched.map_or(0, |matched| matched.index))
     }
 }

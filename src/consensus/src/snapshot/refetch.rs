@@ -35,7 +35,6 @@ use crate::log::owner::Owner;
 use crate::peers::frames::{self, Malformed};
 use crate::snapshot::Durable;
 use crate::snapshot::receive::SnapshotReceiver;
-use crate::snapshot::send::IDLE;
 use crate::types::{StoredMembership, raft_log_id};
 
 /// Time for which a member with a damaged but usable state asks for a better one. The others may be
@@ -213,7 +212,7 @@ impl FetchContext {
                 FetchRequest {
                     header: Some(header),
                 },
-                IDLE,
+                dialer.timing().snapshot_idle(),
             )
             .await?;
         // A stream that ends early lacks its end record, which the import detects.

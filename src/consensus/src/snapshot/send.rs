@@ -24,15 +24,8 @@ use crate::snapshot::SnapshotData;
 use crate::snapshot::log_retention::{KEPT, LogRetention};
 use crate::types::{TypeConfig, Vote};
 
-/// Time without progress after which the connection is abandoned. Installing a snapshot takes a
-/// while.
-pub(crate) const IDLE: Duration = Duration::from_secs(30);
-
 /// Backoff before the receiver is asked for its progress.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Timeout of that response: the receiver may be writing the last chunk.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time in which a new stream fills the buffers on its way, even if no byte reaches the receiver.
 const BUFFERING: Duration = Duration::from_secs(2);
@@ -122,12 +115,12 @@ impl SnapshotSender {
         loop {
             let frames = self.frames(position.clone(), peers.log_retention());
             let frames = record_progress(frames, peers.stuck_members().clone(), to);
-            let reply = peer.snapshot(frames, IDLE).await;
+            let reply = peer.snapshot(frames, peers.timing().snapshot_idle()).await;
             let error = match reply {
                 Err(error) if is_broken(&error) => error,
                 reply => return reply,
             };
-            let arrived = self.progress(peer, Instant::now() + KEPT).await;
+            let arrived = self.progress(peer, peers.timing().call()).await;
             let arrived = arrived
                 .filter(|arrived| position.as_ref() != Some(arrived) || advanced.elapsed() < KEPT);
             let arrived = arrived.ok_or(error)?;
@@ -146,7 +139,8 @@ impl SnapshotSender {
     }
 
     /// The part that the receiver has; none if the whole snapshot has to be sent again.
-    async fn progress(&self, peer: &dyn Peer, deadline: Instant) -> Option<StreamPosition> {
+    async fn progress(&self, peer: &dyn Peer, timeout: Duration) -> Option<StreamPosition> {
+        let deadline = Instant::now() + KEPT;
         let request = pb::SnapshotProgressRequest {
             header: self.head.header,
             vote: self.head.vote,
@@ -154,7 +148,7 @@ impl SnapshotSender {
         };
         while Instant::now() < deadline {
             sleep(RETRY_BACKOFF).await;
-            match peer.snapshot_progress(request, PROGRESS_TIMEOUT).await {
+            match peer.snapshot_progress(request, timeout).await {
                 Err(error) if is_broken(&error) => {}
                 reply => return reply.ok()?.position.map(frames::read_position),
             }

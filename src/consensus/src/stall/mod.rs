@@ -66,7 +66,7 @@ impl Handle {
     }
 
     pub(crate) fn stalls(&self) -> impl Iterator<Item = Stall> {
-        let least = self.config.election_timeout.max(STALL_MIN);
+        let least = self.config.timing.election_timeout.max(STALL_MIN);
         Stage::ALL.into_iter().filter_map(move |stage| {
             let limit = match stage {
                 Stage::Log | Stage::Apply => least,

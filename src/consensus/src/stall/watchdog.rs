@@ -109,6 +109,14 @@ impl Watchdog {
         let store_step = self.handle.applied.reader.write_step();
         if let Some(took) = log.check(log_step) {
             std::mem::take(&mut self.sync).log_if_slow(took);
+            let advice = self.handle.syncs.lock().record(took, self.handle.timing());
+            if let Some(advice) = advice {
+                tracing::warn!(
+                    ?took,
+                    "syncs of the log are slow for the election timeout: use a faster disk, or \
+                     {advice}"
+                );
+            }
         }
         if log_step.is_running {
             self.sync.bytes = self.log.bytes();

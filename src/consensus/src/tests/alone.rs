@@ -15,8 +15,10 @@ fn half_of_two() -> Config {
         .members
         .insert(MemberId::new(0xb2), MemberInfo::default());
     Config {
-        heartbeat: Duration::from_millis(4),
-        election_timeout: Duration::from_millis(20),
+        timing: crate::Timing {
+            heartbeat: Duration::from_millis(4),
+            election_timeout: Duration::from_millis(20),
+        },
         ..config
     }
 }

@@ -85,6 +85,8 @@ pub(super) struct Cluster {
     election_timeout: Duration,
     snapshot_count: u64,
     pub(super) options: state::Options,
+    /// The leader priorities of members, from their next start on.
+    pub(super) priorities: BTreeMap<u64, u32>,
 }
 
 impl Cluster {
@@ -125,6 +127,13 @@ impl Cluster {
         cluster
     }
 
+    /// Members with the default election timeout, for tests in virtual time.
+    pub(super) async fn with_default_timing(execution: Execution, first: &[u64]) -> Self {
+        let cluster = Self::started(first, execution, ELECTION_TIMEOUT, 100).await;
+        cluster.agreed().await;
+        cluster
+    }
+
     /// Returns when all running members follow one leader.
     async fn agreed(&self) {
         loop {
@@ -157,6 +166,7 @@ impl Cluster {
             election_timeout,
             snapshot_count,
             options: state::Options::default(),
+            priorities: BTreeMap::new(),
         };
         for member in first {
             cluster.start(*member).await;
@@ -184,6 +194,7 @@ impl Cluster {
             .map(|member| (id(*member), info(*member)))
             .collect();
         let config = Config {
+            leader_priority: self.priorities.get(&member).copied().unwrap_or(0),
             disk_stall_timeout: Some(Duration::from_secs(60)),
             others: self
                 .first
@@ -191,8 +202,10 @@ impl Cluster {
                 .filter(|other| **other != member)
                 .map(|other| vec![url(*other)])
                 .collect(),
-            election_timeout: self.election_timeout,
-            heartbeat: ELECTION_TIMEOUT / 10,
+            timing: crate::Timing {
+                election_timeout: self.election_timeout,
+                heartbeat: ELECTION_TIMEOUT / 10,
+            },
             snapshot_count: self.snapshot_count,
             ..Config::new(model::ClusterId::new(0xc1), id(member), members)
         };

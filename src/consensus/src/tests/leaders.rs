@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::quoratepb::TransferReason;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{
@@ -397,15 +398,19 @@ async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
         let handle = cluster.at(leader).handle.clone();
         let term = handle.term();
         handle
-            .announce(id(target), Instant::now() + ELECTION_TIMEOUT)
+            .announce(
+                id(target),
+                TransferReason::Unfit,
+                Instant::now() + ELECTION_TIMEOUT,
+            )
             .await
             .unwrap();
-        until(|| {
-            matches!(
-                *handle.leadership().borrow(), Leadership::Leader { term: now } if now > term
-            )
-        })
-        .await;
+        // The transfer expires within one election timeout, and the campaign follows within two.
+        let mut leadership = handle.leadership();
+        let leads_again = leadership
+            .wait_for(|known| matches!(*known, Leadership::Leader { term: now } if now > term));
+        let limit = 3 * handle.config.timing.election_timeout;
+        assert!(tokio::time::timeout(limit, leads_again).await.is_ok());
         cluster.at(leader).put("k", "v").await;
         drop(handle);
         cluster.shutdown().await;

@@ -90,8 +90,8 @@ async fn keepalives_of_a_followers_clients_travel_together() {
         .handle
         .serve_leases(Arc::new(leases.clone()));
     let handle = &cluster.at(follower).handle;
-    let renewals = (1..=CLIENTS)
-        .map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
+    let renewals =
+        (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None));
     // In one poll: otherwise tokio would make so many futures yield in between, and later ones
     // could not gather.
     let mut renewals = tokio::task::unconstrained(future::join_all(renewals));
@@ -106,7 +106,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     assert!((1..=10).contains(&calls), "{calls} calls");
 
     let nobody = handle
-        .renew_lease(id(follower), LeaseId::new(1), None, soon())
+        .renew_lease(id(follower), LeaseId::new(1), None)
         .await;
     assert_eq!(
         nobody,
@@ -163,7 +163,7 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
             .unwrap();
     }
     let renewals = [Some(10), None, Some(20)]
-        .map(|at| handle.renew_lease(id(leader), LeaseId::new(1), at.map(LogIndex::new), soon()));
+        .map(|at| handle.renew_lease(id(leader), LeaseId::new(1), at.map(LogIndex::new)));
     assert_eq!(
         future::join_all(renewals).await,
         [Ok(Some(11)), Err(NotLeading), Ok(Some(21))]
@@ -185,7 +185,7 @@ async fn a_lease_without_a_response_fails_no_other_keepalive_of_its_call() {
     cluster.at(leader).handle.serve_leases(Arc::new(leases));
     let handle = &cluster.at(follower).handle;
     let renewals =
-        [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
+        [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None));
     assert_eq!(
         future::join_all(renewals).await,
         [Ok(Some(1)), Err(NotLeading), Ok(None)]

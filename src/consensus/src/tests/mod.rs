@@ -16,10 +16,13 @@ mod member;
 mod membership;
 mod on_disk;
 mod peer_metrics;
+mod priorities;
 mod refetch;
 mod restart;
+mod round_trips;
 mod snapshots;
 mod stalls;
+mod stuck_members;
 mod wires;
 
 use std::collections::BTreeMap;

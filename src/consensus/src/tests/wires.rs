@@ -29,6 +29,8 @@ struct Shared {
     starved: BTreeSet<String>,
     /// Delay of each message with entries, or with a part of the state, by member.
     slow: BTreeMap<String, Duration>,
+    /// Delay of each call with one response, by called member.
+    call_delays: BTreeMap<String, Duration>,
     /// Number of frames after which a connection with a snapshot breaks.
     snapshot_frames_max: Option<usize>,
     /// Numbers of the snapshots whose transfer has begun.
@@ -81,6 +83,11 @@ impl Wires {
         self.shared.lock().slow.insert(url.to_owned(), pause);
     }
 
+    /// Delays each call with one response to the member at `url`. Calls do not wait for each other.
+    pub(crate) fn delay_calls(&self, url: &str, delay: Duration) {
+        self.shared.lock().call_delays.insert(url.to_owned(), delay);
+    }
+
     /// Breaks every connection with a snapshot after this many frames.
     pub(crate) fn break_snapshots_after(&self, frames: usize) {
         self.shared.lock().snapshot_frames_max = Some(frames);
@@ -115,6 +122,10 @@ pub(crate) struct MemberWires {
 }
 
 impl Dialer for MemberWires {
+    fn timing(&self) -> crate::Timing {
+        crate::Timing::default()
+    }
+
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
         Arc::new(Wire {
             outlet: self.clone(),
@@ -124,6 +135,10 @@ impl Dialer for MemberWires {
 }
 
 impl Dialer for Wires {
+    fn timing(&self) -> crate::Timing {
+        crate::Timing::default()
+    }
+
     fn dial(&self, urls: &[String]) -> Arc<dyn Peer> {
         MemberWires {
             wires: self.clone(),
@@ -159,6 +174,13 @@ impl Wire {
         plugged
             .filter(|_| !self.is_cut())
             .ok_or_else(|| CallError::Unreachable("cut".to_owned()))
+    }
+
+    fn delayed<T: Send + 'static>(&self, reply: ResponseFuture<T>) -> ResponseFuture<T> {
+        match self.outlet.wires.shared.lock().call_delays.get(&self.url) {
+            Some(delay) => tokio::time::sleep(*delay).then(|()| reply).boxed(),
+            None => reply,
+        }
     }
 
     fn pass<T: Send + 'static>(
@@ -238,11 +260,11 @@ impl Peer for Wire {
             PeerCall::PreVote(_) => self.outlet.wires.shared.lock().pre_votes += 1,
             _ => {}
         }
-        self.pass(|peer| peer.call(call, timeout))
+        self.delayed(self.pass(|peer| peer.call(call, timeout)))
     }
 
     fn probe(&self, timeout: Duration) -> ResponseFuture<pb::ProbeResponse> {
-        self.pass(|peer| peer.probe(timeout))
+        self.delayed(self.pass(|peer| peer.probe(timeout)))
     }
 
     fn snapshot(

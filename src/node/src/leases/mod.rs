@@ -173,12 +173,11 @@ impl Leases<'_> {
                     return Err(NotLeading);
                 }
             }
-            let deadline = Instant::now() + self.handle.inner().config.election_timeout;
             let checked_at = is_checked.then(|| self.applied());
             match self.is_renewable(identity, id) {
                 Ok(true) => context
                     .consensus
-                    .renew_lease(leader, id, checked_at, deadline)
+                    .renew_lease(leader, id, checked_at)
                     .await
                     .map(Ok),
                 refused => Ok(refused.map(|_| None)),
@@ -432,7 +431,7 @@ impl Leases<'_> {
             let consensus = consensus.clone();
             let ids = ids.to_vec();
             let calls = inner.lifetime_calls.of(tenant);
-            let timeout = inner.config.election_timeout;
+            let timeout = inner.config.timing().lease_grace();
             in_own_task(async move {
                 let permit = calls.acquire_owned().await;
                 // Many cancelled calls would close the connection to the leader, which all clients

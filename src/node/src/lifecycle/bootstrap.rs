@@ -18,14 +18,6 @@ use crate::ids::cluster_id;
 use crate::lifecycle::data_dir::DataDir;
 use crate::lifecycle::failure::{BootstrapError, Failure};
 
-/// Minimum time for which a founder listens for members of an older cluster. They try its port
-/// every 100 ms.
-const LISTENS_FOR_MIN: Duration = Duration::from_millis(500);
-
-/// The same in heartbeats: a leader calls with each, and a member without a leader every two or
-/// three with the default timing.
-const LISTENS_FOR_HEARTBEATS: u32 = 5;
-
 /// Opens the state of a log, and finds the identity of this member: the one in its log, unless its
 /// cluster has continued as a new one meanwhile, or the one that a cluster assigns.
 pub(crate) async fn find_identity(
@@ -126,7 +118,7 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         max_cluster_version: ClusterVersion::NEWEST,
     };
     let listens_for = if config.listens_for_cluster {
-        LISTENS_FOR_MIN.max(config.heartbeat_interval * LISTENS_FOR_HEARTBEATS)
+        config.timing().founding_delay()
     } else {
         Duration::ZERO
     };

@@ -78,12 +78,7 @@ impl Node {
     async fn start_on_disk(config: Config) -> Result<Self, Failure> {
         // The port comes first, so that a port in use is reported before any data are touched.
         let peer_port = PeerPort::open(&config).await?;
-        let network = config
-            .peer_tls
-            .as_ref()
-            .map(Network::with_tls)
-            .transpose()?
-            .unwrap_or_default();
+        let network = Network::new(config.peer_tls.as_ref(), config.timing())?;
         let data = DataDir(&config.data_dir);
         let has_others = config.expects_others();
         data.create()?;
@@ -299,7 +294,12 @@ fn spawn_services(
 ) -> Handle {
     let memory = MemoryAccount::of_member(config.client_memory_max);
     let waiters = waiters::spawn(&context, memory.clone(), followers.waiters, tasks);
-    let keeper = keeper::spawn(&context, followers.keeper, config.election_timeout, tasks);
+    let keeper = keeper::spawn(
+        &context,
+        followers.keeper,
+        config.timing().lease_grace(),
+        tasks,
+    );
     let timer_clock = TimerClock {
         context: context.clone(),
         apply_events: followers.timers,
@@ -349,8 +349,8 @@ fn consensus_config(config: &Config, bootstrap: Bootstrap) -> consensus::Config 
             token: config.initial_cluster.token.clone(),
             is_authenticated: !is_open_to_non_members(config),
         },
-        heartbeat: config.heartbeat_interval,
-        election_timeout: config.election_timeout,
+        timing: config.timing(),
+        leader_priority: config.leader_priority,
         disk_stall_timeout: config.disk_stall_timeout,
         snapshot_count: config.snapshot_count,
         catch_up_entries: config.catch_up_entries,

@@ -120,6 +120,7 @@ pub(super) fn entry(index: u64, payload: impl Into<bytes::Bytes>) -> AppendReque
 pub(super) fn appended(index: u64) -> AppendResponse {
     let last_log_id = Some(LogId { term: 1, index });
     AppendResponse {
+        conflict_hint: None,
         outcome: Some(append_response::Outcome::Appended(Appended { last_log_id })),
     }
 }

@@ -1,0 +1,58 @@
+//! The leader's regular check of the progress of replication, which feeds `stuck_members.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+
+use crate::handle::Handle;
+
+impl Handle {
+    /// The members that take no entries of this leader.
+    pub(crate) fn stuck(&self) -> BTreeSet<u64> {
+        self.peers
+            .stuck_members()
+            .stuck_for(self.config.timing.stuck_after())
+    }
+
+    /// Checks the progress of all members, `interval` after the last check, and logs each change.
+    pub(crate) fn check_progress(&self, interval: Duration) {
+        let before = self.stuck();
+        self.peers
+            .stuck_members()
+            .count(self.lagging(), &self.responding(), interval);
+        let stuck = self.stuck();
+        let membership = self.effective_membership();
+        for (id, info) in membership.nodes() {
+            let member = format_args!("{id:x}");
+            let name = &info.name;
+            match (before.contains(id), stuck.contains(id)) {
+                (false, true) => tracing::warn!(
+                    name,
+                    member,
+                    "a member responds to heartbeats, but takes no entries: check the MTU and the \
+                     speed of the link to it, and its disk"
+                ),
+                (true, false) => tracing::info!(name, member, "a member takes entries again"),
+                (false, false) | (true, true) => {}
+            }
+        }
+    }
+
+    /// The other members that lack entries, each with its last matching index.
+    fn lagging(&self) -> BTreeMap<u64, Option<u64>> {
+        let status = self.status();
+        // A stalled leader may not have sent its last entries.
+        let goal = if self.stall().is_some() {
+            status.committed
+        } else {
+            status.last
+        };
+        let data = self.leader_lease.data.borrow_watched();
+        let members = data.replication.iter().flatten();
+        members
+            .map(|(id, matched)| (*id, matched.map(|matched| matched.index)))
+            .filter(|(id, index)| *id != self.config.member.get() && *index < Some(goal.get()))
+            .collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! Concurrent calls that each carry a batch of requests.
+//!
+//! Requests gather while a few calls are in progress, so a busy member makes few calls. But on a
+//! slow link, waiting for the end of a call would add a round trip. So another call may start
+//! [`LINGER`] after the last one.
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+use crate::propose::batch::{LINGER, gather};
+
+/// Maximum number of concurrent calls. It covers a round trip of half a second. The pipelines of
+/// reads, proposals and keepalives together stay below the limit of their shared stream.
+const CALLS_MAX: usize = 256;
+
+/// Calls in progress. They advance only while a method of the pipeline is awaited.
+pub(crate) struct Pipeline<F> {
+    calls: FuturesUnordered<F>,
+    /// Number of concurrent calls that start without lingering.
+    prompt_calls: usize,
+    last_start: Instant,
+}
+
+impl<F: Future<Output = ()>> Pipeline<F> {
+    pub(crate) fn new(prompt_calls: usize) -> Self {
+        Self {
+            calls: FuturesUnordered::new(),
+            prompt_calls,
+            last_start: Instant::now(),
+        }
+    }
+
+    /// Waits until `queue` has requests, up to `most`, and another call may start. If all senders
+    /// are gone, it waits for ever: the task must not end before the others.
+    ///
+    /// # Cancel safety
+    ///
+    /// No request is lost when the future is dropped: those taken are in `queue`.
+    pub(crate) async fn ready<T>(
+        &mut self,
+        inbox: &mut mpsc::Receiver<T>,
+        queue: &mut Vec<T>,
+        most: usize,
+    ) {
+        while queue.is_empty() {
+            tokio::select! {
+                biased;
+                Some(()) = self.calls.next() => {}
+                Some(request) = inbox.recv() => queue.push(request),
+                else => std::future::pending().await,
+            }
+        }
+        while self.calls.len() >= self.prompt_calls {
+            let has_capacity = self.calls.len() < CALLS_MAX;
+            tokio::select! {
+                biased;
+                _ = self.calls.next() => {}
+                () = sleep_until(self.last_start + LINGER), if has_capacity => break,
+            }
+        }
+        gather(inbox, queue, most).await;
+    }
+
+    /// Waits until so few calls are in progress that another one starts without lingering.
+    pub(crate) async fn nearly_idle(&mut self) {
+        while self.calls.len() >= self.prompt_calls {
+            self.calls.next().await;
+        }
+    }
+
+    pub(crate) fn start(&mut self, call: F) {
+        self.calls.push(call);
+        self.last_start = Instant::now();
+    }
+
+    /// Removes the calls in progress.
+    pub(crate) fn take_calls(&mut self) -> FuturesUnordered<F> {
+        std::mem::take(&mut self.calls)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// The times at which `count` calls start, if each takes `duration` and requests always wait.
+    async fn starts(count: usize, duration: Duration) -> Vec<Duration> {
+        let (_sender, mut inbox) = mpsc::channel(1);
+        let mut pipeline = Pipeline::new(2);
+        let begun = Instant::now();
+        let mut starts = Vec::new();
+        for _ in 0..count {
+            pipeline.ready(&mut inbox, &mut vec![()], 1).await;
+            pipeline.start(sleep(duration));
+            starts.push(begun.elapsed());
+        }
+        starts
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_wait_for_a_quick_call_but_not_for_a_slow_one() {
+        let quick = starts(4, Duration::from_millis(1)).await;
+        assert_eq!(quick, [0, 0, 1, 1].map(Duration::from_millis));
+        let slow = starts(4, Duration::from_millis(30)).await;
+        assert_eq!(slow, [0, 0, 2, 4].map(Duration::from_millis));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_member_gets_a_bounded_number_of_calls() {
+        let timeout = Duration::from_secs(5);
+        assert_eq!(starts(CALLS_MAX + 1, timeout).await[CALLS_MAX], timeout);
+    }
+}

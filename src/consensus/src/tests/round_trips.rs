@@ -1,0 +1,120 @@
+//! The number of round trips of each request, in virtual time, while many clients send at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{self, BoxFuture};
+use model::{LeaseId, LogIndex};
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Cluster, id, in_virtual_time, url};
+use super::soon;
+use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
+
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+
+/// Time for lingering and for syncs.
+const SLACK: Duration = Duration::from_millis(10);
+
+struct AnyLease;
+
+impl LeaseSource for AnyLease {
+    fn renew(
+        &self,
+        leases: Vec<(LeaseId, Option<LogIndex>)>,
+    ) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+        Box::pin(future::ready(vec![Ok(Some(10)); leases.len()]))
+    }
+
+    fn lifetimes(
+        &self,
+        _ids: Vec<LeaseId>,
+        _checked_at: Option<LogIndex>,
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLifetime>>, NotLeading>> {
+        Box::pin(future::ready(Err(NotLeading)))
+    }
+}
+
+/// The longest latency of 64 requests, which begin 3 ms apart.
+async fn slowest<T>(request: impl AsyncFn() -> T) -> Duration {
+    let client = async |number| {
+        sleep(number * Duration::from_millis(3)).await;
+        let sent = Instant::now();
+        request().await;
+        sent.elapsed()
+    };
+    let latencies = future::join_all((0..64_u32).map(|number| client(number))).await;
+    latencies.into_iter().max().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_keepalives_and_forwarded_writes_each_need_one_call() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let leading = &cluster.at(leader).handle;
+        leading.serve_leases(Arc::new(AnyLease));
+        let follower = cluster.at(cluster.follower().await);
+        follower.put("k", "v").await;
+        for member in 1..=3 {
+            cluster.wires.delay_calls(&url(member), ROUND_TRIP);
+        }
+        let keepalive = || {
+            follower
+                .handle
+                .renew_lease(id(leader), LeaseId::new(1), None)
+        };
+        let latencies = [
+            slowest(async || leading.read_index(soon()).await.unwrap()).await,
+            slowest(async || follower.handle.read_index(soon()).await.unwrap()).await,
+            slowest(async || keepalive().await.unwrap()).await,
+            // These wires do not delay the replication, which is a write's second round trip.
+            slowest(async || follower.put("k", "v").await).await,
+        ];
+        let is_one_call = |latency| (ROUND_TRIP..ROUND_TRIP + SLACK).contains(&latency);
+        assert!(latencies.into_iter().all(is_one_call), "{latencies:?}");
+        cluster.shutdown().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_nearest_member_confirms_the_reads_of_the_leader() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let handle = &cluster.at(leader).handle;
+        for near in (1..=3).filter(|member| *member != leader) {
+            for member in 1..=3 {
+                let delay = Duration::from_millis(if member == near { 2 } else { 14 });
+                cluster.wires.delay_calls(&url(member), delay);
+            }
+            sleep(handle.config.timing.heartbeat).await;
+            let latency = slowest(async || handle.read_index(soon()).await.unwrap()).await;
+            assert_eq!(latency, Duration::from_millis(2));
+        }
+        cluster.shutdown().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_does_not_search_the_log_of_a_follower_that_is_behind() {
+    in_virtual_time(async |execution| {
+        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.follower().await;
+        future::join_all((0..1_000).map(|_| cluster.at(behind).put("k", "v"))).await;
+        cluster.wires.starve(&url(behind));
+        cluster.at(leader).put("k", "missed").await;
+        cluster.stop(leader).await;
+        cluster.wires.slow_down(&url(behind), ROUND_TRIP);
+        cluster.wires.feed(&url(behind));
+        let begun = Instant::now();
+        cluster.at(6 - leader - behind).put("k", "v").await;
+        // A backoff, the conflict, the hinted position, the missed entries, and the put.
+        assert!(begun.elapsed() < 6 * ROUND_TRIP, "{:?}", begun.elapsed());
+        cluster.shutdown().await;
+    })
+    .await;
+}
