@@ -21,7 +21,7 @@ FEATURES := --features seeded-bugs,next-release
 .PHONY: test-extra extra-tests extra-lints tools sdk-build clients advisories
 .PHONY: lint lint-format lint-clippy lint-rustdoc lint-other
 .PHONY: docs reference round-trip scenarios restarts
-.PHONY: sim bugs kills overload soak wan fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench-build bench bench-summary bench-sdk dist dist-check clean
+.PHONY: sim bugs kills overload soak age wan fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench-build bench bench-summary bench-sdk dist dist-check clean
 
 help: ## Lists the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 22
@@ -39,7 +39,7 @@ test-all: ## All that must pass: `make test`, lints, the site, SDKs and real cli
 	$(MAKE) test-extra
 
 # .github/workflows/nightly.yml has a job for each of these.
-test-long: CAMPAIGNS = macos upgrade round-trip scenarios restarts kills overload soak wan fuzz sim bugs
+test-long: CAMPAIGNS = macos upgrade round-trip scenarios restarts kills overload soak age wan fuzz sim bugs
 test-long: ## The long campaigns, and the check for macOS: all, or CAMPAIGNS="kills sim"
 	SEEDS=2000 tests/stages.sh $(CAMPAIGNS)
 
@@ -142,6 +142,12 @@ soak: QUOTA_MIB ?= 64
 soak: $(if $(PROGRAM),,build) ## Writes ten quotas to three members, and plots their resources; takes PROGRAM, QUOTA_MIB
 	tests/soak/run.py "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
 		--quota-mib $(QUOTA_MIB) --output "$(TARGET_DIR)/soak"
+
+# Without compaction, the run ends after an hour of CPU time, or when a quota of 8 GiB is full.
+age: COMPACTION ?= default
+age: WRITES ?= $(if $(filter off,$(COMPACTION)),1000000000,50000000)
+age: ## Ages a store with small writes, and plots its costs; takes WRITES and COMPACTION=off
+	$(WITH_FILES) $(CARGO) run --locked --release -p age -- "$(TARGET_DIR)/age" $(COMPACTION) $(WRITES)
 
 wan: $(if $(PROGRAM),,build) ## Slow links, disks and DNS beside etcd, for bench/REPORT.md; takes PROGRAM and ARGS
 	bench/wan/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" --output "$(TARGET_DIR)/wan" $(ARGS)

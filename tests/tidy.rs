@@ -101,6 +101,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["testkit", "model", "proto", "tls", "node", "api", "rest"],
     ),
     ("sim", &[]),
+    ("age", &["model", "recipes", "state"]),
 ];
 
 /// Libraries that only these crates may use. If only one place uses a library, it can be replaced

@@ -29,6 +29,7 @@ jobs:
           - kills
           - overload
           - soak
+          - age
           - wan
           - fuzz
           - sim

@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{
+    CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
+};
 use testkit::TIMEOUT;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -223,4 +226,97 @@ fn assert_one_line(output: &str) {
         lines.len() == 1 && lines[0].contains("No space left on device"),
         "said {output}"
     );
+}
+
+/// Overwrites one key with values of a megabyte, and returns the last revision.
+async fn overwrite(kv: &mut KvClient<Channel>, times: usize) -> i64 {
+    let request = PutRequest {
+        value: vec![b'v'; 1_000_000].into(),
+        ..put("config")
+    };
+    let mut revision = 0;
+    for _ in 0..times {
+        revision = match kv.put(request.clone()).await {
+            Ok(response) => response.into_inner().header.expect("a header").revision,
+            // A burst can be faster than the compaction.
+            Err(status) => {
+                assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+                put_until(kv, false).await;
+                continue;
+            }
+        };
+    }
+    revision
+}
+
+/// The disk is the smallest one of the sizing guide. Either the history or the log would fill it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
+async fn k28_with_default_flags_one_key_does_not_fill_the_disk() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
+    let (_folder, data) = fresh();
+    let _disk = SmallDisk::mount(&data, 1024);
+    let server = Server::start(&data, &[]);
+    overwrite(&mut server.kv().await, 1_000).await;
+    server.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
+async fn k28_a_compaction_empties_a_disk_that_history_has_filled() {
+    compact_on_a_full_disk(0).await;
+}
+
+/// The flushes of the deletes start a merge of the history, which runs out of space.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
+async fn k28_a_compaction_ends_a_merge_that_waits_for_space() {
+    compact_on_a_full_disk(400).await;
+}
+
+async fn compact_on_a_full_disk(deletes: usize) {
+    if !SmallDisk::is_supported() {
+        return;
+    }
+    let (_folder, data) = fresh();
+    let mut disk = SmallDisk::mount(&data, 1024);
+    let server = Server::start(
+        &data,
+        &["--auto-compaction-retention=0", "--snapshot-count=20"],
+    );
+    let mut kv = server.kv().await;
+    let keys = (0..deletes).map(|count| format!("k{count:03}"));
+    for key in keys.clone() {
+        kv.put(put(key.as_str())).await.expect("there is space");
+    }
+    let revision = overwrite(&mut kv, 110).await;
+    let space = rustix::fs::statvfs(&data).expect("a file system");
+    let used_megabytes = ((space.f_blocks - space.f_bfree) * space.f_frsize) >> 20;
+    disk.resize(u32::try_from(used_megabytes).expect("a small disk") + 70);
+    put_until(&mut kv, true).await;
+    for key in keys {
+        let delete = DeleteRangeRequest {
+            key: key.into(),
+            ..DeleteRangeRequest::default()
+        };
+        kv.delete_range(delete).await.expect("a delete");
+    }
+
+    let mut maintenance = MaintenanceClient::new(server.channel().await);
+    let started = maintenance.defragment(DefragmentRequest::default()).await;
+    started.expect("it runs in the background");
+    server
+        .logged("too little free space to rewrite the store")
+        .await;
+    assert!(!server.output().contains("finished defragmenting"));
+
+    let compaction = CompactionRequest {
+        revision,
+        physical: false,
+    };
+    kv.compact(compaction).await.expect("a compaction");
+    put_until(&mut kv, false).await;
+    server.terminate().await;
 }

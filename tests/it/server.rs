@@ -181,6 +181,15 @@ impl Drop for Server {
     }
 }
 
+/// Returns a client of one server. Its timeout suits a busy machine.
+pub(crate) fn client(url: &str) -> etcd_client::Client {
+    let config = etcd_client::Config {
+        request_timeout: TIMEOUT,
+        ..etcd_client::Config::at([url.to_owned()])
+    };
+    etcd_client::Client::new(config).expect("a client")
+}
+
 /// Returns the command for a member with a data directory, on a port that the kernel selects.
 pub(crate) fn command(data: &Path, flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));

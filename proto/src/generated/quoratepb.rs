@@ -896,6 +896,9 @@ pub struct ReportResponse {
     /// The member's disk and links that are too slow for its election timeout, for operators.
     #[prost(string, repeated, tag = "26")]
     pub slow_parts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the member is about to exit, to replace its damaged store.
+    #[prost(bool, tag = "30")]
+    pub is_exiting: bool,
 }
 /// Revision of a member's store after a log entry. It must be equal on all members.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -33,7 +33,7 @@ pub(crate) enum SnapshotTask {
     /// Saves all data of a member to a file: of a running one, or with --data-dir of a stopped one.
     Save {
         /// Data directory of a stopped member. The snapshot then also has writes that were perhaps
-        /// never committed
+        /// never committed. Of a damaged store, it has the live keys without their history
         #[arg(long)]
         data_dir: Option<PathBuf>,
         /// File to write. From a running member also an `s3://` URL, - for the standard output, or
@@ -104,7 +104,15 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
                 "{} exists: --overwrite replaces it",
                 file.display()
             );
-            print_status(&node::save_stopped(data_dir, file)?, Format::Simple)
+            let (status, damaged) = node::save_stopped(data_dir, file)?;
+            if let Some(damaged) = damaged {
+                eprintln!(
+                    "Warning: {} is damaged or missing. The snapshot has all live keys, but no \
+                     history",
+                    damaged.display()
+                );
+            }
+            print_status(&status, Format::Simple)
         }
         SnapshotTask::Restore(flags) => restore(flags),
     }

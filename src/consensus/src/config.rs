@@ -61,6 +61,8 @@ pub struct Config {
     pub snapshot_apply_time: Duration,
     /// Log entries kept behind a snapshot; default [`CATCH_UP_ENTRIES`].
     pub catch_up_entries: u64,
+    /// Maximum size of these entries in bytes; default 128 MiB.
+    pub catch_up_bytes: u64,
     /// Maximum number of proposals in progress, from admission until applied; default 5,000 (etcd's
     /// distance between committed and applied). Proposals that release a lease or a claim may use a
     /// fifth more.
@@ -104,6 +106,7 @@ impl Config {
             disk_stall_timeout: None,
             snapshot_count: 10_000,
             catch_up_entries: CATCH_UP_ENTRIES,
+            catch_up_bytes: 128 << 20,
             snapshot_bytes: 64 << 20,
             snapshot_apply_time: Duration::from_secs(5),
             proposals_max: 5_000,

@@ -167,7 +167,9 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
         raft.clone(),
         applied.flushed.clone(),
         log_retention,
+        log_view.disk.clone(),
         config.kept_entries(),
+        config.catch_up_bytes,
     );
     tasks.spawn("the log purge task", purge);
     let handle = serve(

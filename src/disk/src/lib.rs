@@ -21,7 +21,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub use activity::{Activity, Step, Work};
-pub use disk_space::{Space, has_free_space, space, wait_for_free_space};
+pub use disk_space::{Space, has_free_space, space};
 
 mod activity;
 mod disk_space;
@@ -32,7 +32,7 @@ const STEP_BYTES: u64 = 4 << 20;
 /// Time between two steps, in which others can use the disk.
 const STEP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Time between two checks whether a file is deleted, or a disk has enough free space.
+/// Time between two checks whether a file is deleted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time limit of a search for deleted files. It is longer than a merge of large tables takes.

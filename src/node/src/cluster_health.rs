@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use consensus::{DiskSpace, Report, ReportScope, ReportSource};
@@ -255,6 +255,8 @@ pub(crate) struct Reporter {
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) is_client_port_open: bool,
     pub(crate) is_peer_port_open: bool,
+    /// Whether this member is about to exit, to replace its damaged store.
+    pub(crate) is_exiting: Arc<AtomicBool>,
 }
 
 impl ReportSource for Reporter {
@@ -264,6 +266,7 @@ impl ReportSource for Reporter {
             leads_since_ms: self.metrics.leads_since_ms.load(Ordering::Relaxed),
             wall_clock_ms: (self.wall_clock)(),
             clock_offset_ms: self.clocks.offset_ms(),
+            is_exiting: self.is_exiting.load(Ordering::SeqCst),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ..Report::default()
         };

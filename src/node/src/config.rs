@@ -152,8 +152,8 @@ pub enum PeerListen {
 pub enum AutoCompaction {
     /// Never.
     Off,
-    /// When the history passes half of its limit, keeps the newest quarter of that limit. Without
-    /// a quota, the limit is that of the default quota.
+    /// By the [default policy](state::DefaultCompaction). Without a quota, it has the limits of the
+    /// default quota.
     BySize,
     /// Keeps the revisions of this last period.
     Periodic(Duration),

@@ -62,7 +62,8 @@ impl CleanupJob {
     ///
     /// # Errors
     ///
-    /// [`Fault`]: end the process; the next start continues from the cursor.
+    /// [`Fault::Unread`]: the events cannot be read, and nothing was written; retry later. Any
+    /// other: end the process; the next start continues from the cursor.
     pub fn run(&self) -> Result<bool, Fault> {
         let Some(shared) = self.shared.upgrade() else {
             return Ok(false);
@@ -84,7 +85,10 @@ impl CleanupJob {
         let view = shared.storage.view();
         let mut events = 0;
         for event in stored::events(&*view, cursor.next, end) {
-            let (position, event) = event?;
+            let (position, event) = event.map_err(|fault| match fault {
+                Fault::Storage(_) => Fault::Unread,
+                other => other,
+            })?;
             if events >= self.chunk_events && position.revision < end {
                 next.next = position;
                 break;
@@ -96,6 +100,8 @@ impl CleanupJob {
         }
         drop(view);
         versions.sort_unstable();
+        // A revision from etcd can change a key several times.
+        versions.dedup();
         let count = versions.len();
         let removed = versions.into_iter().map(|key| (key, None));
         shared.storage.ingest(

@@ -32,10 +32,14 @@ pub enum Fault {
         /// The evidence.
         found: &'static str,
     },
-    /// The directory of the current store is missing or incomplete. Restore it; no new store was
-    /// created.
-    #[error("the current store is missing at {}", .0.display())]
-    MissingStore(PathBuf),
+    /// A file of the store is missing, or differs from what was written. The text has the remedy.
+    #[error(
+        "{} is damaged or missing. A member with peers fetches their state at its next start. \
+         Stop a sole member, save its live keys with `quorate snapshot save --data-dir DIR FILE`, \
+         and restore that file or a backup",
+        .0.display()
+    )]
+    DamagedFile(PathBuf),
     /// The store has data without our mark. Choose another directory.
     #[error("the store holds data of another program")]
     ForeignData,
@@ -57,6 +61,9 @@ pub enum Fault {
     /// state is unharmed.
     #[error("the caller of this read is gone")]
     Abandoned,
+    /// A merge of tables has not begun. The state is unharmed; free disk space and try again.
+    #[error("the disk has too little free space to rewrite the store")]
+    NoSpace,
     /// A log entry cannot be decoded.
     #[error("log entry {log_id}: {reason}")]
     MalformedEntry {

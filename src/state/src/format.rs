@@ -5,7 +5,7 @@
 //! 00                                       magic:8 (= "quorate" 00)                              always there
 //! 01                                       head                                                  always there
 //! 02                                       membership, opaque                                    if there ever was one
-//! 03                                       (revision:u64 bytes:u64)*                             size of the history, see history_bytes.rs
+//! 03                                       (revision:u64 bytes:u64 versions:u64)*                size of the history, see history_bytes.rs
 //! 10 lease:u64                             lease                                                 a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
 //! 12 name                                  value, opaque                                         a metadata entry
@@ -73,6 +73,8 @@ const TAG_LOG: u8 = 0x40;
 pub(crate) const LIVE_PARTITION: usize = 0;
 /// The partition with the superseded versions.
 pub(crate) const HISTORY_PARTITION: usize = 1;
+/// The partition with the events.
+pub(crate) const LOG_PARTITION: usize = 2;
 
 /// Key of the record that marks a store as ours.
 pub(crate) const MAGIC_KEY: Bytes = Bytes::from_static(&[0x00]);

@@ -1,4 +1,4 @@
-//! Size of the history: bytes of superseded keys and values that no compaction has dropped.
+//! Size of the history: bytes and number of the superseded versions that no compaction has dropped.
 //!
 //! The size is a function of the log, and each flush stores it. So all members have the same
 //! number, also after a restart or the install of a snapshot.
@@ -15,15 +15,17 @@ use crate::Fault;
 const RESOLUTION: u64 = 128;
 
 /// Number of spans at which small neighbours are joined. About half of them remain at most.
-const SPANS_MAX: usize = 512;
+const SPANS_MAX: usize = 1024;
 
 /// The size of the history by revision.
 #[derive(Debug, Default)]
 pub(crate) struct HistoryBytes {
     /// In ascending order of revisions.
     spans: Vec<Span>,
-    /// The sum of all spans.
+    /// The bytes of all spans.
     total: u64,
+    /// The versions of all spans.
+    versions: u64,
 }
 
 /// The revisions after the previous span, up to `last`.
@@ -32,6 +34,8 @@ struct Span {
     last: Revision,
     /// Bytes that these revisions have superseded.
     bytes: u64,
+    /// Number of versions that they have superseded.
+    versions: u64,
 }
 
 impl HistoryBytes {
@@ -39,15 +43,21 @@ impl HistoryBytes {
         self.total
     }
 
-    /// Adds the bytes that the change at `revision` has superseded.
-    pub(crate) fn add(&mut self, revision: Revision, bytes: u64) {
+    pub(crate) const fn versions(&self) -> u64 {
+        self.versions
+    }
+
+    /// Adds the bytes and versions that the change at `revision` has superseded.
+    pub(crate) fn add(&mut self, revision: Revision, bytes: u64, versions: u64) {
         if bytes == 0 {
             return;
         }
         self.total += bytes;
+        self.versions += versions;
         self.append(Span {
             last: revision,
             bytes,
+            versions,
         });
         if self.spans.len() >= SPANS_MAX {
             for span in std::mem::take(&mut self.spans) {
@@ -61,16 +71,26 @@ impl HistoryBytes {
         let passed = self.spans.partition_point(|span| span.last <= revision);
         for span in self.spans.drain(..passed) {
             self.total -= span.bytes;
+            self.versions -= span.versions;
         }
     }
 
     /// The revision whose compaction keeps the newest `bytes`, or slightly less. `None` if the
     /// history is not larger.
     pub(crate) fn revision_keeping(&self, bytes: u64) -> Option<Revision> {
+        self.revision_beyond(bytes, |span| span.bytes)
+    }
+
+    /// As [`Self::revision_keeping`], for a number of versions.
+    pub(crate) fn revision_keeping_versions(&self, versions: u64) -> Option<Revision> {
+        self.revision_beyond(versions, |span| span.versions)
+    }
+
+    fn revision_beyond(&self, limit: u64, size: impl Fn(&Span) -> u64) -> Option<Revision> {
         let mut kept = 0;
         for span in self.spans.iter().rev() {
-            kept += span.bytes;
-            if kept > bytes {
+            kept += size(span);
+            if kept > limit {
                 return Some(span.last);
             }
         }
@@ -82,6 +102,7 @@ impl HistoryBytes {
         for span in &self.spans {
             out.put_i64(span.last.get());
             out.put_u64(span.bytes);
+            out.put_u64(span.versions);
         }
         out.freeze()
     }
@@ -92,11 +113,17 @@ impl HistoryBytes {
         while !record.is_empty() {
             let last = Revision::new(record.try_get_i64().map_err(|_| DAMAGED)?);
             let bytes = record.try_get_u64().map_err(|_| DAMAGED)?;
+            let versions = record.try_get_u64().map_err(|_| DAMAGED)?;
+            history.versions = history.versions.saturating_add(versions);
             history.total = history.total.saturating_add(bytes);
-            history.spans.push(Span { last, bytes });
+            history.spans.push(Span {
+                last,
+                bytes,
+                versions,
+            });
         }
         // Later additions must not overflow.
-        if history.total > u64::MAX / 2 {
+        if history.total.max(history.versions) > u64::MAX / 2 {
             return Err(DAMAGED);
         }
         Ok(history)
@@ -104,9 +131,13 @@ impl HistoryBytes {
 
     fn append(&mut self, span: Span) {
         match self.spans.last_mut() {
-            Some(newest) if newest.bytes + span.bytes <= self.total / RESOLUTION => {
+            Some(newest)
+                if newest.bytes + span.bytes <= self.total / RESOLUTION
+                    && newest.versions + span.versions <= self.versions / RESOLUTION =>
+            {
                 newest.last = span.last;
                 newest.bytes += span.bytes;
+                newest.versions += span.versions;
             }
             _ => self.spans.push(span),
         }
@@ -125,9 +156,9 @@ mod tests {
     #[test]
     fn a_compaction_drops_what_was_superseded_up_to_its_revision() {
         let mut history = HistoryBytes::default();
-        history.add(Revision::new(5), 100);
+        history.add(Revision::new(5), 100, 1);
         for revision in 6..=10 {
-            history.add(Revision::new(revision), 10);
+            history.add(Revision::new(revision), 10, 1);
         }
         history.compact(Revision::new(4));
         assert_eq!(history.get(), 150);
@@ -136,7 +167,7 @@ mod tests {
         history.compact(Revision::new(7));
         assert_eq!(history.get(), 30);
         history.compact(Revision::new(7));
-        history.add(Revision::new(11), 1);
+        history.add(Revision::new(11), 1, 1);
         assert_eq!(history.get(), 31);
         history.compact(Revision::new(20));
         assert_eq!(history.get(), 0);
@@ -147,7 +178,7 @@ mod tests {
         let mut history = HistoryBytes::default();
         for revision in 1..=100_100 {
             let bytes = if revision <= 100_000 { 1 } else { 1_000 };
-            history.add(Revision::new(revision), bytes);
+            history.add(Revision::new(revision), bytes, 1);
             assert!(history.spans.len() < SPANS_MAX);
         }
         assert_eq!(history.get(), 200_000);
@@ -160,6 +191,6 @@ mod tests {
     #[test]
     fn a_damaged_record_is_refused() {
         assert!(HistoryBytes::decode(&[0; 15]).is_err());
-        assert!(HistoryBytes::decode(&[0xff; 32]).is_err());
+        assert!(HistoryBytes::decode(&[0xff; 48]).is_err());
     }
 }

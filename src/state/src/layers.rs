@@ -40,7 +40,7 @@ use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use crate::apply::queue_summaries::QueueSummaries;
-use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION};
+use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION, LOG_PARTITION};
 use crate::garbage::Garbage;
 use crate::history_bytes::HistoryBytes;
 use crate::memtable::{EventRef, Memtable};
@@ -192,25 +192,30 @@ impl Shared {
     }
 
     /// Runs a merge that removes the garbage of all earlier flushes.
+    ///
+    /// It clears their record even if the disk is too full for the merge. Otherwise the deletes that
+    /// could free space would wait for that merge.
     pub(crate) fn merge(
         &self,
         merge: impl FnOnce(&dyn Storage) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let removed = self.garbage.read().clone();
-        merge(&*self.storage)?;
+        let merged = merge(&*self.storage);
         self.garbage.write().subtract(&removed);
-        Ok(())
+        merged
     }
 
-    /// Frees the disk space of deleted keys and of cleaned-up history.
+    /// Frees the disk space of deleted keys and of cleaned-up history. A partition without space
+    /// for its merge does not stop the others.
     pub(crate) fn reclaim_space(&self) -> Result<(), Fault> {
+        // The events lose whole tables, and need no rewrite.
+        let events = self.storage.shrink(LOG_PARTITION, u64::MAX);
+        let history = self.storage.shrink(HISTORY_PARTITION, self.history_bytes());
         let removed = self.garbage.read().clone();
         if self.storage.shrink(LIVE_PARTITION, self.live_bytes())? {
             self.garbage.write().subtract(&removed);
         }
-        self.storage
-            .shrink(HISTORY_PARTITION, self.history_bytes())?;
-        Ok(())
+        events.and(history).map(drop)
     }
 
     /// Makes a group visible, its revision first: see the header of this file.

@@ -12,11 +12,13 @@
 mod compaction;
 mod copies;
 mod data_size;
+mod default_compaction;
 mod error;
 mod flush;
 mod format;
 mod garbage;
 mod history_bytes;
+mod history_scan;
 mod layers;
 mod memtable;
 mod meter;
@@ -38,6 +40,7 @@ pub use apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
 pub use apply::release_detection::is_release;
 pub use compaction::CleanupJob;
 pub use data_size::DataSize;
+pub use default_compaction::{DefaultCompaction, HistoryBounds};
 pub use error::{Fault, ReadError};
 pub use flush::FlushJob;
 pub use metadata::auth::{Auth, Role, User};
@@ -57,7 +60,9 @@ pub use snapshot::verify::{SnapshotCheck, SnapshotSummary};
 pub use storage::fjall_location::FjallLocation;
 pub use storage::location::{StagedStore, StoreLocation};
 pub use storage::memory::{MemoryLocation, MemoryStorage};
-pub use storage::{Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View};
+pub use storage::{
+    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, TableCounts, View,
+};
 
 #[cfg(test)]
 mod tests;

@@ -7,12 +7,9 @@ use bytes::Bytes;
 use model::{Event, KeyRange, KeyValue, Revision};
 
 use crate::Fault;
-use crate::format::{self, HistoryKey, Position};
+use crate::format::{self, Position};
 use crate::memtable::EventRef;
-use crate::storage::{Entries, View};
-
-/// Number of versions that are skipped one by one before seeking; a seek costs about as much.
-const STEPS_MAX: usize = 32;
+use crate::storage::View;
 
 /// The state of a key in one layer.
 pub(crate) struct Candidate {
@@ -45,7 +42,8 @@ impl Candidate {
         }
     }
 
-    fn stored(key: Bytes, record: Bytes) -> Self {
+    /// A version of the store, with its record.
+    pub(crate) fn stored(key: Bytes, record: Bytes) -> Self {
         Self {
             key,
             revision: Revision::ZERO,
@@ -118,74 +116,6 @@ pub(crate) fn newest_until<'a>(
         Ok(Ok(false)) => None,
         Ok(Err(fault)) => Some(Err(fault)),
     })
-}
-
-/// Superseded versions that lived at a revision.
-pub(crate) struct HistoryScan<'a> {
-    view: &'a dyn View,
-    end: Bound<Bytes>,
-    at: Revision,
-    entries: Entries<'a>,
-    /// The last key whose version at that revision was found.
-    done: Option<Bytes>,
-    steps: usize,
-}
-
-impl<'a> HistoryScan<'a> {
-    pub(crate) fn new(view: &'a dyn View, range: &KeyRange, at: Revision) -> Self {
-        let (start, end) = format::history_bounds(range);
-        let entries = view.range(Bound::Included(&start), end.as_ref().map(AsRef::as_ref));
-        Self {
-            view,
-            end,
-            at,
-            entries,
-            done: None,
-            steps: 0,
-        }
-    }
-
-    /// Skips an entry: by one step, or by a seek to the first version that can match.
-    fn pass(&mut self, key: &HistoryKey, last: Revision) {
-        self.steps += 1;
-        if self.steps > STEPS_MAX {
-            let start = key.with_successor(last);
-            self.entries = self.view.range(
-                Bound::Excluded(&start),
-                self.end.as_ref().map(AsRef::as_ref),
-            );
-            self.steps = 0;
-        }
-    }
-
-    fn try_next(&mut self) -> Result<Option<Candidate>, Fault> {
-        while let Some(entry) = self.entries.next() {
-            let (stored, record) = entry?;
-            let key = HistoryKey::decode(&stored)?;
-            if self.done.as_ref() == Some(&key.prefix) {
-                self.pass(&key, Revision::new(i64::MAX));
-            } else if key.successor <= self.at {
-                self.pass(&key, self.at);
-            } else {
-                self.steps = 0;
-                let is_in_time = format::mod_revision_of(&record)? <= self.at;
-                let candidate = Candidate::stored(key.key(), record);
-                self.done = Some(key.prefix);
-                if is_in_time {
-                    return Ok(Some(candidate));
-                }
-            }
-        }
-        Ok(None)
-    }
-}
-
-impl Iterator for HistoryScan<'_> {
-    type Item = Result<Candidate, Fault>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.try_next().transpose()
-    }
 }
 
 /// Events from a position in the log up to a revision, which is included.

@@ -6,6 +6,7 @@
 //! and on disk. Writing and recovery use the same code, so they lead to the same entries.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::Error;
@@ -210,6 +211,19 @@ impl Index {
             }
         }
         Ok(chunks)
+    }
+
+    /// The newest entry of `range` that, with the later ones of `range`, exceeds `bytes_max` bytes.
+    pub(crate) fn last_beyond(&self, range: Range<u64>, bytes_max: u64) -> Option<u64> {
+        let runs = self.runs.iter().rev();
+        let mut bytes = 0;
+        runs.flat_map(|run| (run.first..run.next()).rev().zip(run.spans.iter().rev()))
+            .skip_while(|(index, _)| *index >= range.end)
+            .take_while(|(index, _)| *index >= range.start)
+            .find_map(|(index, span)| {
+                bytes += u64::from(span.length);
+                (bytes > bytes_max).then_some(index)
+            })
     }
 
     /// Drops the entries from `index` on.

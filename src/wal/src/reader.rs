@@ -47,6 +47,13 @@ impl Reader {
         self.index.read().term_starts().collect()
     }
 
+    /// The index up to which a purge leaves at most `bytes_max` bytes of `range`. `None` if its
+    /// records are not larger. The call does not read from the disk.
+    #[must_use]
+    pub fn last_beyond(&self, range: Range<u64>, bytes_max: u64) -> Option<u64> {
+        self.index.read().last_beyond(range, bytes_max)
+    }
+
     /// Reads the entries of `range`. The log must have the first one, but the range may end after
     /// the last one. Stops before the records exceed `bytes_max` bytes, but not before the first
     /// entry. An empty range returns no entries.

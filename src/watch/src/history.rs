@@ -21,7 +21,7 @@ pub trait History: Send + Sync + 'static {
     /// # Errors
     ///
     /// [`HistoryError::Compacted`] if `from` is older than the compact revision;
-    /// [`HistoryError::Fault`] if the store is broken: end the process.
+    /// [`HistoryError::Fault`] if the store is broken.
     fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, HistoryError>;
 
     /// The version of `key` as of `revision`, if it existed then.
@@ -29,7 +29,7 @@ pub trait History: Send + Sync + 'static {
     /// # Errors
     ///
     /// [`HistoryError::Compacted`] if `revision` is older than the compact revision;
-    /// [`HistoryError::Fault`] if the store is broken: end the process.
+    /// [`HistoryError::Fault`] if the store is broken.
     fn value_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, HistoryError>;
 }
 
@@ -39,7 +39,7 @@ pub enum HistoryError {
     /// The revision was compacted. This is the oldest one that can be read.
     #[error("revisions before {0} were compacted")]
     Compacted(Revision),
-    /// The store is broken. The owner must end the process.
+    /// The store is broken. The hub ends the streams that need the data, or itself if all do.
     #[error("cannot read history: {0}")]
     Fault(String),
 }

@@ -5,6 +5,7 @@ use std::panic;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::LogThrottle;
 use model::AppliedBatch;
 use tokio::sync::{mpsc, watch as latest};
 use tokio::task::{JoinError, JoinSet, block_in_place, yield_now};
@@ -15,7 +16,7 @@ use crate::engine::Engine;
 use crate::handle::HubHandle;
 use crate::history::{History, HistoryError};
 use crate::hub_waker::HubWaker;
-use crate::scan::{MissedChanges, Scanned};
+use crate::scan::{MissedChanges, Scan, Scanned};
 
 /// Maximum number of batches that wait for the hub. The hub reads later ones from the history.
 const BATCHES_MAX: usize = 1024;
@@ -40,6 +41,7 @@ pub struct Hub {
     /// The reads in progress: a few scans, and at most one read of missed changes.
     reading: JoinSet<Result<Read, HistoryError>>,
     is_reading_missed: bool,
+    scan_failures: LogThrottle,
 }
 
 /// Threads on which the hub reads the history.
@@ -55,6 +57,7 @@ pub enum Reads {
 enum Read {
     Missed(MissedChanges),
     Scanned(Scanned),
+    FailedScan(Scan, HistoryError),
 }
 
 impl Hub {
@@ -93,6 +96,7 @@ impl Hub {
                 reads,
                 reading,
                 is_reading_missed: false,
+                scan_failures: LogThrottle::default(),
             },
         )
     }
@@ -175,7 +179,10 @@ impl Hub {
         }
         while let Some(scan) = self.engine.next_scan() {
             let history = Arc::clone(&self.history);
-            self.read(move || scan.run(history.as_ref()).map(Read::Scanned));
+            self.read(move || match scan.run(history.as_ref()) {
+                Ok(scanned) => Ok(Read::Scanned(scanned)),
+                Err(error) => Ok(Read::FailedScan(scan, error)),
+            });
         }
     }
 
@@ -196,6 +203,12 @@ impl Hub {
                 self.engine.take_missed(missed);
             }
             Ok(Ok(Read::Scanned(scanned))) => self.engine.finish_scan(scanned),
+            Ok(Ok(Read::FailedScan(scan, error))) => {
+                if self.scan_failures.is_due() {
+                    tracing::error!(%error, "ending the watch streams that need unreadable events");
+                }
+                self.engine.finish_scan(scan.failed());
+            }
             Ok(Err(error)) => return Err(error),
             Err(error) if error.is_panic() => panic::resume_unwind(error.into_panic()),
             // The runtime is shutting down, and ends this task too.

@@ -224,7 +224,7 @@ impl StreamQueue {
     pub(crate) fn push(&self, message: WatchMessage, bytes: usize) -> bool {
         {
             let mut state = self.state.lock();
-            if state.is_closed {
+            if state.is_closed || state.is_ended {
                 return true;
             }
             if self.free(&state) == 0 {
@@ -255,8 +255,8 @@ impl StreamQueue {
         }
     }
 
-    /// Ends the stream after the hub has ended. The client can still read the queued messages, and
-    /// no others follow.
+    /// Ends the stream after the hub has ended, or cannot read its events. The client can still
+    /// read the queued messages, and no others follow.
     pub(crate) fn end(&self) {
         self.state.lock().is_ended = true;
         self.has_message.notify_one();

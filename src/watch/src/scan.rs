@@ -63,6 +63,8 @@ pub(crate) enum Finding {
     Compacted(Revision),
     /// The scan had too much work. The watcher needs another one.
     Postponed,
+    /// The watcher's next events cannot be read.
+    Unreadable,
     /// The matching events, possibly none, and the bytes of memory that they take.
     Events {
         selections: Vec<Selection>,
@@ -75,7 +77,7 @@ impl Scan {
     ///
     /// # Errors
     ///
-    /// [`HistoryError::Fault`]: the store is broken. The owner must end the process.
+    /// [`HistoryError::Fault`]: the store is broken. Use [`Self::failed`] as the result.
     pub(crate) fn run(&self, history: &dyn History) -> Result<Scanned, HistoryError> {
         let mut compacted = history.compact_revision();
         loop {
@@ -85,6 +87,26 @@ impl Scan {
                 Err(HistoryError::Compacted(higher)) if higher > compacted => compacted = higher,
                 result => return result,
             }
+        }
+    }
+
+    /// The result after a fault. The targets that are less far behind may be past the damage.
+    pub(crate) fn failed(self) -> Scanned {
+        let from = self.targets.iter().map(|target| target.next).min();
+        let from = from.unwrap_or_default();
+        let finding = |target: &ScanTarget| {
+            if target.next == from {
+                (target.watcher, Finding::Unreadable)
+            } else {
+                (target.watcher, Finding::Postponed)
+            }
+        };
+        Scanned {
+            findings: self.targets.iter().map(finding).collect(),
+            reader: self.reader,
+            revision: from,
+            next: from,
+            bytes: 0,
         }
     }
 

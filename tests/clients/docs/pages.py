@@ -45,6 +45,7 @@ OPEN_PORTS = """member --name n1 --listen-client-urls http://0.0.0.0:2379 --list
 for port in client peer; do retry grep "every process that reaches the $port port" member.log; done"""
 WITH_USER = "member --bcrypt-cost 4 && quorate user add alice:secret && quorate role add payments && quorate user grant-role alice payments"
 SETTINGS = {
+    ("docs/operations/damage.md", "Salvage a sole member"): (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
     ("README.md", "A cluster"): ("true", None),

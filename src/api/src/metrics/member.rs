@@ -24,6 +24,7 @@ impl Collector for MemberCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let status = self.0.status();
         let member = self.0.header().member_id;
+        let counts = self.0.maintenance().table_counts();
         let usage = self.0.maintenance().store_usage();
         let gauges = [
             (
@@ -55,6 +56,16 @@ impl Collector for MemberCollector {
                 "quorate_store_history_limit_bytes",
                 "Limit of the history in bytes.",
                 usage.history_limit.map_or(NO_QUOTA, signed),
+            ),
+            (
+                "quorate_store_tables",
+                "Table files of the store.",
+                signed(counts.tables as u64),
+            ),
+            (
+                "quorate_store_runs",
+                "Sorted runs of tables in the store.",
+                signed(counts.runs as u64),
             ),
             (
                 "etcd_mvcc_db_total_size_in_bytes",

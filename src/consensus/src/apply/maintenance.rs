@@ -8,7 +8,7 @@
 use std::io;
 use std::time::Duration;
 
-use state::{CleanupJob, FlushJob};
+use state::{CleanupJob, Fault, FlushJob};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -28,6 +28,9 @@ const JOBS_MAX: usize = 1;
 /// (etcd's figure).
 const CLEANUP_DELAY: Duration = Duration::from_millis(10);
 
+/// Delay after a cleanup that could not read its events.
+const CLEANUP_BACKOFF: Duration = Duration::from_secs(60);
+
 /// Submits the jobs of the apply worker, and tracks which are running.
 pub(crate) struct Maintenance {
     flushes: mpsc::Sender<Flush>,
@@ -42,6 +45,7 @@ pub(crate) struct Maintenance {
 pub(crate) struct MaintenanceTask {
     flushes: Flushes,
     cleanups: mpsc::Receiver<CleanupJob>,
+    cleanup_resumes_at: Instant,
     flushed: watch::Sender<Flushed>,
     /// Number of completed jobs, for tasks that wait for their effects.
     pub(crate) ended: watch::Sender<u64>,
@@ -78,6 +82,7 @@ impl Maintenance {
                 flushed: flushed.clone(),
             },
             cleanups: cleanup_inbox,
+            cleanup_resumes_at: Instant::now(),
             flushed,
             ended: watch::Sender::new(0),
             log,
@@ -166,6 +171,7 @@ impl MaintenanceTask {
         // cleanup is run again.
         let mut latest: Option<CleanupJob> = None;
         loop {
+            let cleanup_at = self.cleanup_resumes_at.max(Instant::now() + CLEANUP_DELAY);
             let done = tokio::select! {
                 biased;
                 flush = self.flushes.next(&mut phase) => match flush {
@@ -181,7 +187,7 @@ impl MaintenanceTask {
                     cleanup = Some(job);
                     Ok(())
                 }
-                () = tokio::time::sleep(CLEANUP_DELAY),
+                () = tokio::time::sleep_until(cleanup_at),
                     if cleanup.is_some() => self.clean(&mut cleanup).await,
             };
             if let Err(error) = done {
@@ -213,13 +219,21 @@ impl MaintenanceTask {
     }
 
     /// Cleans up one chunk, if the disk has space for it. Removes the cleanup after its last chunk.
-    async fn clean(&self, cleanup: &mut Option<CleanupJob>) -> Result<(), Error> {
+    async fn clean(&mut self, cleanup: &mut Option<CleanupJob>) -> Result<(), Error> {
         let Some(job) = cleanup.take_if(|job| job.has_capacity()) else {
             return Ok(());
         };
-        let run = move || job.run().map(|has_more| (job, has_more));
-        let (job, has_more) = self.execution.blocking(run).await?.map_err(Error::State)?;
-        *cleanup = has_more.then_some(job);
+        match self.execution.blocking(move || (job.run(), job)).await? {
+            (Ok(has_more), job) => *cleanup = has_more.then_some(job),
+            // The live keys may be intact. The owner watches the store, and decides when to exit.
+            (Err(Fault::Unread), job) => {
+                tracing::error!("compacted history cannot be read, so it stays on the disk");
+                self.cleanup_resumes_at = Instant::now() + CLEANUP_BACKOFF;
+                *cleanup = Some(job);
+                return Ok(());
+            }
+            (Err(fault), _) => return Err(Error::State(fault)),
+        }
         self.ended.send_modify(|count| *count += 1);
         Ok(())
     }

@@ -16,18 +16,23 @@ const FLUSHES_KEPT_MAX: u32 = 128;
 
 /// Makes openraft take a snapshot, and purge the log up to it except for `kept_entries`, whenever a
 /// newer state is durable and no member needs the log, or the disk has no space for more of it.
-/// Runs until either side stops.
+/// The kept entries have at most `kept_bytes`. Runs until either side stops.
 pub(crate) async fn purge(
     raft: Raft,
     mut flushed: watch::Receiver<Flushed>,
     log_retention: LogRetention,
+    log: wal::Reader,
     kept_entries: u64,
+    kept_bytes: u64,
 ) {
     let purgeable = |flushed: &Flushed| {
-        flushed
+        let last = flushed
             .durable
             .as_ref()
-            .map_or(0, |durable| durable.last.index.saturating_sub(kept_entries))
+            .map_or(0, |durable| durable.last.index);
+        let by_count = last.saturating_sub(kept_entries);
+        log.last_beyond(by_count..last + 1, kept_bytes)
+            .unwrap_or(by_count)
     };
     // Entries that were kept for others before the restart.
     let left = purgeable(&flushed.borrow_and_update());
@@ -54,6 +59,10 @@ pub(crate) async fn purge(
             log_retention.give_up(member, goal);
         }
         if raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+        // By itself, openraft purges only by the number of entries.
+        if goal > 0 && raft.trigger().purge_log(goal).await.is_err() {
             return;
         }
     }

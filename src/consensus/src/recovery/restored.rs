@@ -57,7 +57,7 @@ wire!(RestorePlan {
     revision
 });
 
-/// Content of the file `restored`.
+/// Content of the file `restored`. Its CRC-32C follows, in big-endian order.
 #[derive(Clone)]
 pub(crate) struct Restored {
     plan: RestorePlan,
@@ -83,15 +83,21 @@ impl Restored {
     }
 
     fn read(log: &LogLocation) -> Result<Option<Self>, Error> {
-        let content = small_file::read(&*log.fs, &path(log))?;
-        let decoded = content
-            .map(|content| Self::decode(content.into()))
-            .transpose();
-        decoded.map_err(|_| incomplete())
+        let Some(content) = small_file::read(&*log.fs, &path(log))? else {
+            return Ok(None);
+        };
+        let (encoded, _) = content
+            .split_last_chunk()
+            .filter(|(encoded, checksum)| **checksum == crc32c::crc32c(encoded).to_be_bytes())
+            .ok_or_else(incomplete)?;
+        let decoded = Self::decode(encoded.to_vec().into());
+        decoded.map(Some).map_err(|_| incomplete())
     }
 
     pub(crate) fn write(&self, log: &LogLocation) -> Result<(), Error> {
-        small_file::write(&*log.fs, &path(log), &self.encode())
+        let mut content = self.encode().to_vec();
+        content.extend(crc32c::crc32c(&content).to_be_bytes());
+        small_file::write(&*log.fs, &path(log), &content)
     }
 }
 

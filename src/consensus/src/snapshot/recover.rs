@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{LogId, MemberId, Succession};
-use state::{Export, Import, Machine, Options, StoreLocation};
+use state::{Export, Import, Machine, Options, RevisionBump, StoreLocation};
 
 use crate::apply::machine::state_entry;
 use crate::format::encode_stored_membership;
@@ -107,6 +107,19 @@ impl RecoveredState {
             location: to,
             machine,
         })
+    }
+
+    /// Raises the revision by one, and marks all earlier revisions as compacted. A salvaged state
+    /// needs that, because it lacks their events. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::State`]: the copy cannot be written. Do not use it.
+    pub fn without_history(mut self) -> Result<Self, Error> {
+        drop(self.machine);
+        RevisionBump(1).apply(&*self.location)?;
+        self.machine = Machine::open(Arc::clone(&self.location), Options::default())?;
+        Ok(self)
     }
 
     /// The member whose data these are, and its cluster.

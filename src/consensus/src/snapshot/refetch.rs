@@ -63,8 +63,9 @@ pub fn open_state(
         let execution = log.execution();
         let first = log.first();
         let opening = Arc::clone(&location);
-        let open =
-            move || Machine::open(opening, options).map(|machine| (machine.examine(), machine));
+        let open = move || {
+            Machine::open(opening, options).map(|machine| (machine.reader().examine(), machine))
+        };
         let (lost, damaged) = match execution.blocking(open).await? {
             Ok((examined, machine)) => match (
                 check_reach(first, machine.applied().0.map(raft_log_id)),
@@ -126,7 +127,7 @@ pub fn open_state(
 /// ours.
 const fn is_lost(fault: &Fault) -> bool {
     match fault {
-        Fault::Storage(_) | Fault::Unread | Fault::MissingStore(_) | Fault::Damaged(_) => true,
+        Fault::Storage(_) | Fault::Unread | Fault::DamagedFile(_) | Fault::Damaged(_) => true,
         Fault::Locked(_)
         | Fault::ForeignDirectory { .. }
         | Fault::ForeignData
@@ -135,6 +136,7 @@ const fn is_lost(fault: &Fault) -> bool {
         | Fault::Superseded
         | Fault::Abandoned
         | Fault::MalformedEntry { .. }
+        | Fault::NoSpace
         | Fault::OutOfOrder { .. } => false,
     }
 }

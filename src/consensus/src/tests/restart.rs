@@ -183,6 +183,25 @@ async fn flushed_entries_are_purged_and_the_rest_of_the_log_stays_readable() {
 }
 
 #[tokio::test]
+async fn the_entries_kept_for_peers_have_a_bound_in_bytes() {
+    let config = Config {
+        catch_up_bytes: 105_000,
+        ..config()
+    };
+    let member = Disks::new().try_start(config).await.unwrap();
+    let data = member.handle.raft.data_metrics();
+    let mut written = 0;
+    while data.borrow_watched().purged.is_none() {
+        assert!(written < 500, "nothing was purged");
+        member.put("k", &"v".repeat(10_000)).await;
+        member.handle.flush().await.unwrap();
+        written += 1;
+    }
+    assert!(written > 10, "ten entries fit");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn few_large_entries_are_flushed_as_well() {
     let member = Disks::new()
         .try_start(Config {

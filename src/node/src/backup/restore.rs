@@ -94,6 +94,13 @@ pub enum RestoreError {
         /// The cause.
         reason: String,
     },
+    /// A file with live keys of a stopped member is damaged.
+    #[error(
+        "{} is damaged or missing, so the live keys cannot be saved: use another member, or \
+         restore a backup",
+        .0.display()
+    )]
+    Unsalvageable(PathBuf),
     /// The increase of the revision is too large.
     #[error("--bump-revision leads to a revision beyond all that there are")]
     BumpTooLarge,

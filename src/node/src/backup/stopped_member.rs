@@ -3,12 +3,12 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{LogLocation, RecoveredState};
-use state::{FjallLocation, StoreLocation};
+use consensus::{LogLocation, OpenedLog, RecoveredState};
+use state::{Fault, FjallLocation};
 
 use crate::backup::backup_file::{BackupOrigin, Encoder, pieces};
 use crate::backup::restore::{BackupStatus, RestoreError, inspect};
@@ -18,11 +18,16 @@ use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 /// Saves the whole content of a stopped member's data directory, including entries that may not be
 /// committed. If there are no current data, it saves those that were set aside. Blocks on the disk.
 ///
+/// If a file of the store is damaged, the backup has no history. That file is returned too.
+///
 /// # Errors
 ///
 /// The data directory cannot be read, or the backup cannot be written. `file` is then missing or
 /// unchanged: fix the cause and retry.
-pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, RestoreError> {
+pub fn save_stopped(
+    data_dir: &Path,
+    file: &Path,
+) -> Result<(BackupStatus, Option<PathBuf>), RestoreError> {
     let failed = |source| RestoreError::DataDir {
         path: data_dir.to_owned(),
         source,
@@ -41,13 +46,11 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
     };
     let copy = file.with_added_extension("state");
     let part = file.with_added_extension("part");
-    let location = |path: &Path| -> Result<Arc<dyn StoreLocation>, RestoreError> {
-        Ok(Arc::new(
-            FjallLocation::at(path).map_err(consensus::Error::State)?,
-        ))
-    };
-    let saved = location(&folder.join(STATE)).and_then(|state| {
-        let salvaged = RecoveredState::of(&log, state, location(&copy)?)?;
+    let recovered = recover(&log, &folder.join(STATE), &copy).map_err(|error| match error {
+        consensus::Error::State(Fault::DamagedFile(path)) => RestoreError::Unsalvageable(path),
+        other => other.into(),
+    });
+    let saved = recovered.and_then(|(salvaged, damaged)| {
         let mut output = File::create(&part).map_err(unwritable)?;
         let mut pieces = pieces(salvaged.export()?);
         let mut encoder =
@@ -66,14 +69,35 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
         output
             .sync_all()
             .and_then(|()| fs::rename(&part, file))
-            .map_err(unwritable)
+            .map_err(unwritable)?;
+        Ok(damaged)
     });
     // A copy that cannot be deleted does not affect the backup.
     let _ = disk::remove_dir_all(&copy);
     if saved.is_err() {
         let _ = fs::remove_file(&part);
     }
-    saved.and_then(|()| inspect(file))
+    saved.and_then(|damaged| Ok((inspect(file)?, damaged)))
+}
+
+/// Copies a state into the folder `scratch`, and applies the log. Also returns the damaged file
+/// because of which the copy has no history.
+fn recover(
+    log: &OpenedLog,
+    state: &Path,
+    scratch: &Path,
+) -> Result<(RecoveredState, Option<PathBuf>), consensus::Error> {
+    let original = FjallLocation::at(state)?;
+    let copy = Arc::new(FjallLocation::at(scratch)?);
+    match original.verify() {
+        Ok(()) => Ok((RecoveredState::of(log, Arc::new(original), copy)?, None)),
+        Err(Fault::DamagedFile(path)) => {
+            let live = original.salvage(&scratch.join("live"))?;
+            let recovered = RecoveredState::of(log, Arc::new(live), copy)?;
+            Ok((recovered.without_history()?, Some(path)))
+        }
+        Err(fault) => Err(fault.into()),
+    }
 }
 
 /// Deletes the data that a member has set aside. The member must have caught up without them.

@@ -189,6 +189,7 @@ impl Node {
             find_identity(&mut config, log, Arc::clone(&location), &*dialer, &serve).await?;
         let identity = bootstrap.identity;
         let reader = machine.reader();
+        let had_failed = reader.has_failed();
         if peer_checks::has_diverged(&reader, identity.member) {
             return Err(Failure::Diverged);
         }
@@ -242,7 +243,9 @@ impl Node {
             metrics,
             clocks: Arc::default(),
         };
+        let is_exiting = Arc::default();
         context.consensus.serve_reports(Arc::new(Reporter {
+            is_exiting: Arc::clone(&is_exiting),
             started_at_ms: wall_clock(),
             wall_clock,
             clocks: Arc::clone(&context.clocks),
@@ -264,7 +267,7 @@ impl Node {
         }
         tasks.spawn(
             "store health",
-            store_health::run(handle.context().clone(), report),
+            store_health::run(handle.context().clone(), had_failed, is_exiting, report),
         );
         tasks.spawn("replica staleness", watch_staleness(handle.clone()));
         let diverged = peer_checks::spawn(&handle, &mut tasks);

@@ -7,18 +7,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use consensus::Leadership;
-use model::{Command, Identity, Rejection, Revision, Term};
-use state::Reader;
+use model::{AlarmKind, Command, Identity, Rejection, Revision, Term};
+use state::{DefaultCompaction, HistoryBounds};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::config::{AutoCompaction, QUOTA_BYTES};
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
-use crate::maintenance::store_quota::history_limit;
+use crate::maintenance::disk_space::kept_bytes;
 use crate::sub_handles::Maintenance;
-
-/// Interval of the checks of the history's size.
-const SIZE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Interval of the checks in the mode that counts revisions (etcd's figure).
 const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
@@ -73,14 +70,15 @@ impl Maintenance<'_> {
 pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u64>) {
     let every = match mode {
         AutoCompaction::Off => return,
-        AutoCompaction::BySize => SIZE_INTERVAL,
+        AutoCompaction::BySize => DefaultCompaction::INTERVAL,
         AutoCompaction::Periodic(period) => period.min(PERIOD_MAX) / SAMPLES_PER_PERIOD,
         AutoCompaction::Revisions(_) => REVISIONS_INTERVAL,
     };
     let mut schedule = Schedule::default();
     let mut ticks = interval(every.max(Duration::from_millis(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let limit = history_limit(quota.unwrap_or(QUOTA_BYTES));
+    let mut by_size = DefaultCompaction::new(HistoryBounds::of_quota(quota.unwrap_or(QUOTA_BYTES)));
+    let started = Instant::now();
     let mut leadership = context.consensus.leadership();
     let mut target = None;
     loop {
@@ -89,7 +87,9 @@ pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u6
             _ = ticks.tick() => {
                 let revision = context.reader.revision();
                 target = match mode {
-                    AutoCompaction::BySize => target_by_size(&context.reader, limit),
+                    AutoCompaction::BySize => {
+                        by_size.check(&context.reader, started.elapsed(), spare_bytes(&context))
+                    }
                     _ => schedule.tick(mode, revision, Instant::now()).or(target),
                 };
             }
@@ -104,12 +104,21 @@ pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u6
     }
 }
 
-/// The revision to compact to, if the history has passed half of its limit.
-fn target_by_size(reader: &Reader, limit: u64) -> Option<Revision> {
-    if reader.history_bytes() <= limit / 2 {
-        return None;
+/// Disk space in bytes that the store may still take. Of the other voters' disks, a member knows
+/// only whether they are nearly full.
+fn spare_bytes(context: &Context) -> u64 {
+    let is_voter = |id| {
+        let members = context.consensus.members();
+        members.iter().any(|member| member.id == id && member.votes)
+    };
+    let mut alarms = context.reader.alarms().unwrap_or_default().into_iter();
+    if alarms.any(|alarm| alarm.kind == AlarmKind::DiskPressure && is_voter(alarm.member)) {
+        return 0;
     }
-    reader.revision_keeping(limit / 4)
+    let space = context.reader.disk_space();
+    space.map_or(u64::MAX, |space| {
+        space.free.saturating_sub(kept_bytes(space))
+    })
 }
 
 async fn compact(context: &Context, term: Term, revision: Revision) {

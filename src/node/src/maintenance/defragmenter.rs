@@ -8,15 +8,20 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use model::Revision;
+use state::Fault;
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
+use crate::maintenance::disk_space::kept_bytes;
 use crate::sub_handles::Maintenance;
 use crate::writes::backpressure::GARBAGE_MAX;
 
 /// Interval of the checks for garbage.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time until the next check, after the disk was too full for a merge.
+const NO_SPACE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Size of the memtable from which a compaction flushes it. Scans have to pass its deleted keys.
 const FLUSH_BYTES_MIN: usize = 1 << 20;
@@ -45,21 +50,33 @@ async fn remove_garbage(context: &Context) {
 }
 
 /// Frees disk space if a compaction after `reclaimed` is cleaned up, and advances `reclaimed`.
-async fn reclaim_space(context: &Context, reclaimed: &mut Revision) {
+/// Returns the time until the next check.
+async fn reclaim_space(context: &Context, reclaimed: &mut Revision) -> Duration {
     let reader = context.reader.clone();
     let compacted = reader.compact_revision();
     // During a flush, the last revision never counts as cleaned up.
     if compacted <= *reclaimed || reader.cleaned_revision() < compacted.previous() {
-        return;
+        return CHECK_INTERVAL;
     }
-    *reclaimed = compacted;
-    if reader.unflushed_bytes() >= FLUSH_BYTES_MIN && context.consensus.flush().await.is_err() {
-        return;
+    // On a full disk, the flush would wait for the space that this job frees.
+    let has_space = reader
+        .disk_space()
+        .is_none_or(|space| space.free >= kept_bytes(space));
+    let should_flush = has_space && reader.unflushed_bytes() >= FLUSH_BYTES_MIN;
+    if should_flush && context.consensus.flush().await.is_err() {
+        return CHECK_INTERVAL;
     }
     let freed = context.execution.blocking(move || reader.reclaim_space());
-    if let Ok(Err(fault)) = freed.await {
-        tracing::error!(%fault, "could not free the space of compacted history");
+    match freed.await {
+        Ok(Err(fault @ Fault::NoSpace)) => {
+            tracing::warn!(%fault, "could not free the space of compacted history, will try again");
+            return NO_SPACE_BACKOFF;
+        }
+        Ok(Err(fault)) => tracing::error!(%fault, "could not free the space of compacted history"),
+        Ok(Ok(())) | Err(_) => {}
     }
+    *reclaimed = compacted;
+    CHECK_INTERVAL
 }
 
 /// Rewrites the store after each request. The end of the process aborts a rewrite in progress,
@@ -82,8 +99,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
                 if context.reader.garbage() >= GARBAGE_MAX {
                     remove_garbage(&context).await;
                 }
-                reclaim_space(&context, &mut reclaimed).await;
-                checks.reset();
+                checks.reset_after(reclaim_space(&context, &mut reclaimed).await);
                 continue;
             }
         }

@@ -67,11 +67,16 @@ fn full(disk: &Path, had_capacity: bool) -> Option<(&Path, Space)> {
 /// Whether a disk counts as full. A disk that was full needs half as much free space again, or it
 /// would be full again at once.
 fn is_full(space: Space, had_capacity: bool) -> bool {
-    let (least, most) = KEPT_BYTES;
-    let kept = (space.total / 100 * KEPT_PERCENT)
-        .clamp(least, most)
-        .min(space.total / KEPT_OF_SMALL);
+    let kept = kept_bytes(space);
     space.free < if had_capacity { kept } else { kept + kept / 2 }
+}
+
+/// Number of bytes of a disk that have to stay free.
+pub(super) fn kept_bytes(space: Space) -> u64 {
+    let (least, most) = KEPT_BYTES;
+    (space.total / 100 * KEPT_PERCENT)
+        .clamp(least, most)
+        .min(space.total / KEPT_OF_SMALL)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use consensus::Leadership;
 use model::{
     Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, KeyRange, MemberId, Rejection,
 };
-use state::Reader;
+use state::{Reader, TableCounts};
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -65,6 +65,12 @@ impl Maintenance<'_> {
             history_bytes: reader.history_bytes(),
             history_limit: quota.map(history_limit),
         }
+    }
+
+    /// Numbers of tables and runs in the local store.
+    #[must_use]
+    pub fn table_counts(self) -> TableCounts {
+        self.handle.context().reader.table_counts()
     }
 
     /// Number of keys in the local state, without deleted ones.
@@ -333,7 +339,7 @@ const fn raise(alarm: Alarm) -> Command {
 }
 
 /// The limit of the history in bytes.
-pub(super) const fn history_limit(quota: u64) -> u64 {
+const fn history_limit(quota: u64) -> u64 {
     quota.saturating_mul(HISTORY_FACTOR)
 }
 

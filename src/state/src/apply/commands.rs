@@ -406,6 +406,7 @@ impl Machine {
         }
         let mut live = 0;
         let mut superseded = 0;
+        let mut versions = 0;
         self.queues.follow_change(&change.events, group.now_ms);
         for event in &*change.events {
             live += if event.kind == EventKind::Put {
@@ -414,8 +415,12 @@ impl Machine {
                 0
             };
             superseded += event.previous.as_ref().map_or(0, version_bytes);
+            versions += u64::from(event.previous.is_some());
         }
-        self.shared.history.lock().add(change.revision, superseded);
+        self.shared
+            .history
+            .lock()
+            .add(change.revision, superseded, versions);
         self.head.live_bytes = self
             .head
             .live_bytes

@@ -93,10 +93,14 @@ impl Machine {
     /// # Errors
     ///
     /// [`Fault::ForeignData`], [`Fault::UnsupportedClusterVersion`], [`Fault::Damaged`],
-    /// [`Fault::Storage`].
+    /// [`Fault::DamagedFile`], [`Fault::Storage`].
     pub fn open(location: Arc<dyn StoreLocation>, options: Options) -> Result<Self, Fault> {
         let storage = location.open()?;
-        let resident = Resident::open(&*storage)?;
+        let resident = Resident::open(&*storage).or_else(|fault| {
+            // This check names the damaged file.
+            storage.examine()?;
+            Err(fault)
+        })?;
         Self::of(storage, resident, options)
     }
 
@@ -218,15 +222,6 @@ impl Machine {
     /// The store cannot be read or is damaged. End the process.
     pub fn export(&self) -> Result<Export, Fault> {
         Export::new(&*self.shared.storage)
-    }
-
-    /// Checks the store by reading all of it, if it has failed in an earlier process.
-    ///
-    /// # Errors
-    ///
-    /// [`Fault::Storage`]: the store is damaged.
-    pub fn examine(&self) -> Result<(), Fault> {
-        self.shared.storage.examine()
     }
 
     /// A reader of this machine's state.

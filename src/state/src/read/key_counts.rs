@@ -75,6 +75,11 @@ impl KeyCounts {
         Ok(())
     }
 
+    /// The amount of data in all blocks.
+    pub(crate) fn total(&self) -> DataSize {
+        self.blocks.values().copied().sum()
+    }
+
     /// The same numbers, as of a revision.
     pub(crate) fn at(self, revision: Revision) -> Self {
         Self { revision, ..self }

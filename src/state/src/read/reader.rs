@@ -32,7 +32,7 @@ use crate::read::history;
 use crate::read::page::{self, Page, PageBounds};
 use crate::read::range::{self, KeysAt, ReadBounds};
 use crate::snapshot::export::Export;
-use crate::{DataSize, Fault, ReadError};
+use crate::{DataSize, Fault, ReadError, TableCounts};
 
 /// [Weight](DataSize::weight) of the garbage that a scan passes in a few milliseconds.
 const LITTLE_GARBAGE: i64 = if cfg!(test) { 4 } else { 10_000 };
@@ -565,10 +565,20 @@ impl Reader {
     }
 
     /// Whether the store has failed to read or write since it was opened. It may be damaged;
-    /// [`Machine::examine`](crate::Machine::examine) checks that at the next start.
+    /// [`Self::examine`] checks that.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.shared.load().storage.has_failed()
+    }
+
+    /// Reads the whole store, if it has failed in this process or an earlier one. Blocks on the
+    /// disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::DamagedFile`], [`Fault::Storage`]: the store is damaged. Replace it.
+    pub fn examine(&self) -> Result<(), Fault> {
+        self.shared.load_full().storage.examine()
     }
 
     /// Bytes of live keys and values, as the quota counts them.
@@ -586,9 +596,32 @@ impl Reader {
 
     /// The revision whose compaction keeps the newest `bytes` of [history](Self::history_bytes),
     /// or slightly less. `None` if the history is not larger.
-    #[must_use]
-    pub fn revision_keeping(&self, bytes: u64) -> Option<Revision> {
+    pub(crate) fn revision_keeping(&self, bytes: u64) -> Option<Revision> {
         self.shared.load().history.lock().revision_keeping(bytes)
+    }
+
+    /// Number of the versions in the [history](Self::history_bytes).
+    #[must_use]
+    pub fn history_versions(&self) -> u64 {
+        self.shared.load().history.lock().versions()
+    }
+
+    /// As [`Self::revision_keeping`], for a number of versions.
+    pub(crate) fn revision_keeping_versions(&self, versions: u64) -> Option<Revision> {
+        let shared = self.shared.load();
+        shared.history.lock().revision_keeping_versions(versions)
+    }
+
+    /// Numbers of the store's tables and runs.
+    #[must_use]
+    pub fn table_counts(&self) -> TableCounts {
+        self.shared.load().storage.table_counts()
+    }
+
+    /// The space of the store's disk, if it is known.
+    #[must_use]
+    pub fn disk_space(&self) -> Option<disk::Space> {
+        self.shared.load().storage.disk_space()
     }
 
     /// Frees the disk space of deleted keys and of [cleaned-up](Self::cleaned_revision) history.
@@ -597,7 +630,7 @@ impl Reader {
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     pub fn reclaim_space(&self) -> Result<(), Fault> {
         self.shared.load_full().reclaim_space()
     }
@@ -608,7 +641,7 @@ impl Reader {
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     pub fn compact_storage(&self) -> Result<(), Fault> {
         self.shared.load_full().merge(|storage| storage.compact())
     }
@@ -643,7 +676,7 @@ impl Reader {
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     pub fn remove_garbage(&self) -> Result<(), Fault> {
         self.shared
             .load_full()

@@ -8,6 +8,7 @@ use crossbeam_skiplist::map::Entry;
 use model::{KeyRange, KeyValue, Revision};
 
 use crate::copies::Copies;
+use crate::history_scan::HistoryScan;
 use crate::layers::ReadView;
 use crate::memtable::{EventRef, Memtable, Run, VersionKey};
 use crate::stored::{Candidate, Version};
@@ -78,7 +79,7 @@ pub(crate) fn lanes<'a>(view: &'a ReadView, range: &KeyRange, at: Revision) -> V
     }
     if view.needs_history(at) {
         lanes.push(Box::new(stored::newest_until(&*view.store, range, at)));
-        lanes.push(Box::new(stored::HistoryScan::new(&*view.store, range, at)));
+        lanes.push(Box::new(HistoryScan::new(&*view.store, range, at)));
     } else {
         lanes.push(Box::new(stored::newest(&*view.store, range)));
     }

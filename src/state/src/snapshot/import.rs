@@ -142,6 +142,7 @@ impl Import {
             return Err(Fault::MalformedChunk("it was refused"));
         }
         self.decoder.finish()?;
+        self.loader.verify_keys()?;
         self.ingest()?;
         Ok(Imported {
             staging: self.staging,

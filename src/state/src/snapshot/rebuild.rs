@@ -138,8 +138,9 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Adds an event, number `sub` of its revision. Events come in order. Before the compact
-    /// revision there are only the puts of versions that lived at it.
+    /// Adds an event, number `sub` of its revision. Events come in order. A revision may change a
+    /// key several times. Of the events before the compact revision, only the versions that lived
+    /// at it remain.
     ///
     /// # Errors
     ///
@@ -174,7 +175,7 @@ impl Rebuild {
             keys: 0,
             live_bytes: 0,
         };
-        versions.add_all(self.by_key.finish()?)?;
+        versions.add_all(self.by_key.finish()?, self.compact_revision)?;
         let mut records = versions.records;
         for (key, record) in versions.blocks.into_records().chain(self.resident) {
             records.push(&key, &record)?;
@@ -182,7 +183,7 @@ impl Rebuild {
         let mut history = HistoryBytes::default();
         let mut superseded = versions.superseded.finish()?;
         while let Some((mut revision, mut bytes)) = superseded.next()? {
-            history.add(Revision::new(revision.get_i64()), bytes.get_u64());
+            history.add(Revision::new(revision.get_i64()), bytes.get_u64(), 1);
         }
         records.push(&format::HISTORY_BYTES_KEY, &history.encode())?;
         let head = Head {
@@ -216,14 +217,15 @@ struct Versions {
 }
 
 impl Versions {
-    fn add_all(&mut self, mut by_key: Sorted) -> Result<(), Fault> {
+    fn add_all(&mut self, mut by_key: Sorted, compact_revision: Revision) -> Result<(), Fault> {
         let mut previous: Option<KeyValue> = None;
         while let Some((key, record)) = by_key.next()? {
             let revision = HistoryKey::decode(&key)?.successor;
             let event = format::decode_event(revision, record)?;
             match previous {
                 Some(kv) if kv.key != event.kv.key => self.add_live(&kv)?,
-                Some(kv) if kv.mod_revision < revision => {
+                // etcd may not have finished its compaction. No cleanup would find the rest.
+                Some(kv) if kv.mod_revision.max(compact_revision) < revision => {
                     self.records.push(&key, &format::version_record(&kv))?;
                     let bytes = version_bytes(&kv).to_be_bytes();
                     self.superseded

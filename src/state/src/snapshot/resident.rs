@@ -90,6 +90,8 @@ impl Resident {
 #[derive(Debug, Default)]
 pub(crate) struct ResidentLoader {
     is_marked: bool,
+    /// Number of live keys among the records.
+    keys: u64,
     head: Option<Head>,
     membership: Bytes,
     history: HistoryBytes,
@@ -115,6 +117,8 @@ impl ResidentLoader {
             self.history = HistoryBytes::decode(record)?;
         } else if *key == format::CURSOR_KEY {
             self.cursor = Cursor::decode(record)?;
+        } else if format::is_current(key) {
+            self.keys += 1;
         } else if format::is_metadata(key) {
             self.metadata.load(key, record)?;
         } else if format::is_tenant(key) {
@@ -127,10 +131,20 @@ impl ResidentLoader {
         Ok(())
     }
 
+    /// Returns the number of live keys, after all records of a state. It must agree with the stored
+    /// counts, so that a loss spreads neither to other members nor to backups.
+    pub(crate) fn verify_keys(&self) -> Result<u64, Fault> {
+        if self.key_counts.total().keys.cast_unsigned() != self.keys {
+            return Err(Fault::Damaged("the keys differ from their stored number"));
+        }
+        Ok(self.keys)
+    }
+
     /// Completes it after the last record.
     pub(crate) fn finish(self) -> Result<Resident, Fault> {
         let Self {
             is_marked: _,
+            keys: _,
             head,
             membership,
             mut history,

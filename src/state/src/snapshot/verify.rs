@@ -5,14 +5,13 @@ use model::{LeaseId, LogId, Revision, Succession};
 use crate::metadata::cluster_record;
 use crate::snapshot::chunk::Decoder;
 use crate::snapshot::resident::ResidentLoader;
-use crate::{Auth, Fault, format};
+use crate::{Auth, Fault};
 
 /// A validation in progress. It holds one record and the leases in memory.
 #[derive(Debug, Default)]
 pub struct SnapshotCheck {
     decoder: Decoder,
     loader: ResidentLoader,
-    keys: u64,
 }
 
 /// Information about a valid snapshot.
@@ -46,7 +45,6 @@ impl SnapshotCheck {
     pub fn read(&mut self, chunk: &[u8]) -> Result<(), Fault> {
         self.decoder.feed(chunk)?;
         while let Some((key, value)) = self.decoder.next()? {
-            self.keys += u64::from(format::is_current(&key));
             self.loader.take(&key, &value)?;
         }
         Ok(())
@@ -59,6 +57,7 @@ impl SnapshotCheck {
     /// [`Fault::MalformedChunk`] when chunks are missing; [`Fault::Damaged`].
     pub fn finish(self) -> Result<SnapshotSummary, Fault> {
         self.decoder.finish()?;
+        let keys = self.loader.verify_keys()?;
         let resident = self.loader.finish()?;
         let head = resident.head;
         // A cleanup can be ahead of the flush that wrote the head.
@@ -68,7 +67,7 @@ impl SnapshotCheck {
             applied: head.applied,
             revision: head.revision,
             compact_revision: head.compact_revision.max(cleaned),
-            keys: self.keys,
+            keys,
             leases: leases.map(|(id, ttl, _remaining)| (id, ttl)).collect(),
             auth: Auth::load(&resident.metadata)?,
             quotas: resident.tenants.all().count(),

@@ -38,8 +38,8 @@ use crate::storage::fjall_location::Directory;
 use crate::storage::table_compaction::{MERGE_CAPACITY_BYTES, TableCompactions};
 use crate::storage::write_back::WriteBack;
 use crate::storage::{
-    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values,
-    partition_of,
+    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, TableCounts, View, is_empty,
+    large_values, partition_of,
 };
 
 /// The keyspaces, one for each partition.
@@ -71,6 +71,19 @@ const RECORD_BYTES: u64 = 32;
 /// Unused space of a partition in bytes that is never worth a merge.
 const UNUSED_BYTES_MIN: u64 = 256 * 1024;
 
+/// Number of tombstones that a scan passes too fast to be worth a merge.
+const TOMBSTONES_MIN: u64 = 1_000;
+
+/// Number of bytes that a merge may rewrite for each tombstone that it removes. `lsm-tree` cannot
+/// merge only the tables of a range.
+const REWRITTEN_BYTES_PER_TOMBSTONE: u64 = 8 * 1024;
+
+/// Size in bytes below which a table is [merged with the next ones](FjallStorage::overlap).
+const SMALL_TABLE_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Free space in bytes that the smallest merge needs, for an index and a manifest.
+const MERGE_BYTES_MIN: u64 = 1024 * 1024;
+
 /// fjall's minimum. The journal is never used.
 const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -101,12 +114,12 @@ impl FjallStorage {
     ///
     /// # Errors
     ///
-    /// [`Fault::Locked`], [`Fault::MissingStore`], [`Fault::ForeignDirectory`], and
+    /// [`Fault::Locked`], [`Fault::DamagedFile`], [`Fault::ForeignDirectory`], and
     /// [`Fault::Storage`] when it cannot be written or is damaged.
     pub(crate) fn open(directory: Arc<Directory>) -> Result<Self, Fault> {
         let path = directory.path();
         if !path.join(MARKER).is_file() {
-            return Err(Fault::MissingStore(path.to_owned()));
+            return Err(Fault::DamagedFile(path.join(MARKER)));
         }
         let (database, compactions) = open_database(path)?;
         let names = database.list_keyspace_names();
@@ -215,14 +228,15 @@ fn history_options() -> KeyspaceCreateOptions {
         .compaction_strategy(merge_every(16))
 }
 
-/// Options for the log of events. It is written in order, so its tables do not overlap and are
-/// moved, never merged. They are compressed at once, because there is no later merge.
+/// Options for the log of events. It is written in order, so only its small tables are merged.
+/// Tables are compressed at once, because there may be no later merge.
 fn log_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
         .filter_policy(FilterPolicy::disabled())
-        .compaction_strategy(merge_every(4))
+        .index_block_partitioning_policy(partitioned_index())
+        .compaction_strategy(merge_every(32))
 }
 
 /// Divides the index of each table into small blocks. An ingested table never keeps its whole index
@@ -276,7 +290,11 @@ impl Storage for FjallStorage {
         if let Err(error) = self.database.persist(PersistMode::Buffer) {
             drop(self.directory.failed(error));
         }
-        for partition in &self.partitions {
+        for (number, partition) in self.partitions.iter().enumerate() {
+            if !self.compactions[number].is_running() {
+                self.drop_discarded(number)?;
+            }
+            self.release_old_tables(partition)?;
             self.stall_until_merged(partition)?;
         }
         self.write(group)
@@ -284,31 +302,31 @@ impl Storage for FjallStorage {
     }
 
     /// Drops the tables that lie completely within the range; nothing is rewritten. This would wait
-    /// for a requested merge of the partition and delay flushes, so it is postponed until after
-    /// that merge.
+    /// for a running merge of the partition and delay flushes, so it is then postponed.
     fn discard(&self, start: &[u8], end: &[u8]) -> Result<(), Fault> {
         let number = partition_of(start);
-        {
-            // Locked, so that a merge that ends now finds the postponed range.
-            let mut put_off = self.put_off.lock();
-            if self.compactions[number].are_awaited() {
-                put_off[number] =
-                    Some((Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)));
-                return Ok(());
-            }
+        self.put_off.lock()[number] =
+            Some((Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)));
+        if self.compactions[number].is_running() {
+            return Ok(());
         }
-        let partition = &self.partitions[number];
-        let mut deleted = deleted_tables(partition);
-        fjall_internals::drop_tables(partition, start..end)
-            .map_err(|error| self.directory.failed(error))?;
-        deleted().into_iter().for_each(disk::file);
-        self.release_old_tables(partition)
+        self.drop_discarded(number)
     }
 
-    /// Merges all tables of each partition, one partition after the other, except one without
-    /// enough free space. Ingestions continue meanwhile; other merges wait.
+    /// Merges all tables of each partition, one partition after the other. Ingestions continue
+    /// meanwhile; other merges wait.
     fn compact(&self) -> Result<(), Fault> {
-        (0..self.partitions.len()).try_for_each(|number| self.merge(number))
+        let mut skipped = Vec::new();
+        for number in 0..self.partitions.len() {
+            match self.merge(number) {
+                Err(Fault::NoSpace) => skipped.push(number),
+                merged => merged?,
+            }
+        }
+        // The other partitions may have freed enough space.
+        skipped
+            .into_iter()
+            .try_for_each(|number| self.merge(number))
     }
 
     fn compact_first(&self) -> Result<(), Fault> {
@@ -316,15 +334,22 @@ impl Storage for FjallStorage {
     }
 
     /// Merges if a third of the space is unused. So a merge writes at most two bytes for each byte
-    /// that it frees.
+    /// that it frees. Also merges for many tombstones, which slow down scans.
     fn shrink(&self, number: usize, data_bytes: u64) -> Result<bool, Fault> {
         let partition = &self.partitions[number];
+        if self.put_off.lock()[number].is_some() {
+            self.check_running_merge(number)?;
+            self.drop_discarded(number)?;
+        }
+        let tombstones = fjall_internals::tombstones(partition);
         // Each tombstone hides another record.
-        let dead_records = 2 * fjall_internals::tombstones(partition);
+        let dead_records = 2 * tombstones;
         let records = (partition.approximate_len() as u64).saturating_sub(dead_records);
         let needed = data_bytes.saturating_add(records * RECORD_BYTES);
         let unused = partition.disk_space().saturating_sub(needed);
-        let is_due = unused > UNUSED_BYTES_MIN.max(needed / 2);
+        let slows_scans =
+            number == 0 && tombstones > TOMBSTONES_MIN.max(needed / REWRITTEN_BYTES_PER_TOMBSTONE);
+        let is_due = slows_scans || unused > UNUSED_BYTES_MIN.max(needed / 2);
         self.release_old_tables(partition)?;
         if is_due {
             self.merge(number)?;
@@ -338,6 +363,18 @@ impl Storage for FjallStorage {
 
     fn disk_bytes(&self) -> u64 {
         self.partitions.iter().map(Keyspace::disk_space).sum()
+    }
+
+    fn table_counts(&self) -> TableCounts {
+        let partitions = || self.partitions.iter();
+        TableCounts {
+            tables: partitions().map(fjall_internals::table_count).sum(),
+            runs: partitions().map(fjall_internals::run_count).sum(),
+        }
+    }
+
+    fn disk_space(&self) -> Option<disk::Space> {
+        disk::space(self.directory.path())
     }
 
     fn has_capacity(&self, bytes: u64) -> bool {
@@ -354,6 +391,10 @@ impl Storage for FjallStorage {
 
     fn examine(&self) -> Result<(), Fault> {
         self.directory.examine(|| {
+            // A scan names no file, and reads no filters.
+            self.partitions
+                .iter()
+                .try_for_each(fjall_internals::verify_tables)?;
             self.view()
                 .range(Bound::Unbounded, Bound::Unbounded)
                 .try_for_each(|entry| entry.map(drop))
@@ -381,23 +422,82 @@ impl FjallStorage {
         Ok(())
     }
 
-    /// Merges all tables of a partition, if there is free space.
-    fn merge(&self, number: usize) -> Result<(), Fault> {
+    /// Drops the tables of a partition's discarded range. Waits for a running merge.
+    fn drop_discarded(&self, number: usize) -> Result<(), Fault> {
+        let Some((start, end)) = self.put_off.lock()[number].take() else {
+            return Ok(());
+        };
         let partition = &self.partitions[number];
+        let mut deleted = deleted_tables(partition);
+        fjall_internals::drop_tables(partition, &*start..&*end)
+            .map_err(|error| self.directory.failed(error))?;
+        deleted().into_iter().for_each(disk::file);
+        self.release_old_tables(partition)
+    }
+
+    /// Merges all tables of a partition, or fails with [`Fault::NoSpace`].
+    fn merge(&self, number: usize) -> Result<(), Fault> {
+        self.check_running_merge(number)?;
+        self.check_output_fits(number)?;
+        let partition = &self.partitions[number];
+        let mut deleted = deleted_tables(partition);
+        self.compactions[number]
+            .run(|| fjall_internals::merge_all(&self.database, partition))
+            .map_err(|error| self.directory.failed(error))?;
+        deleted().into_iter().for_each(disk::file);
+        self.release_old_tables(partition)?;
+        self.drop_discarded(number)
+    }
+
+    /// Whether the disk has space for a copy of a partition, and thus for any merge of it.
+    fn fits_twice(&self, number: usize) -> bool {
+        self.has_capacity(self.partitions[number].disk_space() + MERGE_CAPACITY_BYTES)
+    }
+
+    /// Fails if a running merge can run out of space. The caller would wait for it, and could not
+    /// free the space of other partitions.
+    fn check_running_merge(&self, number: usize) -> Result<(), Fault> {
         let compactions = &self.compactions[number];
-        if self.has_capacity(partition.disk_space() + MERGE_CAPACITY_BYTES) {
-            let mut deleted = deleted_tables(partition);
-            compactions
-                .run(|| fjall_internals::merge_all(&self.database, partition))
-                .map_err(|error| self.directory.failed(error))?;
-            deleted().into_iter().for_each(disk::file);
-            self.release_old_tables(partition)?;
+        if compactions.is_running() && !self.fits_twice(number) {
+            compactions.mark_urgent();
+            return Err(Fault::NoSpace);
         }
-        let put_off = self.put_off.lock()[number].take();
-        match put_off {
-            Some((start, end)) => self.discard(&start, &end),
-            None => Ok(()),
+        Ok(())
+    }
+
+    /// Fails unless the disk has space for the live records of a partition.
+    fn check_output_fits(&self, number: usize) -> Result<(), Fault> {
+        if self.fits_twice(number) {
+            return Ok(());
         }
+        let free = self.disk_space().map_or(u64::MAX, |space| space.free);
+        let view = self.newest.load_full();
+        let mut records = view.tables[number].range(Bound::Unbounded, Bound::Unbounded);
+        let mut output = MERGE_BYTES_MIN;
+        // The margin is for other writers, which get less time during a small merge.
+        while output + output.min(MERGE_CAPACITY_BYTES) <= free {
+            let Some(record) = records.next() else {
+                return Ok(());
+            };
+            let (key, value) = record.map_err(|error| self.directory.failed(error))?;
+            // The index can repeat the key.
+            output += (2 * key.len() + value.len()) as u64 + RECORD_BYTES;
+        }
+        Err(Fault::NoSpace)
+    }
+
+    /// An edit that changes nothing, but makes the next table of a partition overlap the newest
+    /// one, if that is small.
+    ///
+    /// fjall never merges tables that do not overlap. So ascending keys would leave a table for
+    /// each flush, and the cost of a flush grows with the square of their number (`lsm-tree`:
+    /// `version/optimize.rs`). In the first partition, all flushes overlap in the head.
+    fn overlap(&self, number: usize, view: &FjallView) -> Option<Edit> {
+        let (key, _) = fjall_internals::newest_table(&self.partitions[number])
+            .filter(|(_, bytes)| number > 0 && *bytes < SMALL_TABLE_BYTES)?;
+        // A damaged table must fail neither this write nor a merge.
+        let value = view.tables[number].get(&key).ok()?;
+        Some((key, value))
     }
 
     /// Returns when level 0 of a partition can take another run.
@@ -429,31 +529,45 @@ impl FjallStorage {
                 "a key of {} bytes",
                 key.len()
             );
-            let partition = partition_of(&key);
-            let (ingestion, write_back) = match &mut ingestions[partition] {
+            let number = partition_of(&key);
+            let (ingestion, write_back, overlap) = match &mut ingestions[number] {
                 Some(begun) => begun,
                 none => {
-                    let partition = &self.partitions[partition];
-                    none.insert((partition.start_ingestion()?, WriteBack::new(partition)))
+                    let partition = &self.partitions[number];
+                    let ingestion = partition.start_ingestion()?;
+                    let overlap = self.overlap(number, &before);
+                    none.insert((ingestion, WriteBack::new(partition), overlap))
                 }
             };
             let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
-            match value {
-                Some(value) => ingestion.write(key, value)?,
-                None => ingestion.write_tombstone(key)?,
+            let mut write = |(key, value): Edit| match value {
+                Some(value) => ingestion.write(key, value),
+                None => ingestion.write_tombstone(key),
+            };
+            if let Some(repeated) = overlap.take_if(|(repeated, _)| *repeated <= key)
+                && repeated.0 != key
+            {
+                write(repeated)?;
             }
+            write((key, value))?;
             Ok(write_back.wrote(bytes)?)
         })?;
         drop(before);
         let renewal = self.renewal.lock();
-        let finished = ingestions
-            .into_iter()
-            .rev()
-            .flatten()
-            .try_for_each(|(ingestion, _)| {
-                work.advance();
-                ingestion.finish()
-            });
+        let finished =
+            ingestions
+                .into_iter()
+                .rev()
+                .flatten()
+                .try_for_each(|(mut ingestion, _, overlap)| {
+                    work.advance();
+                    match overlap {
+                        Some((key, Some(value))) => ingestion.write(key, value)?,
+                        Some((key, None)) => ingestion.write_tombstone(key)?,
+                        None => {}
+                    }
+                    ingestion.finish()
+                });
         self.renew_view(renewal);
         finished
     }

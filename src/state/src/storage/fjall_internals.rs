@@ -15,6 +15,9 @@ use fjall::{Database, Keyspace};
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{AbstractTree, InternalValue, SeqNo, Tree};
 
+use crate::Fault;
+use crate::storage::fjall_files::TableFile;
+
 /// Size of the tables that [`merge_all`] writes. It is fjall's own choice.
 const TABLE_BYTES: u64 = 64_000_000;
 
@@ -133,6 +136,28 @@ pub(super) fn unmerged_runs(keyspace: &Keyspace) -> usize {
     keyspace.tree.l0_run_count()
 }
 
+/// Number of tables of a keyspace.
+pub(super) fn table_count(keyspace: &Keyspace) -> usize {
+    keyspace.tree.table_count()
+}
+
+/// Number of runs in all levels of a keyspace.
+pub(super) fn run_count(keyspace: &Keyspace) -> usize {
+    let tables = keyspace.tree.current_version();
+    tables.iter_levels().map(|level| level.run_count()).sum()
+}
+
+/// The last key and the size in bytes of the table with the newest record. The public API shows no
+/// tables.
+pub(super) fn newest_table(keyspace: &Keyspace) -> Option<(Bytes, u64)> {
+    let tables = keyspace.tree.current_version();
+    let newest = tables
+        .iter_tables()
+        .max_by_key(|table| table.get_highest_seqno())?;
+    let last_key = Bytes::copy_from_slice(newest.metadata.key_range.max());
+    Some((last_key, newest.metadata.file_size))
+}
+
 /// Drops fjall's own handles of merged and dropped tables. It keeps them for snapshots, and the
 /// store opens none.
 ///
@@ -177,6 +202,16 @@ pub(super) fn deleted_tables(keyspace: &Keyspace) -> impl FnMut() -> Vec<File> +
             .filter_map(|table| File::options().write(true).open(&*table.path).ok())
             .collect()
     }
+}
+
+/// Compares the checksum of each table of a keyspace. The errors of the public API name no file.
+pub(super) fn verify_tables(keyspace: &Keyspace) -> Result<(), Fault> {
+    let tables = keyspace.tree.current_version();
+    tables.iter_tables().try_for_each(|table| {
+        let path = table.path.to_path_buf();
+        let checksum = table.checksum().into_u128();
+        TableFile { path, checksum }.verify()
+    })
 }
 
 /// Number of data blocks in the tables of a keyspace.

@@ -10,7 +10,8 @@
 //! Only `current` decides. A store is built and synced in a directory with a new number. Then
 //! `current` is replaced by write, sync, rename and sync of the directory, so after a crash at any
 //! moment it names one of the two complete stores. The location itself is created under another
-//! name and renamed, so a directory without `current` is never ours.
+//! name and renamed. A store has a file `incomplete` until it is published, so a damaged `current`
+//! cannot lead to a part of a state.
 //!
 //! The directory of a former store is deleted with the last handle and view of it, on whichever
 //! thread that is, so reads in progress can finish. After a crash, the next opening deletes former
@@ -32,11 +33,12 @@ use parking_lot::Mutex;
 use crate::Fault;
 use crate::storage::fjall::FjallStorage;
 use crate::storage::location::{StagedStore, StoreLocation};
-use crate::storage::{Edit, Storage};
+use crate::storage::{Edit, Storage, fjall_files};
 
 const POINTER: &str = "current";
 const LOCK: &str = "lock";
 const FAILED: &str = "failed";
+const INCOMPLETE: &str = "incomplete";
 
 /// Number of the first store.
 const FIRST: u64 = 1;
@@ -81,9 +83,12 @@ impl Directory {
         self.has_failed.load(Ordering::Acquire)
     }
 
-    /// Calls `examine` if the store has failed in an earlier process, and deletes that record if
-    /// the store is intact.
+    /// Calls `examine` if the store has failed in this process or an earlier one. Deletes the
+    /// record of an earlier failure if the store is intact.
     pub(crate) fn examine(&self, examine: impl FnOnce() -> Result<(), Fault>) -> Result<(), Fault> {
+        if self.has_failed() {
+            return examine();
+        }
         let mark = self.path.join(FAILED);
         if !mark.exists() {
             return Ok(());
@@ -128,6 +133,12 @@ struct Numbers {
 }
 
 impl Numbers {
+    fn is_used(&self, number: u64) -> bool {
+        self.used
+            .get(&number)
+            .is_some_and(|used| used.strong_count() > 0)
+    }
+
     fn record(&mut self, number: u64, directory: &Arc<Directory>) {
         self.used.retain(|_, used| used.strong_count() > 0);
         self.used.insert(number, Arc::downgrade(directory));
@@ -145,16 +156,10 @@ impl Inner {
 
     /// Deletes all unused stores, except the current one.
     fn clear(&self, numbers: &Numbers, current: u64) -> io::Result<()> {
-        let is_used = |number| {
-            numbers
-                .used
-                .get(&number)
-                .is_some_and(|used| used.strong_count() > 0)
-        };
         for file in fs::read_dir(&self.root)? {
             let file = file?;
             if number_of(&file.file_name())
-                .is_some_and(|number| number != current && !is_used(number))
+                .is_some_and(|number| number != current && !numbers.is_used(number))
             {
                 remove(&file.path())?;
             }
@@ -173,7 +178,8 @@ impl FjallLocation {
     /// written.
     pub fn at(path: impl AsRef<Path>) -> Result<Self, Fault> {
         let root = path.as_ref().to_owned();
-        if !root.join(POINTER).is_file() {
+        let has_stores = root.join(LOCK).is_file() && highest(&root).is_ok_and(|last| last > 0);
+        if !root.join(POINTER).is_file() && !has_stores {
             create(&root)?;
         }
         let lock = Arc::new(lock(&root)?);
@@ -185,6 +191,36 @@ impl FjallLocation {
             }),
         })
     }
+
+    /// Reads all files of the current store, which must be closed.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::DamagedFile`]: try [`Self::salvage`]. [`Fault::Storage`]: a file cannot be opened.
+    pub fn verify(&self) -> Result<(), Fault> {
+        let root = &self.inner.root;
+        fjall_files::verify(&numbered(root, read_pointer(root)?))
+    }
+
+    /// Copies the closed store to a new location at `path`, without its events and old versions.
+    /// The copy can apply entries. Before it serves reads, a [`RevisionBump`](crate::RevisionBump)
+    /// must mark the history as compacted.
+    ///
+    /// # Errors
+    ///
+    /// [`Fault::DamagedFile`]: the live keys are damaged too; restore a backup. Any other: the copy
+    /// cannot be written.
+    pub fn salvage(&self, path: &Path) -> Result<Self, Fault> {
+        let root = &self.inner.root;
+        let last = highest(root).map_err(Fault::storage)?;
+        let number = read_pointer(root).or_else(|fault| {
+            let newest = (FIRST..=last).rfind(|number| is_complete(root, *number));
+            newest.ok_or(fault)
+        })?;
+        let copy = Self::at(path)?;
+        fjall_files::copy_live_partition(&numbered(root, number), &numbered(path, FIRST))?;
+        Ok(copy)
+    }
 }
 
 impl StoreLocation for FjallLocation {
@@ -192,7 +228,17 @@ impl StoreLocation for FjallLocation {
         let mut numbers = self.inner.numbers.lock();
         let current = read_pointer(&self.inner.root)?;
         let directory = self.inner.directory(current, true);
-        let storage = FjallStorage::open(Arc::clone(&directory))?;
+        // fjall refuses a store that is still open, and its files may change.
+        if !numbers.is_used(current) {
+            fjall_files::prepare(directory.path())?;
+        }
+        let storage = FjallStorage::open(Arc::clone(&directory)).or_else(|fault| {
+            if matches!(fault, Fault::Storage(_)) {
+                // fjall's error names no file.
+                fjall_files::verify(directory.path())?;
+            }
+            Err(fault)
+        })?;
         numbers.record(current, &directory);
         self.inner
             .clear(&numbers, current)
@@ -208,9 +254,7 @@ impl StoreLocation for FjallLocation {
             .max(highest(&self.inner.root).map_err(Fault::storage)?)
             + 1;
         // Stores of earlier, interrupted attempts occupy the space that this one needs.
-        if let Ok(current) = read_pointer(&self.inner.root)
-            && numbered(&self.inner.root, current).is_dir()
-        {
+        if let Ok(current) = read_pointer(&self.inner.root) {
             self.inner
                 .clear(&numbers, current)
                 .map_err(Fault::storage)?;
@@ -218,6 +262,7 @@ impl StoreLocation for FjallLocation {
         (numbers.last, numbers.staged) = (number, Some(number));
         let directory = self.inner.directory(number, false);
         let storage = Arc::new(FjallStorage::create(Arc::clone(&directory))?);
+        File::create(directory.path().join(INCOMPLETE)).map_err(Fault::storage)?;
         numbers.record(number, &directory);
         Ok(Box::new(FjallStagedStore {
             location: Arc::clone(&self.inner),
@@ -256,7 +301,8 @@ impl StagedStore for FjallStagedStore {
         }
         // If it cannot be read, the next opening deletes the former store.
         let before = read_pointer(root).ok();
-        sync_tree(self.directory.path())
+        fs::remove_file(self.directory.path().join(INCOMPLETE))
+            .and_then(|()| sync_tree(self.directory.path()))
             .and_then(|()| sync(root))
             .map_err(Fault::storage)?;
         // From here on it may be the current one, even if the next steps fail.
@@ -329,11 +375,19 @@ fn number_of(name: &OsStr) -> Option<u64> {
 }
 
 fn read_pointer(root: &Path) -> Result<u64, Fault> {
-    let content = fs::read_to_string(root.join(POINTER)).map_err(Fault::storage)?;
+    let path = root.join(POINTER);
+    let content = fjall_files::read(&path, io::read_to_string)?;
     let number = content
         .strip_suffix('\n')
         .and_then(|digits| digits.parse().ok());
-    number.ok_or(Fault::Damaged("the number of the current store"))
+    number
+        .filter(|number| is_complete(root, *number))
+        .ok_or(Fault::DamagedFile(path))
+}
+
+fn is_complete(root: &Path, number: u64) -> bool {
+    let store = numbered(root, number);
+    store.is_dir() && !store.join(INCOMPLETE).exists()
 }
 
 fn write_pointer(root: &Path, number: u64) -> io::Result<()> {

@@ -16,6 +16,7 @@
 //! together.
 
 pub(crate) mod fjall;
+mod fjall_files;
 mod fjall_internals;
 pub(crate) mod fjall_location;
 mod large_values;
@@ -42,6 +43,15 @@ pub type Edit = (Bytes, Option<Bytes>);
 
 /// Entries of a [`View`] by ascending key.
 pub type Entries<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Fault>> + Send + 'a>;
+
+/// Numbers of the files of a storage. They stay proportional to its data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TableCounts {
+    /// Number of tables. Each flush and each start handles all of them.
+    pub tables: usize,
+    /// Number of runs, which are sequences of tables that do not overlap. A read can visit each.
+    pub runs: usize,
+}
 
 /// A durable map.
 pub trait Storage: Send + Sync {
@@ -72,7 +82,7 @@ pub trait Storage: Send + Sync {
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     fn compact(&self) -> Result<(), Fault> {
         Ok(())
     }
@@ -82,18 +92,19 @@ pub trait Storage: Send + Sync {
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     fn compact_first(&self) -> Result<(), Fault> {
         Ok(())
     }
 
     /// Frees unused disk space of a partition. Rewrites the partition if it takes much more space
-    /// than `data_bytes` of keys and values need. Returns whether a rewrite was due.
+    /// than `data_bytes` of keys and values need, or has many tombstones. Returns whether a
+    /// rewrite was due.
     ///
     /// # Errors
     ///
     /// The storage failed while it merged its tables, so the space may not be freed. Report the
-    /// fault.
+    /// fault. After [`Fault::NoSpace`], try again later.
     fn shrink(&self, _partition: usize, _data_bytes: u64) -> Result<bool, Fault> {
         Ok(false)
     }
@@ -105,6 +116,16 @@ pub trait Storage: Send + Sync {
 
     /// Bytes on disk.
     fn disk_bytes(&self) -> u64;
+
+    /// Numbers of tables and runs; zero for a storage without files.
+    fn table_counts(&self) -> TableCounts {
+        TableCounts::default()
+    }
+
+    /// The space of the disk, if it is known.
+    fn disk_space(&self) -> Option<disk::Space> {
+        None
+    }
 
     /// Whether the disk has free space for this many bytes more. Without free space, a write may
     /// fail.
@@ -123,8 +144,8 @@ pub trait Storage: Send + Sync {
         false
     }
 
-    /// Reads the whole store, if it has failed in an earlier process. The default does nothing, for
-    /// storages that cannot be damaged.
+    /// Reads the whole store, if it has failed in this process or an earlier one. The default does
+    /// nothing, for storages that cannot be damaged.
     ///
     /// # Errors
     ///

@@ -7,22 +7,22 @@
 //! deletes them. The store drops these handles when it closes. Otherwise a handle could delete a
 //! file while the store is opened again, or the file of a new table with the same number.
 //!
-//! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait
-//! while free space is low, and leave it to the log and to flushes.
+//! A merge that fills the disk would make the store fail. So merges wait while free space is low,
+//! and leave it to the log and to flushes. A waiting merge omits the records that were deleted or
+//! overwritten after its start. So deletes and compactions let it end, and free its input.
 //!
 //! fjall waits for its merges when a store is closed, which can take half a minute. So a merge in
 //! progress is aborted then, like by a crash; the next opening deletes its output. Only an error
 //! aborts a merge, and fjall would log it as a crash, so the merge's thread stops logging.
 //!
 //! The hook for all this is fjall's compaction filter, which is called for each record of a merge.
-//! The filter keeps every record.
 
 use std::fs::File;
 use std::io;
 use std::panic::RefUnwindSafe;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use fjall::Keyspace;
 use fjall::compaction::filter::{
@@ -37,14 +37,22 @@ use crate::storage::write_back::WriteBack;
 /// Free space in bytes that merges leave on the disk.
 pub(crate) const MERGE_CAPACITY_BYTES: u64 = 64 << 20;
 
+/// The same for a merge that keeps another job from freeing space.
+const URGENT_CAPACITY_BYTES: u64 = MERGE_CAPACITY_BYTES / 2;
+
 /// Number of bytes that a merge writes between two checks of the free space.
 const CAPACITY_STEP_BYTES: usize = 4 << 20;
+
+/// Interval of the checks of a merge that waits for space.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The merges of one keyspace.
 #[derive(Default)]
 pub(crate) struct TableCompactions {
     /// Whether a caller waits for a merge, which is then not delayed.
     is_awaited: Arc<AtomicBool>,
+    /// Whether a job needs the end of the running merge. Only running merges share it.
+    is_urgent: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
     /// The keyspace refers to this value in turn, so `end` has to break the cycle.
     open: Arc<Mutex<Option<OpenKeyspace>>>,
@@ -77,9 +85,14 @@ impl TableCompactions {
         merged
     }
 
-    /// Whether a caller waits for a merge. Dropping tables would have to wait too.
-    pub(crate) fn are_awaited(&self) -> bool {
-        self.is_awaited.load(Ordering::Acquire)
+    /// Whether a merge is running. Dropping tables would have to wait for it.
+    pub(crate) fn is_running(&self) -> bool {
+        self.is_awaited.load(Ordering::Acquire) || Arc::strong_count(&self.is_urgent) > 1
+    }
+
+    /// Lets the running merge use more of the free space.
+    pub(crate) fn mark_urgent(&self) {
+        self.is_urgent.store(true, Ordering::Release);
     }
 
     /// Must be called before the keyspace is closed.
@@ -97,9 +110,11 @@ impl TableCompactions {
     fn compaction(&self) -> TableCompaction {
         let open = Arc::clone(&self.open);
         let is_awaited = Arc::clone(&self.is_awaited);
+        self.is_urgent.store(false, Ordering::Release);
         TableCompaction {
             open,
             is_awaited,
+            is_urgent: Arc::clone(&self.is_urgent),
             is_over: Arc::clone(&self.is_over),
             begun: None,
         }
@@ -125,6 +140,7 @@ impl Factory for TableCompactions {
 struct TableCompaction {
     open: Arc<Mutex<Option<OpenKeyspace>>>,
     is_awaited: Arc<AtomicBool>,
+    is_urgent: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
     /// Set by the first record.
     begun: Option<Begun>,
@@ -132,7 +148,7 @@ struct TableCompaction {
 
 struct Begun {
     write_back: WriteBack,
-    path: PathBuf,
+    keyspace: Keyspace,
     /// Number of bytes that may be written before the next check of the free space.
     granted: usize,
 }
@@ -158,33 +174,43 @@ impl OpenKeyspace {
         });
         Begun {
             write_back: WriteBack::new(&self.keyspace),
-            path: self.keyspace.path().to_owned(),
+            keyspace: self.keyspace.clone(),
             granted: 0,
         }
     }
 }
 
 impl TableCompaction {
-    /// Records that this many bytes will be written, and waits until there is free space for them.
-    fn write(&mut self, bytes: usize) -> io::Result<()> {
-        if self.is_over.load(Ordering::Acquire) {
-            return Err(break_off());
+    /// Waits until the disk has space for a record, or the record is obsolete.
+    fn admit(&mut self, key: &[u8], value: &[u8]) -> io::Result<Verdict> {
+        let bytes = key.len() + value.len();
+        while !self.is_over.load(Ordering::Acquire) {
+            let Some(begun) = &mut self.begun else {
+                return Ok(Verdict::Keep);
+            };
+            let path = begun.keyspace.path();
+            let leaves = |free| disk::has_free_space(path, free + bytes as u64);
+            if let Some(granted) = begun.granted.checked_sub(bytes) {
+                begun.granted = granted;
+            } else if self.is_awaited.load(Ordering::Acquire) || leaves(MERGE_CAPACITY_BYTES) {
+                begun.granted = CAPACITY_STEP_BYTES;
+            } else if begun
+                .keyspace
+                .get(key)
+                .map_err(io::Error::other)?
+                .as_deref()
+                != Some(value)
+            {
+                // A newer record hides this one and all older ones.
+                return Ok(Verdict::Destroy);
+            } else if !(self.is_urgent.load(Ordering::Acquire) && leaves(URGENT_CAPACITY_BYTES)) {
+                std::thread::sleep(CHECK_INTERVAL);
+                continue;
+            }
+            begun.write_back.wrote(bytes)?;
+            return Ok(Verdict::Keep);
         }
-        let Some(begun) = &mut self.begun else {
-            return Ok(());
-        };
-        begun.write_back.wrote(bytes)?;
-        if let Some(granted) = begun.granted.checked_sub(bytes) {
-            begun.granted = granted;
-            return Ok(());
-        }
-        begun.granted = CAPACITY_STEP_BYTES;
-        if self.is_awaited.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let is_over = || self.is_over.load(Ordering::Acquire);
-        disk::wait_for_free_space(&begun.path, MERGE_CAPACITY_BYTES + bytes as u64, is_over)
-            .map_err(|_| break_off())
+        Err(break_off())
     }
 }
 
@@ -200,8 +226,7 @@ impl CompactionFilter for TableCompaction {
         if self.begun.is_none() {
             self.begun = self.open.lock().as_mut().map(OpenKeyspace::begin_merge);
         }
-        self.write(item.key().len() + item.value()?.len())?;
-        Ok(Verdict::Keep)
+        Ok(self.admit(item.key(), &item.value()?)?)
     }
 }
 
@@ -217,11 +242,11 @@ mod tests {
         let mut compaction = compactions.compaction();
         let has_log = || dispatcher::get_default(|current| current.is::<Registry>());
         tracing::subscriber::with_default(tracing_subscriber::registry(), || {
-            compaction.write(1).unwrap();
+            compaction.admit(b"k", b"v").unwrap();
             assert!(has_log());
             compactions.end();
             assert_eq!(
-                compaction.write(1).unwrap_err().kind(),
+                compaction.admit(b"k", b"v").unwrap_err().kind(),
                 io::ErrorKind::Interrupted
             );
             assert!(!has_log());

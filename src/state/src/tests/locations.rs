@@ -283,7 +283,7 @@ fn a_store_replaces_one_whose_pointer_is_unreadable() {
     let root = directory.path().join("state");
     let location = FjallLocation::at(&root).unwrap();
     fs::write(root.join("current"), "").unwrap();
-    assert!(matches!(location.open(), Err(Fault::Damaged(_))));
+    assert!(matches!(location.open(), Err(Fault::DamagedFile(_))));
     let mut staging = location.stage().unwrap();
     fill(&mut *staging, "new");
     drop(staging.publish().unwrap());
@@ -303,13 +303,13 @@ fn a_location_that_was_tampered_with_is_refused() {
     for pointer in ["", "1", "one\n", "-1\n", "99999999999999999999\n"] {
         fs::write(root.join("current"), pointer).unwrap();
         assert!(
-            matches!(location.open(), Err(Fault::Damaged(_))),
+            matches!(location.open(), Err(Fault::DamagedFile(_))),
             "{pointer:?}"
         );
     }
     fs::write(root.join("current"), "7\n").unwrap();
     assert!(
-        matches!(location.open(), Err(Fault::MissingStore(path)) if path == root.join("7")),
+        matches!(location.open(), Err(Fault::DamagedFile(path)) if path == root.join("current")),
         "none is made in its place"
     );
     assert_eq!(
@@ -324,16 +324,13 @@ fn a_location_that_was_tampered_with_is_refused() {
             .keyspace("theirs", Default::default)
             .unwrap(),
     );
-    assert!(matches!(
-        location.open(),
-        Err(Fault::ForeignDirectory { .. })
-    ));
+    assert!(matches!(location.open(), Err(Fault::DamagedFile(_))));
     fs::remove_dir_all(root.join("7")).unwrap();
     fs::remove_file(root.join("current")).unwrap();
     drop(location);
     assert!(matches!(
-        FjallLocation::at(&root),
-        Err(Fault::ForeignDirectory { .. })
+        FjallLocation::at(&root).unwrap().open(),
+        Err(Fault::DamagedFile(_))
     ));
     fs::write(root.join("current"), "1\n").unwrap();
     let location: Arc<dyn StoreLocation> = Arc::new(FjallLocation::at(&root).unwrap());

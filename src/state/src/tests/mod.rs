@@ -1,10 +1,12 @@
 //! The machine against the rules, against a reference model, and against crashes, on both storages.
 
+mod age;
 mod auth;
 mod auth_programs;
 mod bounds;
 mod chunks;
 mod crashes;
+mod damage;
 mod foreign_leases;
 mod forged_records;
 mod full_disk;

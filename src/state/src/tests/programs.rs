@@ -482,7 +482,23 @@ fn run([mut harness, other]: [Harness; 2], steps: &[Step]) -> Harness {
     compare_states(&harness, &reference);
     harness.crash();
     compare_states(&harness, &reference);
+    compact_and_restart(other.harness, reference);
     harness
+}
+
+/// An imported state must survive a compaction and a restart, and keep no compacted version.
+fn compact_and_restart(mut harness: Harness, mut reference: Reference) {
+    let revision = reference.revision;
+    apply(
+        &mut harness,
+        &mut reference,
+        &[Command::Compact { revision }],
+    );
+    harness.flush();
+    harness.clean();
+    harness.crash();
+    compare_states(&harness, &reference);
+    assert_eq!(harness.stored(0x30), 0);
 }
 
 fn runner(cases: u32) -> TestRunner {

@@ -1,8 +1,8 @@
 //! A state built from the events and leases of another one. Clients cannot distinguish the two.
 
-use model::{Command, LeaseId, Revision};
+use model::{Command, Event, EventKind, KeyValue, LeaseId, Revision};
 
-use super::harness::{Harness, delete, entry, grant, log_id, put, put_leased};
+use super::harness::{Harness, compact, delete, entry, grant, log_id, put, put_leased};
 use super::ownership::RECORDS;
 use crate::{Fault, Rebuild, RevisionBump};
 
@@ -131,4 +131,45 @@ fn imported_leases_may_have_any_records_and_span_namespaces() {
     };
     let applied = harness.machine().apply(vec![entry(10, expiry)]).unwrap();
     assert_eq!(applied.batch.changes[0].events.len(), RECORDS.len() + 1);
+}
+
+/// An event of a key that was created at revision 2.
+fn event(kind: EventKind, revision: i64) -> Event {
+    let kv = KeyValue {
+        key: "k".into(),
+        create_revision: Revision::new(2),
+        mod_revision: Revision::new(revision),
+        version: revision - 1,
+        ..KeyValue::default()
+    };
+    Event {
+        kind,
+        kv,
+        previous: None,
+    }
+}
+
+#[test]
+fn a_revision_that_changes_a_key_twice_can_be_compacted() {
+    let mut rebuild = Rebuild::new(Revision::ZERO, &std::env::temp_dir()).unwrap();
+    rebuild.event(event(EventKind::Put, 2), 0).unwrap();
+    rebuild.event(event(EventKind::Put, 3), 0).unwrap();
+    rebuild.event(event(EventKind::Delete, 3), 1).unwrap();
+    let mut harness = taken_in(rebuild);
+    assert_eq!(harness.stored(0x30), 1);
+    let compaction = vec![entry(10, compact(3))];
+    harness.machine().apply(compaction).unwrap();
+    harness.clean();
+    assert_eq!(harness.stored(0x30), 0);
+}
+
+#[test]
+fn an_unfinished_compaction_leaves_no_versions_behind() {
+    let mut rebuild = Rebuild::new(Revision::new(4), &std::env::temp_dir()).unwrap();
+    for revision in 2..=5 {
+        rebuild.event(event(EventKind::Put, revision), 0).unwrap();
+    }
+    let mut harness = taken_in(rebuild);
+    harness.clean();
+    assert_eq!(harness.stored(0x30), 1, "the version of revision 4");
 }

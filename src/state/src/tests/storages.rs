@@ -557,7 +557,7 @@ fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again(
     for _ in 0..2 {
         assert!(matches!(
             harness.location.open().unwrap().examine(),
-            Err(Fault::Storage(_))
+            Err(Fault::DamagedFile(path)) if path == table
         ));
     }
     fs::write(&table, whole).unwrap();

@@ -186,6 +186,13 @@ impl Engine {
             let scanned_next = scanned.next;
             match finding {
                 Finding::Compacted(left) => self.lose(key, left),
+                // The client resumes at another member. The watcher stays behind until its stream
+                // is dropped, so it gets no progress.
+                Finding::Unreadable => {
+                    if let Some(stream) = self.streams.get(stream) {
+                        stream.queue.end();
+                    }
+                }
                 Finding::Postponed => self.put(key, Position::Remote, next),
                 // The scan ended before this watcher's revision. The watcher must not miss the
                 // round of its reader.

@@ -1,0 +1,198 @@
+//! Checks of a store's files before fjall opens them.
+//!
+//! fjall verifies each block of a table when it reads the block. It trusts all other files, and
+//! deletes the tables that a damaged or missing manifest does not name. `docs/upstream.md` has the
+//! details. The formats belong to the pinned versions; their integers are little-endian.
+//!
+//! ```text
+//! version                  "FJL" 03
+//! lock, 0.jnl              no data: the store never writes the journal
+//! keyspaces/K/current      N:u64 checksum:u128 00          K is 0 for fjall's own keyspace
+//! keyspaces/K/vN           the manifest, an `sfa` archive
+//! keyspaces/K/tables/T     a table, an `sfa` archive
+//!
+//! archive          = sections toc "SFA!" 01 00 toc_checksum:u128 toc_offset:u64 toc_length:u64
+//! section "tables" = levels:u8 (runs:u8 (tables:u32 (T:u64 00 checksum:u128 seqno:u64)*)*)*
+//! checksum         = XXH3 of the whole file
+//! ```
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+
+use bytes::Buf;
+use xxhash_rust::xxh3::Xxh3Default;
+
+use crate::Fault;
+use crate::storage::PARTITION_STARTS;
+
+/// The keyspace of the first partition. fjall numbers keyspaces in the order of their creation.
+const LIVE_KEYSPACE: usize = 1;
+
+/// Size of the part of an archive after its table of contents, in bytes.
+const TRAILER_BYTES: usize = 38;
+
+/// Size of one read for a checksum, in bytes.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// The system's number for a failed read of the disk.
+const EIO: i32 = 5;
+
+/// A table in a manifest.
+pub(super) struct TableFile {
+    pub(super) path: PathBuf,
+    pub(super) checksum: u128,
+}
+
+impl TableFile {
+    /// Reads the whole file, and compares its checksum.
+    pub(super) fn verify(&self) -> Result<(), Fault> {
+        read(&self.path, |file| check_hash(file, self.checksum))
+    }
+}
+
+/// Verifies all that fjall would use unchecked, and resets the files without data. The store must
+/// be closed. The duration depends on the number of tables, not on their size.
+pub(super) fn prepare(store: &Path) -> Result<(), Fault> {
+    for table in tables(store)? {
+        read(&table.path, check_table_of_contents)?;
+    }
+    // Without its journal, fjall would begin its sequence numbers again. Old records would then
+    // hide new ones.
+    for name in ["0.jnl", "lock"] {
+        File::create(store.join(name)).map_err(Fault::storage)?;
+    }
+    Ok(())
+}
+
+/// Reads all files of a closed store, and compares their checksums.
+pub(super) fn verify(store: &Path) -> Result<(), Fault> {
+    tables(store)?.iter().try_for_each(TableFile::verify)
+}
+
+/// Verifies the first partition of the store `from`, and copies it into the empty store `to`. Both
+/// must be closed.
+pub(super) fn copy_live_partition(from: &Path, to: &Path) -> Result<(), Fault> {
+    let [from, to] = [from, to].map(|store| keyspace(store, LIVE_KEYSPACE));
+    let copy = |file: &Path| {
+        let name = file.strip_prefix(&from).map_err(Fault::storage)?;
+        fs::copy(file, to.join(name)).map_err(Fault::storage)
+    };
+    let (manifest, tables) = read_manifest(&from)?;
+    for table in tables {
+        table.verify()?;
+        copy(&table.path)?;
+    }
+    copy(&manifest)?;
+    copy(&from.join("current"))?;
+    Ok(())
+}
+
+/// Opens a file and decodes it. A file that is missing, too short or invalid counts as damaged.
+pub(super) fn read<T>(path: &Path, decode: impl FnOnce(File) -> io::Result<T>) -> Result<T, Fault> {
+    File::open(path).and_then(decode).map_err(|error| {
+        let is_invalid = matches!(
+            error.kind(),
+            ErrorKind::NotFound | ErrorKind::UnexpectedEof | ErrorKind::InvalidData
+        );
+        if is_invalid || error.raw_os_error() == Some(EIO) {
+            Fault::DamagedFile(path.to_owned())
+        } else {
+            Fault::storage(format!("{}: {error}", path.display()))
+        }
+    })
+}
+
+/// The tables in the verified manifests of a store.
+fn tables(store: &Path) -> Result<Vec<TableFile>, Fault> {
+    read(&store.join("version"), |file| {
+        require(read_array(file)? == *b"FJL\x03")
+    })?;
+    let mut all = Vec::new();
+    for id in 0..=PARTITION_STARTS.len() {
+        let (_, tables) = read_manifest(&keyspace(store, id))?;
+        all.extend(tables);
+    }
+    Ok(all)
+}
+
+fn keyspace(store: &Path, id: usize) -> PathBuf {
+    store.join(format!("keyspaces/{id}"))
+}
+
+/// Verifies the current manifest of a keyspace. Returns its path and its tables.
+fn read_manifest(keyspace: &Path) -> Result<(PathBuf, Vec<TableFile>), Fault> {
+    let (number, checksum) = read(&keyspace.join("current"), |file| {
+        let number = u64::from_le_bytes(read_array(&file)?);
+        let checksum = u128::from_le_bytes(read_array(&file)?);
+        require(read_array(&file)? == [0])?;
+        Ok((number, checksum))
+    })?;
+    let path = keyspace.join(format!("v{number}"));
+    let tables = read(&path, |mut file| {
+        check_hash(&file, checksum)?;
+        let archive = sfa::Reader::from_reader(&mut file).map_err(io::Error::other)?;
+        let section = archive.toc().section(b"tables");
+        let offset = section.ok_or(ErrorKind::InvalidData)?.pos();
+        let mut content = Vec::new();
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_to_end(&mut content)?;
+        decode_tables(keyspace, &content)
+    })?;
+    Ok((path, tables))
+}
+
+fn decode_tables(keyspace: &Path, mut section: &[u8]) -> io::Result<Vec<TableFile>> {
+    let mut tables = Vec::new();
+    for _level in 0..section.try_get_u8()? {
+        for _run in 0..section.try_get_u8()? {
+            for _table in 0..section.try_get_u32_le()? {
+                let path = keyspace.join(format!("tables/{}", section.try_get_u64_le()?));
+                let _checksum_type = section.try_get_u8()?;
+                let checksum = section.try_get_u128_le()?;
+                let _seqno = section.try_get_u64_le()?;
+                tables.push(TableFile { path, checksum });
+            }
+        }
+    }
+    Ok(tables)
+}
+
+/// `sfa` compares this checksum too. But it first allocates memory for the number of sections, and
+/// a wrong number aborts the process.
+fn check_table_of_contents(mut file: File) -> io::Result<()> {
+    let end = file.metadata()?.len().saturating_sub(TRAILER_BYTES as u64);
+    file.seek(SeekFrom::Start(end))?;
+    let trailer: [u8; TRAILER_BYTES] = read_array(&file)?;
+    let fields = trailer.strip_prefix(b"SFA!\x01\x00");
+    let mut fields = fields.ok_or(ErrorKind::InvalidData)?;
+    let checksum = fields.get_u128_le();
+    let start = fields.get_u64_le();
+    require(start < end)?;
+    file.seek(SeekFrom::Start(start))?;
+    check_hash(file.take(end - start), checksum)
+}
+
+fn check_hash(content: impl Read, expected: u128) -> io::Result<()> {
+    let mut content = BufReader::with_capacity(BUFFER_BYTES, content);
+    let mut hasher = Xxh3Default::new();
+    while !content.fill_buf()?.is_empty() {
+        hasher.update(content.buffer());
+        content.consume(content.buffer().len());
+    }
+    require(hasher.digest128() == expected)
+}
+
+fn read_array<const N: usize>(mut from: impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    from.read_exact(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn require(is_valid: bool) -> io::Result<()> {
+    if is_valid {
+        Ok(())
+    } else {
+        Err(ErrorKind::InvalidData.into())
+    }
+}

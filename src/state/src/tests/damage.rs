@@ -1,0 +1,149 @@
+//! K22: damaged files of a store. A read returns the right data or a fault, and the fault names the
+//! file.
+
+use std::fs;
+use std::ops::Bound::Unbounded;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use model::Revision;
+
+use super::harness::{Harness, put};
+use crate::{Fault, Import, SnapshotCheck, format};
+
+/// A closed store with data on each partition.
+fn closed() -> Harness {
+    let mut harness = Harness::on_disk();
+    for value in ["1", "2"] {
+        harness.put("k", value);
+        harness.flush();
+    }
+    harness.storage().compact().unwrap();
+    // An opening deletes the files that the store no longer uses.
+    harness.restart();
+    harness.close();
+    harness
+}
+
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap();
+    let paths = paths.map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.is_file()).collect()
+}
+
+fn keyspaces(harness: &Harness) -> [PathBuf; 4] {
+    [0, 1, 2, 3].map(|id| harness.path().join(format!("1/keyspaces/{id}")))
+}
+
+fn records(harness: &Harness) -> Vec<(Bytes, Bytes)> {
+    let view = harness.location.open().unwrap().view();
+    let records = view.range(Unbounded, Unbounded);
+    records.map(Result::unwrap).collect()
+}
+
+#[track_caller]
+fn assert_refused(harness: &Harness, named: &Path) {
+    let Err(fault) = harness.location.open() else {
+        panic!("the damage in {} was not found", named.display());
+    };
+    let text = fault.to_string();
+    assert!(text.contains(named.to_str().unwrap()), "{text}");
+}
+
+fn flip(file: &Path, bit: usize) {
+    let mut content = fs::read(file).unwrap();
+    content[bit / 8] ^= 1 << (bit % 8);
+    fs::write(file, content).unwrap();
+}
+
+#[test]
+fn k22_a_change_of_any_byte_of_a_manifest_is_refused() {
+    let harness = closed();
+    let before = records(&harness);
+    for keyspace in keyspaces(&harness) {
+        for file in files_in(&keyspace) {
+            for byte in 0..fs::read(&file).unwrap().len() {
+                let bit = byte * 8 + byte % 8;
+                flip(&file, bit);
+                assert_refused(&harness, &keyspace);
+                flip(&file, bit);
+            }
+        }
+    }
+    assert_eq!(records(&harness), before);
+}
+
+#[test]
+fn k22_a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
+    let harness = closed();
+    let before = records(&harness);
+    let mut files = vec![harness.path().join("1/version")];
+    for keyspace in keyspaces(&harness) {
+        files.extend(files_in(&keyspace));
+        files.extend(files_in(&keyspace.join("tables")));
+    }
+    for file in files {
+        let content = fs::read(&file).unwrap();
+        for length in [0, content.len() / 2, content.len() - 1] {
+            fs::write(&file, &content[..length]).unwrap();
+            assert_refused(&harness, &file);
+        }
+        fs::remove_file(&file).unwrap();
+        assert_refused(&harness, &file);
+        fs::write(&file, content).unwrap();
+    }
+    assert_eq!(records(&harness), before);
+}
+
+#[test]
+fn k22_a_wrong_number_of_sections_in_a_table_allocates_nothing() {
+    let harness = closed();
+    let table = &harness.tables()[0];
+    let content = fs::read(table).unwrap();
+    let magic = content.windows(4).rposition(|bytes| bytes == b"TOC!");
+    // The highest bit of the number after the magic.
+    flip(table, (magic.unwrap() + 8) * 8 - 1);
+    assert_refused(&harness, table);
+}
+
+#[test]
+fn k22_writes_after_the_loss_of_the_empty_journal_replace_older_ones() {
+    let mut harness = closed();
+    fs::remove_file(harness.path().join("1/0.jnl")).unwrap();
+    harness.restart();
+    harness.put("k", "3");
+    harness.flush();
+    harness.storage().compact().unwrap();
+    let found = harness.reader().get_at(b"k", Revision::ZERO).unwrap();
+    assert_eq!(found.unwrap().value, "3");
+}
+
+#[test]
+fn k22_a_damaged_pointer_does_not_lead_to_an_incomplete_store() {
+    let harness = closed();
+    let root = harness.path();
+    let staged = harness.location.stage().unwrap();
+    // The store stays, as after a crash.
+    fs::rename(root.join("2"), root.join("3")).unwrap();
+    drop(staged);
+    flip(&root.join("current"), 1);
+    assert_refused(&harness, &root.join("current"));
+}
+
+#[test]
+fn k22_a_state_that_has_lost_a_key_is_neither_imported_nor_a_valid_backup() {
+    let mut harness = Harness::in_memory();
+    harness.apply([put("a", "1"), put("b", "1")]);
+    harness.flush();
+    let mut loss = std::iter::once((format::current_key(b"b"), None));
+    harness.storage().ingest(&mut loss).unwrap();
+    let mut import = Import::new(&harness.location).unwrap();
+    let mut check = SnapshotCheck::default();
+    for chunk in harness.reader().export().unwrap().chunks(300) {
+        let chunk = chunk.unwrap();
+        check.read(&chunk).unwrap();
+        import.write(chunk).unwrap();
+    }
+    assert!(matches!(import.finish(), Err(Fault::Damaged(_))));
+    assert!(matches!(check.finish(), Err(Fault::Damaged(_))));
+}

@@ -1,0 +1,99 @@
+//! `make age`: applies small writes to a real store, and checks that no cost grows with its age.
+//!
+//! The store has the default settings and the default compaction. The run has no network and no
+//! Raft log, and its clock is virtual. All measured times are CPU times, so other load matters
+//! little.
+
+mod member;
+mod report;
+mod sample;
+mod traffic;
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use state::HistoryBounds;
+
+use crate::member::Member;
+use crate::sample::{Sample, process_time};
+use crate::traffic::Traffic;
+
+/// The allocator of the server.
+#[cfg(target_os = "linux")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const USAGE: &str = "usage: age OUTPUT_DIRECTORY default|off WRITES";
+
+/// The server's default quota in bytes.
+const QUOTA_BYTES: u64 = 2 << 30;
+
+/// Size of the history in bytes that fills a quota of 8 GiB. A run ends there.
+const HISTORY_BYTES_MAX: u64 = 16 << 30;
+
+/// CPU time after which a run without compaction ends.
+const TIME_MAX: Duration = Duration::from_secs(3600);
+
+/// Number of samples in a complete run. A fifth spans many cycles of merges and compactions.
+const SAMPLES: u64 = 500;
+
+fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [output, compaction, writes] = &arguments[..] else {
+        bail!(USAGE);
+    };
+    let bounds = match compaction.as_str() {
+        "default" => Some(HistoryBounds::of_quota(QUOTA_BYTES)),
+        "off" => None,
+        _ => bail!(USAGE),
+    };
+    let writes: u64 = writes.parse().context(USAGE)?;
+    fs::create_dir_all(output)?;
+    let directory = tempfile::tempdir_in(output)?;
+    let mut member = Member::open(directory.path(), bounds)?;
+    let mut traffic = Traffic::start(&mut member)?;
+    let plot = Path::new(output).join(format!("compaction-{compaction}.svg"));
+    let mut samples = Vec::new();
+    println!("{}", report::header());
+    for count in 1..=SAMPLES {
+        let sample = Sample::take(&mut member, &mut traffic, writes / SAMPLES * count)?;
+        println!("{}", report::row(&sample));
+        samples.push(sample);
+        fs::write(&plot, report::svg(&samples))?;
+        let is_full = member.reader.history_bytes() >= HISTORY_BYTES_MAX;
+        if bounds.is_none() && (is_full || process_time() >= TIME_MAX) {
+            break;
+        }
+    }
+    report::check_flushes(&samples)?;
+    if bounds.is_some() {
+        report::check_growth(&samples)?;
+    }
+    println!("passed; the plot is {}", plot.display());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Times are too short to compare at this size.
+    #[test]
+    fn a_small_store_keeps_few_versions_and_a_small_size() {
+        let bounds = HistoryBounds {
+            versions_max: 4_000,
+            retention_min: Duration::from_secs(2),
+            ..HistoryBounds::of_quota(QUOTA_BYTES)
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let mut member = Member::open(directory.path(), Some(bounds)).unwrap();
+        let mut traffic = Traffic::start(&mut member).unwrap();
+        for count in 1..=5 {
+            let sample = Sample::take(&mut member, &mut traffic, count * 20_000).unwrap();
+            assert!(member.reader.history_versions() < 15_000);
+            assert!(sample.disk_mib < 4.0 && sample.tables < 64.0, "{sample:?}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The writes: workers open a session, lock, count, pass a message through a queue, and leave.
+//!
+//! The live data stay the same. Each session, claim and message has a new key.
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use model::{Command, LeaseId};
+use recipes::sync::{Increment, Send, Settle, Take, TakeOutcome, Verdict};
+use recipes::{
+    Claim, ClaimOutcome, ClaimTarget, Enqueue, OpenSession, Release, Session, SessionRecord,
+    contender_key,
+};
+use state::Outcome;
+
+use crate::member::Member;
+
+/// Prefix of all locks.
+pub(crate) const LOCKS: &str = "/default/locks/";
+
+/// Number of locks that stay held. Their names lie between those of the workers' locks.
+pub(crate) const HELD_LOCKS: usize = 100;
+
+/// Number of concurrent workers, and thus of writes in a group.
+const WORKERS: usize = 16;
+
+/// Number of messages that wait in the queue.
+const BACKLOG: usize = 1_000;
+
+const MESSAGES: Bytes = Bytes::from_static(b"/default/queues/jobs/");
+const HOLDS: Bytes = Bytes::from_static(b"/default/_meta/queues/jobs/holds/");
+
+pub(crate) struct Traffic {
+    sessions: i64,
+}
+
+impl Traffic {
+    /// Writes the data that stay.
+    pub(crate) fn start(member: &mut Member) -> Result<Self> {
+        let mut traffic = Self { sessions: 0 };
+        let lease = traffic.next_lease();
+        member.apply([open_session(lease)])?;
+        member.apply((0..HELD_LOCKS).map(|number| lock(&format!("{number:02}-held"), lease)))?;
+        member.apply((0..BACKLOG).map(|_| send()))?;
+        Ok(traffic)
+    }
+
+    /// Applies eight writes of each worker.
+    pub(crate) fn round(&mut self, member: &mut Member) -> Result<()> {
+        let first = self.sessions;
+        let names = (first..).map(|number| format!("{:03}", number % 1_000));
+        let leases = [(); WORKERS].map(|()| self.next_lease());
+        member.apply(leases.map(open_session))?;
+        let locks = names.clone().zip(leases);
+        let mut held = member.apply(locks.map(|(name, lease)| lock(&name, lease)))?;
+        member.apply(names.take(WORKERS).map(|name| increment(&name)))?;
+        member.apply(leases.map(|_| send()))?;
+        held.extend(member.apply(leases.map(take))?);
+        member.apply(held.into_iter().map(release).collect::<Result<Vec<_>>>()?)?;
+        member.apply(leases.map(|id| Command::LeaseRevoke { id }))?;
+        Ok(())
+    }
+
+    /// A new id. The odd factor scatters the ids without repeating one.
+    fn next_lease(&mut self) -> LeaseId {
+        self.sessions += 1;
+        LeaseId::new(self.sessions.wrapping_mul(0x1e37_79b9_7f4a_7c15) & (i64::MAX >> 1))
+    }
+}
+
+fn recipe(command: impl Into<recipes::Command>) -> Command {
+    Command::Recipe(command.into().encode())
+}
+
+fn open_session(lease: LeaseId) -> Command {
+    recipe(OpenSession {
+        lease,
+        ttl: 60,
+        record: Some(SessionRecord {
+            key: contender_key(b"/default/_sessions/", lease),
+            value: Bytes::from_static(b"{}"),
+        }),
+    })
+}
+
+fn lock(name: &str, lease: LeaseId) -> Command {
+    recipe(Claim {
+        session: Session::Existing(lease),
+        targets: vec![ClaimTarget::Mutex {
+            prefix: format!("{LOCKS}{name}/").into(),
+        }],
+        record: None,
+        enqueue: Enqueue::TryOnly,
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
+    })
+}
+
+fn increment(name: &str) -> Command {
+    recipe(Increment {
+        key: format!("/default/counters/{name}").into(),
+        by: 1,
+        min: None,
+        max: None,
+    })
+}
+
+fn send() -> Command {
+    recipe(Send {
+        messages: MESSAGES,
+        holds: HOLDS,
+        value: Bytes::from_static(br#"{"task":"send-invoice"}"#),
+        delay: None,
+    })
+}
+
+fn take(lease: LeaseId) -> Command {
+    recipe(Take {
+        messages: MESSAGES,
+        holds: HOLDS,
+        dead: Bytes::from_static(b"/default/queues/jobs.dead/"),
+        unhandled: Bytes::from_static(b"/default/_meta/queues/jobs/unhandled/"),
+        attempts_max: Bytes::from_static(b"/default/_meta/queues/jobs/attempts"),
+        consumer_attempts_max: None,
+        session: Session::Existing(lease),
+    })
+}
+
+/// Releases a lock, or acknowledges a message.
+fn release(outcome: Outcome) -> Result<Command> {
+    use recipes::Outcome as Recipe;
+    Ok(match outcome {
+        Outcome::Recipe(Recipe::Claim(ClaimOutcome::Claimed { claim, .. })) => recipe(Release {
+            key: claim.key,
+            token: Some(claim.token),
+        }),
+        Outcome::Recipe(Recipe::Take(TakeOutcome::Taken { message, hold, .. })) => recipe(Settle {
+            message: message.key,
+            hold: hold.key,
+            token: hold.create_revision,
+            verdict: Verdict::Done,
+        }),
+        other => bail!("a worker got neither a lock nor a message: {other:?}"),
+    })
+}

@@ -1,0 +1,323 @@
+//! K22: damaged files in a data directory. No response is wrong. A member with peers heals, and a
+//! sole member names the file and the remedy.
+
+#![allow(clippy::unwrap_used, reason = "the functions are parts of tests")]
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use etcd_client::Client;
+use etcd_client::pb::watch_request::RequestUnion;
+use etcd_client::pb::{
+    CompactionRequest, HashKvRequest, RangeRequest, WatchCreateRequest, WatchRequest,
+};
+use etcd_client::request::{get_prefix, put, then_put, txn, watch_prefix};
+use futures::{StreamExt, stream};
+use proto::etcdserverpb::kv_client::KvClient;
+use rustix::process::Signal;
+use testkit::{Poller, TIMEOUT};
+
+use crate::cluster::members::Cluster;
+use crate::commands::{Outcome, quorate};
+use crate::import::keys_at;
+use crate::server::{Server, client, fresh, refused};
+
+/// With these flags, a member purges its log, so it cannot rebuild its store alone.
+const SHORT_LOG: [&str; 2] = ["--snapshot-count=10", "--snapshot-catchup-entries=1"];
+
+/// The tables with events, in a member's first store.
+const EVENT_TABLES: &str = "state/1/keyspaces/3/tables";
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    /// In the manifest of a merged keyspace, this bit hides all tables.
+    EarlyBit,
+    MiddleBit,
+    Truncation,
+    Deletion,
+}
+
+impl Damage {
+    /// Returns false if the file has no content to damage.
+    fn apply(self, path: &Path) -> bool {
+        let file = File::options().read(true).write(true).open(path).unwrap();
+        // Most of a segment of the log is unused.
+        let mut content = Vec::new();
+        (&file).take(1 << 20).read_to_end(&mut content).unwrap();
+        let last = content.iter().rposition(|byte| *byte != 0);
+        let flip = |at: usize| file.write_all_at(&[content[at] ^ 1], at as u64);
+        let done = match (self, last) {
+            (Self::Deletion, _) => fs::remove_file(path),
+            (_, None) => return false,
+            (Self::EarlyBit, Some(last)) => flip(last.min(17)),
+            (Self::MiddleBit, Some(last)) => flip(last / 2),
+            (Self::Truncation, Some(last)) => file.set_len(last as u64 / 2),
+        };
+        done.unwrap();
+        true
+    }
+
+    fn apply_below(self, folder: &Path) {
+        for file in files_below(folder) {
+            self.apply(&file);
+        }
+    }
+}
+
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    if path.is_file() {
+        return vec![path.to_owned()];
+    }
+    let entries = fs::read_dir(path).unwrap();
+    entries
+        .flat_map(|entry| files_below(&entry.unwrap().path()))
+        .collect()
+}
+
+/// The path of a file in its data directory, without numbers.
+fn kind_of(file: &Path, data: &Path) -> String {
+    let name = file.strip_prefix(data).unwrap().to_str().unwrap();
+    if file.extension().is_some_and(|extension| extension == "wal") {
+        return name.replace(|c: char| c.is_ascii_hexdigit(), "");
+    }
+    name.replace(|c: char| c.is_ascii_digit(), "")
+}
+
+/// Writes two versions of 100 keys, which fill several blocks. Returns the last revision.
+async fn fill(client: &Client) -> i64 {
+    let mut revision = 0;
+    for round in 0..20 {
+        let value = format!("{round:0300}");
+        let keys = (0..10).map(|key| format!("k/{}/{key}", round % 10));
+        let puts = keys.map(|key| then_put(put(key, value.clone())));
+        let response = client.txn(txn([], Vec::from_iter(puts), [])).await.unwrap();
+        revision = response.header.unwrap().revision;
+    }
+    revision
+}
+
+/// Three members with data. Member 0 leads.
+async fn filled_cluster() -> (Cluster, Client) {
+    let cluster = Cluster::start(3, 0, &SHORT_LOG).await;
+    for member in 0..3 {
+        cluster.votes(member).await;
+    }
+    cluster.hand_over(0).await;
+    let intact = client(&cluster.members[0].client_url);
+    fill(&intact).await;
+    cluster.agree().await;
+    (cluster, intact)
+}
+
+async fn stop(cluster: &mut Cluster, member: usize) {
+    cluster.members[member].signal(Signal::TERM);
+    cluster.members[member].ended().await;
+}
+
+/// Overwrites a key. Returns the revision.
+async fn write(cluster: &Cluster, intact: &Client) -> i64 {
+    let write = async || intact.put(put("k/0/0", "new")).await.ok()?.header;
+    cluster.until("a write", write).await.revision
+}
+
+/// Reads a member's live keys, old versions and events. Returns `None` after an error, and panics
+/// after a wrong response.
+async fn compare(cluster: &Cluster, member: usize, intact: &Client, newest: i64) -> Option<()> {
+    for revision in [newest, 10] {
+        let request = RangeRequest {
+            revision,
+            ..get_prefix("k/")
+        };
+        let expected = intact.range(request.clone()).await.ok()?;
+        let mut kv = KvClient::new(cluster.channel(member));
+        let found = kv.range(request).await.ok()?.into_inner();
+        assert!(found.kvs == expected.kvs, "wrong keys at {revision}");
+    }
+    let expected = intact.hash_kv(newest).await.ok()?;
+    let request = HashKvRequest { revision: newest };
+    let found = cluster.maintenance(member).hash_kv(request).await.ok()?;
+    assert_eq!(found.into_inner().hash, expected.hash, "wrong events");
+    Some(())
+}
+
+/// Starts a member, and waits until it serves all data. It may exit once, to check its store.
+async fn heal(cluster: &mut Cluster, member: usize, intact: &Client) {
+    let newest = write(cluster, intact).await;
+    cluster.start_member(member);
+    let mut has_restarted = false;
+    let poller = Poller::start();
+    while compare(cluster, member, intact, newest).await.is_none() {
+        if cluster.members[member].has_ended() {
+            assert!(!has_restarted, "{}", cluster.members[member].output());
+            has_restarted = true;
+            cluster.members[member].ended().await;
+            cluster.start_member(member);
+        }
+        poller.wait(&cluster.members[member].output()).await;
+    }
+    cluster.votes(member).await;
+    assert_eq!(cluster.members[member].has_logged("panicked"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k22_one_of_three_members_heals_after_damage_of_each_kind_of_file() {
+    let (mut cluster, intact) = filled_cluster().await;
+    let data = cluster.members[1].data.clone();
+    stop(&mut cluster, 1).await;
+    let files = files_below(&data);
+    let kinds: BTreeSet<_> = files.iter().map(|file| kind_of(file, &data)).collect();
+    assert!(kinds.len() >= 10, "{kinds:?}");
+    for kind in kinds {
+        // The keyspaces have the same kinds of files, so each gets one kind of damage.
+        for (damage, keyspace) in [
+            (Damage::EarlyBit, "keyspaces/3"),
+            (Damage::MiddleBit, "keyspaces/1"),
+            (Damage::Truncation, "keyspaces/0"),
+            (Damage::Deletion, "keyspaces/2"),
+        ] {
+            println!("{damage:?} of {kind}");
+            let mut files = files_below(&data);
+            files.retain(|file| kind_of(file, &data) == kind);
+            if kind.contains("keyspaces") {
+                files.retain(|file| file.to_string_lossy().contains(keyspace));
+            }
+            assert!(!files.is_empty());
+            files.retain(|file| damage.apply(file));
+            if !files.is_empty() {
+                heal(&mut cluster, 1, &intact).await;
+                stop(&mut cluster, 1).await;
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k22_a_bit_in_a_manifest_hides_no_events() {
+    let (mut cluster, intact) = filled_cluster().await;
+    let damaged = client(&cluster.members[1].client_url);
+    damaged.defragment().await.unwrap();
+    cluster.wait_for_log(1, "finished defragmenting").await;
+    stop(&mut cluster, 1).await;
+    let keyspace = cluster.members[1].data.join("state/1/keyspaces/3");
+    for file in files_below(&keyspace) {
+        if kind_of(&file, &keyspace) == "v" {
+            Damage::EarlyBit.apply(&file);
+        }
+    }
+    heal(&mut cluster, 1, &intact).await;
+    assert!(cluster.members[1].has_logged("keyspaces/3/v") > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn k22_two_damaged_members_exit_one_after_the_other() {
+    let (mut cluster, intact) = filled_cluster().await;
+    for member in [1, 2] {
+        stop(&mut cluster, member).await;
+        Damage::EarlyBit.apply_below(&cluster.members[member].data.join(EVENT_TABLES));
+        cluster.start_member(member);
+        cluster.votes(member).await;
+    }
+    for member in [1, 2] {
+        let mut maintenance = cluster.maintenance(member);
+        let hash = maintenance.hash_kv(HashKvRequest::default()).await;
+        hash.unwrap_err();
+    }
+    let poller = Poller::start();
+    let (first, second) = loop {
+        match [1, 2].map(|member| cluster.members[member].has_ended()) {
+            [true, _] => break (1, 2),
+            [_, true] => break (2, 1),
+            _ => poller.wait("no damaged member exits").await,
+        }
+    };
+    cluster
+        .wait_for_log(second, "the quorum needs this member")
+        .await;
+    write(&cluster, &intact).await;
+    assert!(!cluster.members[second].has_ended());
+    for member in [first, second] {
+        cluster.members[member].ended().await;
+        heal(&mut cluster, member, &intact).await;
+    }
+}
+
+/// Starts a sole member with damaged events. Also returns its revision.
+async fn sole_damaged_member(data: &Path) -> (Server, i64) {
+    let server = Server::start(data, &SHORT_LOG);
+    let revision = fill(&client(&server.url)).await;
+    server.terminate().await;
+    Damage::EarlyBit.apply_below(&data.join(EVENT_TABLES));
+    (Server::start(data, &[]), revision)
+}
+
+#[tokio::test]
+async fn k22_a_watch_of_damaged_events_ends_but_a_sole_member_does_not() {
+    let (_folder, data) = fresh();
+    let (server, _) = sole_damaged_member(&data).await;
+    let request = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
+            start_revision: 2,
+            ..watch_prefix("k/")
+        })),
+    };
+    let requests = stream::iter([request]).chain(stream::pending());
+    let responses = server.watch().await.watch(requests).await.unwrap();
+    let mut responses = responses.into_inner();
+    assert!(responses.message().await.unwrap().unwrap().created);
+    let end = tokio::time::timeout(TIMEOUT, responses.message()).await;
+    assert_eq!(end.unwrap().unwrap_err().code(), tonic::Code::Unavailable);
+    server.logged(EVENT_TABLES).await;
+    client(&server.url).put(put("k", "v")).await.unwrap();
+    server.terminate().await;
+}
+
+#[tokio::test]
+async fn k22_a_sole_member_with_damaged_events_serves_and_its_live_keys_can_be_saved() {
+    let (folder, data) = fresh();
+    let (server, revision) = sole_damaged_member(&data).await;
+    let compaction = CompactionRequest {
+        revision,
+        physical: false,
+    };
+    client(&server.url).compact(compaction).await.unwrap();
+    server.logged(EVENT_TABLES).await;
+    server.logged("snapshot save --data-dir").await;
+    server.terminate().await;
+    let server = Server::start(&data, &[]);
+    server.logged("compacted history cannot be read").await;
+    let damaged = client(&server.url);
+    damaged.put(put("only/in/the/log", "v")).await.unwrap();
+    let live = keys_at(&damaged, 0).await;
+    server.kill();
+
+    // The damage grows, until the store cannot be opened.
+    for file in ["state/1/keyspaces/2/current", "state/current"] {
+        Damage::Deletion.apply(&data.join(file));
+        let (_, error) = refused(&data, &[]);
+        assert!(error.contains(file), "{error}");
+        assert!(error.contains("snapshot save --data-dir"), "{error}");
+    }
+    let run = |line| quorate(folder.path(), line);
+    run("snapshot save --data-dir data saved").succeeds();
+    run("snapshot restore saved --data-dir new --bump-revision 0").succeeds();
+    let server = Server::start(&folder.path().join("new"), &[]);
+    let restored = client(&server.url);
+    assert_eq!(keys_at(&restored, 0).await, live);
+    let past = RangeRequest {
+        revision,
+        ..get_prefix("")
+    };
+    let error = restored.range(past).await.unwrap_err().to_string();
+    assert!(error.contains("compacted"), "{error}");
+
+    Damage::MiddleBit.apply_below(&data.join("state/1/keyspaces/1/tables"));
+    run("snapshot save --data-dir data none").fails_with("the live keys cannot be saved");
+
+    run("snapshot restore saved --data-dir unused").succeeds();
+    let unused = folder.path().join("unused");
+    Damage::EarlyBit.apply(&unused.join("restored"));
+    assert!(refused(&unused, &[]).1.contains("restore the backup again"));
+}
