@@ -119,6 +119,7 @@ macro_rules! calls {
 
         /// The response to a [`PeerCall`], of the same kind.
         #[derive(Clone, Debug)]
+        #[expect(clippy::large_enum_variant, reason = "a reply is unwrapped at once, never stored")]
         pub enum PeerReply {
             $($(#[$doc])+ $Kind($Response),)+
         }

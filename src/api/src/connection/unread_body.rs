@@ -19,8 +19,10 @@ use tokio::time::timeout;
 
 use crate::connection::read_ahead::RequestBody;
 
-/// Maximum number of bytes of the rest that are read, and maximum time for it.
-const BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of bytes of the rest that are read, and maximum time for it. Only HTTP/2 loses
+/// the response, so its limit covers the largest request.
+const HTTP1_BYTES_MAX: usize = 64 * 1024;
+const HTTP2_BYTES_MAX: usize = 2 * 1024 * 1024;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The body of a request. When it is dropped, it passes on its unread rest.
@@ -62,9 +64,14 @@ impl Rest {
         let Some(mut body) = self.body.lock().take() else {
             return;
         };
+        let bytes_max = if self.is_http1 {
+            HTTP1_BYTES_MAX
+        } else {
+            HTTP2_BYTES_MAX
+        };
         let reaches_end = async {
             let mut bytes = 0;
-            while bytes < BYTES_MAX && !self.is_withheld {
+            while bytes < bytes_max && !self.is_withheld {
                 match body.frame().await {
                     Some(Ok(frame)) => bytes += frame.data_ref().map_or(0, Bytes::len),
                     end => return end.is_none(),

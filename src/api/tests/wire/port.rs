@@ -215,6 +215,35 @@ async fn a_small_body_is_read_before_its_request_is_refused() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_body_of_several_windows_is_read_before_its_request_is_refused() {
+    let member = Member::start().await;
+    let handshake = h2::client::handshake(member.connect().await);
+    let (mut client, connection) = handshake.await.expect("HTTP/2");
+    tokio::spawn(connection);
+    let request = http::Request::post("http://localhost/").body(());
+    let (response, mut body) = client
+        .send_request(request.expect("a request"), false)
+        .expect("a stream");
+    let mut left = 300_000;
+    while left > 0 {
+        body.reserve_capacity(left);
+        let granted = std::future::poll_fn(|cx| body.poll_capacity(cx)).await;
+        let bytes = granted.expect("no reset").expect("no error");
+        left -= bytes;
+        body.send_data(vec![0; bytes].into(), left == 0)
+            .expect("no reset");
+    }
+    assert!(
+        response
+            .await
+            .expect("a response")
+            .status()
+            .is_client_error()
+    );
+    member.stop().await;
+}
+
 /// Type, flags and stream of each complete frame.
 fn frames(mut bytes: &[u8]) -> Vec<(u8, u8, u8)> {
     let mut frames = Vec::new();

@@ -18,7 +18,7 @@ pub(crate) struct MembershipFlags {
     #[arg(long, env = "QUORATE_VOTE", default_value_t = true)]
     pub(super) vote: bool,
     /// Prefers this member as the leader: a leader hands over to a voter with a higher number that
-    /// has been healthy for 30 election timeouts
+    /// has been healthy for at least 30 election timeouts
     #[arg(long, env = "QUORATE_LEADER_PRIORITY", default_value_t = 0)]
     pub(super) leader_priority: u32,
     /// Adds members, replaces those that have lost their data, and grants votes automatically; with

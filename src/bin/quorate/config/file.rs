@@ -134,8 +134,11 @@ struct Settings {
 
 /// Parses the settings in `text`. Empty values count as absent.
 fn settings(text: &str) -> Result<Settings> {
-    let entries: Option<BTreeMap<String, Value>> =
-        serde_saphyr::from_str(text).context("the file is not a mapping in YAML")?;
+    let entries: Option<BTreeMap<String, Value>> = serde_saphyr::from_str(text)
+        .map_err(|error| {
+            anyhow::Error::msg(error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
+        })
+        .context("the file is not a valid mapping in YAML")?;
     let mut settings = Settings::default();
     for (name, value) in entries.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == name) {

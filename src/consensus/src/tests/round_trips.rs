@@ -43,7 +43,7 @@ async fn slowest<T>(request: impl AsyncFn() -> T) -> Duration {
         request().await;
         sent.elapsed()
     };
-    let latencies = future::join_all((0..64_u32).map(|number| client(number))).await;
+    let latencies = future::join_all((0..64_u32).map(client)).await;
     latencies.into_iter().max().unwrap()
 }
 

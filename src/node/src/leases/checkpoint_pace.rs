@@ -33,17 +33,22 @@ pub(crate) struct CheckpointPace {
     began: Option<Instant>,
     /// Duration of the leadership before, until its end or the loss of its quorum.
     last: Option<Duration>,
+    /// Time since which this member has no leader.
+    lost: Option<Instant>,
 }
 
 impl CheckpointPace {
-    /// Records that a leadership begins at `now`, or continues after an interruption.
-    pub(crate) fn leader_changed(&mut self, now: Instant) {
+    /// Records that a leadership begins at `now`, or continues after an interruption. Returns the
+    /// time without a leader before it.
+    pub(crate) fn leader_changed(&mut self, now: Instant) -> Duration {
         self.leader_lost(now);
         self.began = Some(now);
+        now.saturating_duration_since(self.lost.take().unwrap_or(now))
     }
 
     /// Records that no leader is known from `now` on.
     pub(crate) fn leader_lost(&mut self, now: Instant) {
+        self.lost.get_or_insert(now);
         if let Some(began) = self.began.take() {
             self.last = Some(now.saturating_duration_since(began));
         }

@@ -310,7 +310,7 @@ impl Keeper {
                 .metrics
                 .leader_changes
                 .fetch_add(1, Ordering::Relaxed);
-            self.table.leader_changed(Instant::now());
+            self.table.leader_changed(Instant::now(), self.grace);
         }
         let term = match leadership {
             Leadership::Leader { term } => Some(term),

@@ -143,8 +143,16 @@ impl LeaseTable {
     }
 
     /// Records a change of the leader at `now`. The new leader may be this member.
-    pub(crate) fn leader_changed(&mut self, now: Instant) {
-        self.pace.leader_changed(now);
+    ///
+    /// An outage that is longer than an election does not count against checkpoints, because no
+    /// client could void them meanwhile. `grace` is the election timeout.
+    pub(crate) fn leader_changed(&mut self, now: Instant, grace: Duration) {
+        let outage = self.pace.leader_changed(now);
+        if outage > 2 * grace {
+            for lease in self.leases.values_mut() {
+                lease.checkpoint = lease.checkpoint.map(|end| end + outage);
+            }
+        }
     }
 
     /// Records that no leader is known from `now` on.

@@ -17,6 +17,7 @@ use crate::config::{ClusterState, Config, InitialCluster};
 use crate::ids::cluster_id;
 use crate::lifecycle::data_dir::DataDir;
 use crate::lifecycle::failure::{BootstrapError, Failure};
+use crate::lifecycle::peer_port::is_local;
 
 /// Opens the state of a log, and finds the identity of this member: the one in its log, unless its
 /// cluster has continued as a new one meanwhile, or the one that a cluster assigns.
@@ -117,20 +118,28 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
         },
         max_cluster_version: ClusterVersion::NEWEST,
     };
-    let listens_for = if config.listens_for_cluster {
-        config.timing().founding_delay()
-    } else {
-        Duration::ZERO
-    };
     let token = config.initial_cluster.token.clone();
     Ok(NewMember {
         info,
         others,
         token,
         joins_only,
-        listens_for,
+        listens_for: listens_for(config),
         cluster_id,
     })
+}
+
+/// Time for which a founder listens for members of an older cluster. One on another machine needs
+/// several round trips to connect, so it is absent only after the usual silence.
+fn listens_for(config: &Config) -> Duration {
+    let timing = config.timing();
+    if !config.listens_for_cluster {
+        Duration::ZERO
+    } else if config.peer_urls.iter().all(|url| is_local(url)) {
+        timing.founding_delay()
+    } else {
+        timing.founding_delay().max(timing.down_after())
+    }
 }
 
 /// Checks the list of members, and whether it names this one.

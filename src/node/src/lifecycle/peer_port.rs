@@ -81,10 +81,15 @@ pub(crate) fn is_open_to_non_members(config: &Config) -> bool {
 /// Whether only members and local processes can connect to a peer URL. Certificates are checked
 /// only with TLS.
 fn is_closed_to_non_members(url: &str, checks_callers: bool) -> bool {
-    let is_local = ["://127.", "://localhost:", "://[::1]:"]
+    is_local(url) || checks_callers && url.starts_with("https://")
+}
+
+/// Whether only processes on this machine can connect to a peer URL.
+pub(super) fn is_local(url: &str) -> bool {
+    let is_loopback = ["://127.", "://localhost:", "://[::1]:"]
         .iter()
         .any(|local| url.contains(local));
-    is_local || transport::unix_path(url).is_some() || checks_callers && url.starts_with("https://")
+    is_loopback || transport::unix_path(url).is_some()
 }
 
 #[cfg(test)]

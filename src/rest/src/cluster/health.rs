@@ -133,7 +133,7 @@ impl Observations<'_> {
         {
             (
                 "No leader",
-                "Writes fail until the members have elected one.",
+                "Writes through this member fail until it reaches one. Ask the other members too.",
             )
         } else if !self.commits {
             (
@@ -261,7 +261,7 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
     findings.extend(member.slow_parts.iter().map(|part| {
         Finding::warning(
             format!("At {name}, {part}"),
-            "Make them faster, or raise --election-timeout to five times that on all members",
+            "Make them faster, or raise --election-timeout to at least five times that everywhere",
         )
     }));
     if let Some(disk) = &member.disk

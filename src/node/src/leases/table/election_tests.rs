@@ -65,7 +65,7 @@ impl Members {
         let leader = self.leaders % self.tables.len();
         self.deliver(now + LAG);
         for table in &mut self.tables {
-            table.leader_changed(now);
+            table.leader_changed(now, GRACE);
         }
         self.tables[leader].promote(now, GRACE, |_| String::new());
         self.leader = Some(leader);
@@ -243,6 +243,21 @@ fn a_dead_lease_ends_although_each_leader_soon_restarts() {
         members.tables[leader].reconcile(&[(LEASE, TTL, logged)], now);
     }
     assert!(now - start >= seconds(TTL));
+}
+
+#[test]
+fn a_living_lease_survives_an_outage_right_after_an_election() {
+    let start = Instant::now();
+    let mut members = Members::new(20, start);
+    members.elect(start);
+    assert_eq!(members.tables[1].take_checkpoints(start, 10), [(LEASE, 21)]);
+    members.apply(1, 21, start);
+    members.deliver(start + LAG);
+    members.depose(start + GRACE);
+    let back = start + seconds(60);
+    members.elect(back);
+    let renewal = members.tables[2].renew(LEASE, back + seconds(20));
+    assert_eq!(renewal, Renewal::Checkpointed { ttl: 20 });
 }
 
 #[test]
