@@ -67,6 +67,13 @@ impl Damage {
     }
 }
 
+/// The keyspace of events in a stopped member's newest store. Each snapshot begins a new store.
+fn events_of(data: &Path) -> PathBuf {
+    let stores = fs::read_dir(data.join("state")).unwrap();
+    let numbers = stores.filter_map(|store| store.ok()?.file_name().to_str()?.parse::<u64>().ok());
+    data.join(format!("state/{}/keyspaces/3", numbers.max().unwrap()))
+}
+
 fn files_below(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path.to_owned()];
@@ -201,7 +208,7 @@ async fn k22_a_bit_in_a_manifest_hides_no_events() {
     damaged.defragment().await.unwrap();
     cluster.wait_for_log(1, "finished defragmenting").await;
     stop(&mut cluster, 1).await;
-    let keyspace = cluster.members[1].data.join("state/1/keyspaces/3");
+    let keyspace = events_of(&cluster.members[1].data);
     for file in files_below(&keyspace) {
         if kind_of(&file, &keyspace) == "v" {
             Damage::EarlyBit.apply(&file);
@@ -216,7 +223,7 @@ async fn k22_two_damaged_members_exit_one_after_the_other() {
     let (mut cluster, intact) = filled_cluster().await;
     for member in [1, 2] {
         stop(&mut cluster, member).await;
-        Damage::EarlyBit.apply_below(&cluster.members[member].data.join(EVENT_TABLES));
+        Damage::EarlyBit.apply_below(&events_of(&cluster.members[member].data).join("tables"));
         cluster.start_member(member);
         cluster.votes(member).await;
     }

@@ -74,6 +74,8 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
     "ETCD_WATCH_KEY",
     "ETCD_WATCH_REVISION",
     "ETCD_WATCH_VALUE",
+    // the SDKs
+    "QUORATE_ENDPOINTS_IN_ORDER",
     // the simulation
     "QUORATE_SIM_SEED",
 ];

@@ -47,8 +47,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Backoff {
     doublings: u32,
-    /// Bytes of the largest request that has expired.
-    expired_bytes: usize,
+    /// Bytes that must get prompt responses to end the backoff: half of the largest expired request.
+    unproven_bytes: usize,
 }
 
 impl AppendWatchdog {
@@ -158,15 +158,18 @@ impl Watchdog {
         state.since = now;
         // A new stream can begin with small requests, which prove nothing about the link's rate.
         let mut backoff = self.backoff.lock();
-        if was_prompt && bytes >= backoff.expired_bytes / 2 {
-            *backoff = Backoff::default();
+        if was_prompt {
+            backoff.unproven_bytes = backoff.unproven_bytes.saturating_sub(bytes);
+            if backoff.unproven_bytes == 0 {
+                backoff.doublings = 0;
+            }
         }
     }
 
     fn record_expiry(&self, bytes: usize) {
         let mut backoff = self.backoff.lock();
         backoff.doublings = DOUBLINGS_MAX.min(backoff.doublings + 1);
-        backoff.expired_bytes = backoff.expired_bytes.max(bytes);
+        backoff.unproven_bytes = backoff.unproven_bytes.max(bytes / 2);
     }
 }
 
@@ -231,7 +234,7 @@ mod tests {
         for expected in [Some(11), Some(22), None, None] {
             assert_eq!(expiry(&watchdog, SLOW).await, expected);
         }
-        assert_eq!(expiry(&watchdog, &[(LARGE, 1)]).await, None);
+        assert_eq!(expiry(&watchdog, &[(LARGE / 8, 1); 5]).await, None);
         assert_eq!(expiry(&watchdog, SLOW).await, Some(11));
     }
 

@@ -36,6 +36,8 @@ pub(crate) enum Condition {
     Open,
     /// The bytes wait until the end of the cut.
     Cut,
+    /// The connection ends with its next bytes.
+    Reset,
     /// The bytes arrive after this delay.
     Late(Duration),
     /// The bytes arrive in small pieces, at about this many per second.
@@ -48,7 +50,7 @@ impl Condition {
     /// Whether a write of this many bytes gets through.
     fn passes(self, bytes: usize) -> bool {
         match self {
-            Self::Open | Self::Late(_) | Self::Thin(_) => true,
+            Self::Open | Self::Reset | Self::Late(_) | Self::Thin(_) => true,
             Self::Cut => false,
             Self::Mtu(most) => bytes <= most,
         }
@@ -255,7 +257,7 @@ async fn pump(
             .await
             .map(|condition| *condition);
         let sent = match now {
-            Err(_) => return,
+            Err(_) | Ok(Condition::Reset) => return,
             Ok(Condition::Open | Condition::Cut | Condition::Mtu(_)) => {
                 to.write_all(&chunk[..length]).await
             }

@@ -51,7 +51,8 @@ async fn k12_a_member_that_was_cut_off_is_sent_a_snapshot_and_its_watchers_miss_
     let mut rounds = 0;
     while !was_sent(&run, follower, 2, rounds) {
         rounds += 1;
-        run.cluster.network.around(follower, Condition::Cut);
+        // Behind a silent link, the leader would keep the log until its stream expires.
+        run.cluster.network.around(follower, Condition::Reset);
         run.flood(enough).await;
         run.cluster.network.heal();
         let leader = run.cluster.leader().await;

@@ -49,7 +49,21 @@ pub(crate) async fn check(
         );
         return;
     }
-    if timeout(limit, converged(cluster, watchers)).await.is_err() {
+    // A member that is stopping can still accept a write, and end up to five seconds later.
+    let stop_time = Duration::from_secs(5);
+    if timeout(stop_time, converged(cluster, watchers))
+        .await
+        .is_err()
+    {
+        cluster
+            .nodes()
+            .into_iter()
+            .for_each(|node| cluster.start(node));
+    }
+    if timeout(limit - stop_time, converged(cluster, watchers))
+        .await
+        .is_err()
+    {
         let revisions: Vec<_> = cluster
             .processes()
             .iter()

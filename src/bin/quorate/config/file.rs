@@ -138,7 +138,7 @@ fn settings(text: &str) -> Result<Settings> {
         .map_err(|error| {
             anyhow::Error::msg(error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
         })
-        .context("the file is not a valid mapping in YAML")?;
+        .context("the file is not a mapping of distinct keys in YAML")?;
     let mut settings = Settings::default();
     for (name, value) in entries.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == name) {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, id, in_virtual_time, url};
 use super::soon;
-use crate::{KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
+use crate::{Execution, KeepaliveResult, LeaseLifetime, LeaseSource, NotLeading};
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
@@ -98,23 +98,30 @@ async fn the_nearest_member_confirms_the_reads_of_the_leader() {
     .await;
 }
 
+/// The latency of a new leader's first write, which needs a follower that lacks the last entry.
+async fn first_write(execution: Execution, entries: usize) -> Duration {
+    let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+    let leader = cluster.leader().await;
+    let behind = cluster.follower().await;
+    future::join_all((0..entries).map(|_| cluster.at(behind).put("k", "v"))).await;
+    cluster.wires.starve(&url(behind));
+    cluster.at(leader).put("k", "missed").await;
+    cluster.stop(leader).await;
+    cluster.wires.slow_down(&url(behind), ROUND_TRIP);
+    cluster.wires.feed(&url(behind));
+    let begun = Instant::now();
+    cluster.at(6 - leader - behind).put("k", "v").await;
+    let latency = begun.elapsed();
+    cluster.shutdown().await;
+    latency
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_does_not_search_the_log_of_a_follower_that_is_behind() {
+async fn a_longer_log_does_not_delay_the_first_write_of_a_new_leader() {
     in_virtual_time(async |execution| {
-        let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
-        let leader = cluster.leader().await;
-        let behind = cluster.follower().await;
-        future::join_all((0..1_000).map(|_| cluster.at(behind).put("k", "v"))).await;
-        cluster.wires.starve(&url(behind));
-        cluster.at(leader).put("k", "missed").await;
-        cluster.stop(leader).await;
-        cluster.wires.slow_down(&url(behind), ROUND_TRIP);
-        cluster.wires.feed(&url(behind));
-        let begun = Instant::now();
-        cluster.at(6 - leader - behind).put("k", "v").await;
-        // A backoff, the conflict, the hinted position, the missed entries, and the put.
-        assert!(begun.elapsed() < 6 * ROUND_TRIP, "{:?}", begun.elapsed());
-        cluster.shutdown().await;
+        let short = first_write(execution.clone(), 10).await;
+        let long = first_write(execution, 2_000).await;
+        assert!(long < short + 2 * ROUND_TRIP, "{short:?}, {long:?}");
     })
     .await;
 }

@@ -620,7 +620,7 @@ fn compaction_keeps_the_data_for_readers_and_watchers_at_its_revision() {
 
 #[test]
 fn cleanup_leaves_no_unreadable_data() {
-    for mut harness in Harness::both() {
+    for (mut harness, has_tables) in [(Harness::in_memory(), false), (Harness::on_disk(), true)] {
         for round in 0..50 {
             harness.apply((0..20).map(|key| put(&format!("k{key}"), &round.to_string())));
             harness.flush();
@@ -638,7 +638,9 @@ fn cleanup_leaves_no_unreadable_data() {
             "no key lives, no version can be read"
         );
         // The events of the last revision stay, and on disk those that share a table with them.
-        assert!((1..=20).contains(&harness.stored(0x40)));
+        // So few events fit into one table.
+        let events = harness.stored(0x40);
+        assert!(events >= 1 && (has_tables || events <= 20), "{events}");
     }
 }
 

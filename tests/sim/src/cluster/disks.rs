@@ -95,6 +95,10 @@ impl Cluster {
             .disks()
             .iter()
             .any(|(_, disk)| disk.written().is_some_and(|log| log.reaches(1)));
+        // Disks without a membership would not object below.
+        if has_begun && members.iter().all(|(cluster, _)| cluster.is_none()) {
+            return false;
+        }
         others.iter().all(|disk| {
             let own = disk.member().and_then(|(cluster, _)| cluster);
             let has_disk = |voter: &MemberId| {

@@ -84,7 +84,7 @@ pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &
             force(cluster, first).await;
             tokens.take(cluster, first).await;
             start_all(rng, cluster).await;
-            sleep(Duration::from_secs(5)).await;
+            sleep(Duration::from_secs(5) + cluster.condition.lookup()).await;
             cluster.pause(first, Duration::from_secs(12));
         }
         Slip::OtherBump => {
@@ -199,14 +199,15 @@ async fn start_all(rng: &mut Rng, cluster: &Cluster) {
 /// Returns the clusters that confirm a read at some time of the observation.
 async fn serving_clusters(cluster: &Cluster) -> BTreeSet<ClusterId> {
     let until = Instant::now() + OBSERVED_FOR;
+    // A read takes up to two round trips, as the handshakes do.
+    let timeout = Duration::from_millis(200) + cluster.condition.handshakes();
     let mut serving = BTreeSet::new();
     while Instant::now() < until {
         for node in cluster.nodes() {
-            let confirmed =
-                cluster.send_request(node, Duration::from_millis(200), |handle| async move {
-                    handle.confirm_reads().await?;
-                    Ok(handle.header().cluster_id)
-                });
+            let confirmed = cluster.send_request(node, timeout, |handle| async move {
+                handle.confirm_reads().await?;
+                Ok(handle.header().cluster_id)
+            });
             serving.extend(confirmed.await);
         }
         sleep(4 * RETRY_BACKOFF).await;

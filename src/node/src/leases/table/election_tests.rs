@@ -274,8 +274,10 @@ fn a_healthy_lease_costs_no_entry_before_the_client_stops_nor_while_leaders_last
         renewals: 1,
         ..plan
     });
+    // The first leader knows no leader before it, so it makes a checkpoint that the client voids.
+    let most = 2 + 4;
     assert!(
-        long.entries <= 4 && short.entries <= 4,
+        long.entries <= most && short.entries <= most,
         "only its end costs something: {long:?} {short:?}"
     );
 }
