@@ -96,7 +96,8 @@ impl Cluster {
             .iter()
             .any(|(_, disk)| disk.written().is_some_and(|log| log.reaches(1)));
         // Disks without a membership would not object below.
-        if has_begun && members.iter().all(|(cluster, _)| cluster.is_none()) {
+        let has_entries = |disk: &Disk| disk.written().is_some_and(|log| log.reaches(0));
+        if has_begun && !others.iter().any(has_entries) {
             return false;
         }
         others.iter().all(|disk| {
