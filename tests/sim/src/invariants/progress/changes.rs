@@ -46,7 +46,15 @@ impl Check<'_> {
 
     /// A transfer of the leadership succeeds, and writes resume.
     pub(super) async fn transfer(&self) -> Verdict {
-        self.move_leader(self.leader, self.follower).await?;
+        let target = self.process(self.follower)?.handle;
+        let mut moved = self.move_leader(self.leader, self.follower).await;
+        // The last sync of an earlier check can still stall the target, which then must not lead.
+        if moved.is_err() && target.stall().is_some() {
+            let recovered = until(|| target.stall().is_none());
+            within(RESUMED, "the end of the stall", recovered).await?;
+            moved = self.move_leader(self.leader, self.follower).await;
+        }
+        moved?;
         self.writes_within(RESUMED, self.leader).await
     }
 
