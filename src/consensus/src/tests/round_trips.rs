@@ -100,17 +100,21 @@ async fn the_nearest_member_confirms_the_reads_of_the_leader() {
 
 /// The latency of a new leader's first write, which needs a follower that lacks the last entry.
 async fn first_write(execution: Execution, entries: usize) -> Duration {
-    let mut cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+    let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
     let leader = cluster.leader().await;
     let behind = cluster.follower().await;
     future::join_all((0..entries).map(|_| cluster.at(behind).put("k", "v"))).await;
     cluster.wires.starve(&url(behind));
     cluster.at(leader).put("k", "missed").await;
-    cluster.stop(leader).await;
+    cluster.wires.cut(&url(leader));
     cluster.wires.slow_down(&url(behind), ROUND_TRIP);
     cluster.wires.feed(&url(behind));
+    let successor = cluster.at(6 - leader - behind);
+    while !successor.handle.status().is_leader {
+        sleep(SLACK).await;
+    }
     let begun = Instant::now();
-    cluster.at(6 - leader - behind).put("k", "v").await;
+    successor.put("k", "v").await;
     let latency = begun.elapsed();
     cluster.shutdown().await;
     latency
