@@ -6,9 +6,9 @@ use model::KeyRange;
 use recipes::config::RemoveRelease;
 use recipes::{Recipe, Remove, RemoveOutcome};
 
+use crate::barrier::parties::parties_of;
 use crate::config::set::{ReleasePath, SetParams, SetPath, set_url};
-use crate::coordination::parties::parties_of;
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
 use crate::request::caller::Caller;

@@ -18,20 +18,23 @@ mod routes;
 mod state;
 mod tokens;
 
-mod claims;
+mod barrier;
 mod config;
-mod coordination;
+mod counter;
 mod deletion;
-mod elections;
+mod election;
 mod events;
+mod group;
 mod kv;
 mod lists;
-mod locks;
+mod lock;
 mod middleware;
 mod openapi;
 mod problem;
+mod queue;
 mod request;
-mod sessions;
+mod schedule;
+mod session;
 mod site;
 
 use std::sync::Arc;
@@ -43,15 +46,12 @@ use configuration::secret::Vault;
 use node::{Handle, KeyedSemaphore};
 
 use crate::state::{Rest, Shared};
+use barrier::{cyclic, double, latch, parties};
 use config::counts_cache::CountsCache;
 use config::state::ConfigState;
-use coordination::{
-    barriers, counters, cyclic_barriers, double_barriers, groups, latches, parties, queues,
-    schedules,
-};
 use kv::{list as kv_list, watch, write as kv_write};
 use lists::{events as list_events, resources};
-use locks::{events as lock_events, sets as lock_sets, shared as shared_locks, signed_token};
+use lock::{events as lock_events, sets as lock_sets, shared as shared_locks, signed_token};
 use middleware::envelope;
 use middleware::quota_usage::QuotaUsage;
 use middleware::stack;
@@ -60,7 +60,7 @@ use middleware::tickets::Tickets;
 use rendering::Rendering;
 use request::request_id::RequestIds;
 use routes::{Routes, routes};
-use sessions::{events as session_events, keepalives as session_batch, list as session_list};
+use session::{events as session_events, keepalives as session_batch, list as session_list};
 
 /// Routes of this API, of its description and of its pages, and the responses to unknown paths
 /// below `/v1`.
@@ -146,12 +146,12 @@ fn namespace_routes() -> Routes {
         // The documentation lists operations in the order of the routes. Its first operation opens
         // the session that all examples name.
         .routes(routes!(
-            sessions::open => Participants,
-            sessions::show => Readers,
-            sessions::close => Owners
+            session::open => Participants,
+            session::show => Readers,
+            session::close => Owners
         ))
-        .routes(routes!(sessions::create => Participants, session_list::list => Readers))
-        .routes(routes!(sessions::keep_alive => Owners))
+        .routes(routes!(session::create => Participants, session_list::list => Readers))
+        .routes(routes!(session::keep_alive => Owners))
         .routes(routes!(session_batch::keep_alive => Owners))
         .routes(routes!(session_events::follow => Owners))
         .merge(lock_routes())
@@ -165,66 +165,66 @@ fn namespace_routes() -> Routes {
 /// Barriers, latches, counters, groups, queues and schedules.
 fn coordination_routes() -> Routes {
     Routes::default()
-        .merge(barriers::list())
+        .merge(barrier::list())
         .routes(routes!(
-            barriers::show => Readers,
-            barriers::hold => Participants,
-            barriers::release => Participants,
+            barrier::show => Readers,
+            barrier::hold => Participants,
+            barrier::release => Participants,
         ))
         .merge(parties::list_double())
         .routes(routes!(parties::show_double => Readers, deletion::double_barrier => Participants))
-        .routes(routes!(double_barriers::create => Participants))
+        .routes(routes!(double::create => Participants))
         .routes(routes!(
-            double_barriers::enter => Owners,
-            double_barriers::leave => Owners
+            double::enter => Owners,
+            double::leave => Owners
         ))
         .merge(parties::list_cyclic())
         .routes(routes!(parties::show_cyclic => Readers, deletion::cyclic_barrier => Participants))
-        .routes(routes!(cyclic_barriers::create => Participants))
+        .routes(routes!(cyclic::create => Participants))
         .routes(routes!(
-            cyclic_barriers::arrive => Owners,
-            cyclic_barriers::withdraw => Owners
+            cyclic::arrive => Owners,
+            cyclic::withdraw => Owners
         ))
-        .merge(latches::list())
+        .merge(latch::list())
         .routes(routes!(
-            latches::show => Readers,
-            latches::set => Participants,
-            latches::drop_latch => Participants,
+            latch::show => Readers,
+            latch::set => Participants,
+            latch::drop_latch => Participants,
         ))
-        .routes(routes!(latches::count_down => Participants))
-        .merge(counters::list())
+        .routes(routes!(latch::count_down => Participants))
+        .merge(counter::list())
         .routes(routes!(
-            counters::show => Readers,
-            counters::set => Participants,
+            counter::show => Readers,
+            counter::set => Participants,
             deletion::counter => Participants
         ))
-        .routes(routes!(counters::increment => Participants))
-        .merge(groups::list())
-        .routes(routes!(groups::show => Readers))
-        .routes(routes!(groups::create => Participants))
-        .routes(routes!(groups::join => Owners, groups::leave => Owners))
-        .routes(routes!(groups::follow => Readers))
-        .merge(queues::list())
+        .routes(routes!(counter::increment => Participants))
+        .merge(group::list())
+        .routes(routes!(group::show => Readers))
+        .routes(routes!(group::create => Participants))
+        .routes(routes!(group::join => Owners, group::leave => Owners))
+        .routes(routes!(group::follow => Readers))
+        .merge(queue::list())
         .routes(routes!(
-            queues::show => Readers,
-            queues::set => Writers,
+            queue::show => Readers,
+            queue::set => Writers,
             deletion::queue => Writers
         ))
-        .routes(routes!(queues::send => Participants))
-        .routes(routes!(queues::take => Participants))
-        .routes(routes!(queues::ack => Owners))
-        .routes(routes!(queues::nack => Owners))
-        .merge(schedules::list())
+        .routes(routes!(queue::send => Participants))
+        .routes(routes!(queue::take => Participants))
+        .routes(routes!(queue::ack => Owners))
+        .routes(routes!(queue::nack => Owners))
+        .merge(schedule::list())
         .routes(routes!(
-            schedules::show => Readers,
-            schedules::set => Participants,
-            schedules::delete => Participants
+            schedule::show => Readers,
+            schedule::set => Participants,
+            schedule::delete => Participants
         ))
 }
 
 /// Locks of every kind, and the claims on them.
 fn lock_routes() -> Routes {
-    use claims::routes::{lock_claims, lock_set_claims, rw_lock_claims, semaphore_claims};
+    use lock::claim::routes::{lock_claims, lock_set_claims, rw_lock_claims, semaphore_claims};
     macro_rules! claims_on {
         ($claims:ident) => {
             Routes::default()
@@ -239,8 +239,8 @@ fn lock_routes() -> Routes {
         };
     }
     Routes::default()
-        .merge(locks::list())
-        .routes(routes!(locks::show => Readers))
+        .merge(lock::list())
+        .routes(routes!(lock::show => Readers))
         .routes(routes!(lock_events::follow => Readers))
         .merge(claims_on!(lock_claims))
         .merge(shared_locks::list_rw_locks())
@@ -261,16 +261,16 @@ fn lock_routes() -> Routes {
 /// Elections, and the candidacies in them.
 fn election_routes() -> Routes {
     Routes::default()
-        .merge(elections::routes::list())
-        .routes(routes!(elections::routes::show => Readers))
-        .routes(routes!(elections::routes::create => Participants))
+        .merge(election::routes::list())
+        .routes(routes!(election::routes::show => Readers))
+        .routes(routes!(election::routes::create => Participants))
         .routes(routes!(
-            elections::routes::stand => Owners,
-            elections::routes::candidacy => Readers,
-            elections::routes::resign => Owners,
+            election::routes::stand => Owners,
+            election::routes::candidacy => Readers,
+            election::routes::resign => Owners,
         ))
-        .routes(routes!(elections::routes::proclaim => Owners))
-        .routes(routes!(elections::routes::follow => Readers))
+        .routes(routes!(election::routes::proclaim => Owners))
+        .routes(routes!(election::routes::follow => Readers))
 }
 
 /// Routes that exist once for the whole store.

@@ -28,7 +28,7 @@ use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
 use crate::request::url::escape_in_path;
-use crate::sessions::new_session::open_session;
+use crate::session::new_session::open_session;
 use crate::state::Rest;
 
 /// Longest text of an error in bytes.

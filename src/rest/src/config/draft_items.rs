@@ -20,7 +20,7 @@ use crate::config::draft::read_together;
 use crate::config::flags::check::check_flags;
 use crate::config::item::document;
 use crate::config::set::{ItemPath, SetParams, item_url};
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};

@@ -22,7 +22,7 @@ use crate::config::item::{ItemDocument, Plain, View, document};
 use crate::config::releases::labels::version_of;
 use crate::config::releases::read::base_at;
 use crate::config::set::{SetParams, SetPath};
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
 use crate::request::body::LargeJson;
 use crate::request::call::Call;

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use crate::config::draft_items::{conditions_on, edit_draft};
 use crate::config::releases::read::release_at;
 use crate::config::set::{SetParams, SetPath};
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::body;

@@ -26,7 +26,7 @@ use crate::request::query::Query;
 use crate::request::reply::{json_response, with_content};
 use crate::request::value::{KeyDocument, RequestedEncoding};
 use crate::request::wait;
-use crate::sessions::record::expires_in;
+use crate::session::record::expires_in;
 use crate::state::Rest;
 
 /// Consistency of a read, and the revision that it requires.

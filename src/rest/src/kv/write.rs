@@ -15,7 +15,7 @@ use recipes::names::SessionId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::Problem;
 use crate::request::body;
 use crate::request::call::Call;
@@ -26,8 +26,8 @@ use crate::request::path::KeyPath;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::request::value::{Encoding, show_key};
-use crate::sessions::record::Lifetime;
-use crate::sessions::settings::ttl_seconds;
+use crate::session::record::Lifetime;
+use crate::session::settings::ttl_seconds;
 use crate::state::Rest;
 
 /// A key that was written.

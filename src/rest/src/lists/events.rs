@@ -22,11 +22,11 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 use utoipa::ToSchema;
 
-use crate::elections::Election;
+use crate::election::Election;
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
 use crate::lists::{Item, name_of, start_of};
-use crate::locks::Lock;
+use crate::lock::Lock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::page::PageSize;
@@ -34,8 +34,8 @@ use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
 use crate::request::resource::Resource;
-use crate::sessions::Session;
-use crate::sessions::list::session_of;
+use crate::session::Session;
+use crate::session::list::session_of;
 use crate::state::Rest;
 
 /// Maximum number of keys behind a list that can be streamed. It is the limit of a watch too.

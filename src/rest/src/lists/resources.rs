@@ -27,8 +27,8 @@ use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::url::{self, escape_in_path};
-use crate::sessions::list::session_of;
-use crate::sessions::record::SessionRecord;
+use crate::session::list::session_of;
+use crate::session::record::SessionRecord;
 use crate::state::Rest;
 
 /// Maximum number of names that a request looks at.

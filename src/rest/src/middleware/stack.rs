@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use node::recording_waits;
 
 use crate::events::framing::keep_with_stream;
-use crate::locks::if_lock;
+use crate::lock::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
 use crate::problem::{Kind, Problem};
 use crate::routes::{HandlerFn, Operation, Operations, Routes, Rules, method_filter};

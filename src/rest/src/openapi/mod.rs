@@ -26,17 +26,17 @@ use utoipa::openapi::{
 
 use crate::config::flags::events::RefetchEvent;
 use crate::config::watch::{ConfigChange, ConfigReset, ItemChange};
-use crate::elections::events::{Candidates, NoLeader};
+use crate::election::events::{Candidates, NoLeader};
 use crate::events::framing::{AuthExpired, Goaway};
 use crate::events::resume::{CursorReset, Progress};
 use crate::kv::changes::{Changes, KeyChange};
 use crate::kv::watch_stream::{Reset, Snapshot};
 use crate::lists::events::{ListChange, ListPart};
-use crate::locks::events::{LockFree, LockHeld, LockQueue};
+use crate::lock::events::{LockFree, LockHeld, LockQueue};
 use crate::problem::documents::RequiredScope;
 use crate::problem::{self, ProblemDocument};
 use crate::routes::{Operations, Routes, operations};
-use crate::sessions::events::{LostClaim, RevokeRequested, SessionEnded};
+use crate::session::events::{LostClaim, RevokeRequested, SessionEnded};
 
 /// The default server. Only the pages about problems and the public keys of fencing tokens have
 /// another one.

@@ -17,7 +17,7 @@ use node::RequestKey;
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
-use crate::locks::if_lock::Guarded;
+use crate::lock::if_lock::Guarded;
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, LARGE_JSON_BYTES_MAX};
 use crate::request::path::Params;

@@ -31,7 +31,7 @@ pub(crate) fn in_query(query: &mut Query) -> Result<Duration, Problem> {
 pub(crate) fn absent(session: &Session, why: NoSession) -> Problem {
     let id = SessionId::of(session.lease());
     match (why, session) {
-        (NoSession::Expired, Session::Existing(_)) => crate::sessions::not_found(id),
+        (NoSession::Expired, Session::Existing(_)) => crate::session::not_found(id),
         (NoSession::Expired, Session::New(_)) => Problem::new(
             Kind::ClaimLost,
             "the session that was opened for this request has ended",

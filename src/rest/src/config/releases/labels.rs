@@ -14,7 +14,7 @@ use crate::config::draft::named;
 use crate::config::releases::publish::rollout_active;
 use crate::config::set::{LabelPath, SetParams, SetPath, set_url};
 use crate::lists::Listing;
-use crate::locks::if_lock::{Guarded, IfLock};
+use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::caller::Caller;

@@ -34,7 +34,7 @@ use crate::config::releases::rollout::PlanRequest;
 use crate::config::releases::{ReleaseSummary, ReleasedDocument};
 use crate::config::schema;
 use crate::config::set::{SetParams, SetPath, set_url};
-use crate::locks::if_lock::IfLock;
+use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::body::LargeJson;
 use crate::request::caller::Caller;

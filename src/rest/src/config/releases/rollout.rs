@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 
 use crate::config::clients;
 use crate::config::set::{SetParams, SetPath};
-use crate::locks::if_lock::IfLock;
+use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;

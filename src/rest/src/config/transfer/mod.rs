@@ -28,7 +28,7 @@ use crate::config::flags::check::check_flags;
 use crate::config::schema;
 use crate::config::set_list::next_set;
 use crate::config::transfer::format::{Format, ImportBody};
-use crate::locks::if_lock::IfLock;
+use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};

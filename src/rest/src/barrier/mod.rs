@@ -1,0 +1,188 @@
+//! Barriers: clients wait while a barrier is held.
+//!
+//! A barrier is one key, exactly that of its name, as in etcd's recipe. It has no owner, and stays
+//! until a client releases it.
+
+pub(crate) mod cyclic;
+pub(crate) mod double;
+pub(crate) mod latch;
+pub(crate) mod parties;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use model::{KeyRange, KeyValue, Revision};
+use recipes::sync::{HoldBarrier, HoldOutcome};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::lists::{Item, list_of};
+use crate::lock::if_lock::{Guarded, IfLock};
+use crate::problem::Problem;
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::request::query::Query;
+use crate::request::reply::reply;
+use crate::request::resource::{Named, Resource};
+use crate::request::wait;
+use crate::state::{ReadAt, Rest};
+
+/// A barrier.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Barrier {
+    /// Its name, namespace and path.
+    #[serde(flatten)]
+    pub(crate) named: Named,
+    /// Whether the barrier is held. Waiting clients continue when it is released.
+    pub(crate) held: bool,
+    /// Store revision at which it was set up; absent while it is not held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) create_revision: Option<i64>,
+    /// Its key.
+    #[schema(examples("/default/barriers/migration"))]
+    pub(crate) etcd_key: String,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+impl Barrier {
+    /// The barrier with the key `kv`.
+    fn of(barrier: &Resource, kv: Option<&KeyValue>, revision: Revision) -> Self {
+        Self {
+            named: barrier.named(),
+            held: kv.is_some(),
+            create_revision: kv.map(|kv| kv.create_revision.get()),
+            etcd_key: barrier.etcd_name(),
+            revision: revision.get(),
+        }
+    }
+}
+
+impl Item for Barrier {
+    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+        let held = at.key(resource.etcd_name().into()).await?;
+        Ok(held.map(|kv| Self::of(&resource, Some(&kv), at.revision)))
+    }
+}
+
+list_of!(
+    list,
+    "/barriers",
+    "listBarriers",
+    "barriers",
+    Barriers,
+    Barrier
+);
+
+/// Sets up a barrier: from now on, clients that wait for it wait until its release. A repetition is
+/// safe.
+#[utoipa::path(
+    put,
+    path = "/barriers/{name}",
+    operation_id = "holdBarrier",
+    tag = "barriers",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "migration"
+        ),
+        IfLock
+    ),
+    responses(
+        (status = 201, description = "Held since this request", body = Barrier),
+        (status = 200, description = "Held already", body = Barrier),
+    )
+)]
+pub(crate) async fn hold(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
+    let hold = HoldBarrier {
+        key: barrier.etcd_name().into(),
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, hold)
+        .await
+        .map_err(Problem::of_write)?;
+    let HoldOutcome {
+        barrier: kv,
+        is_new,
+    } = outcome;
+    let status = if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    Ok(reply(
+        status,
+        revision,
+        [],
+        &Barrier::of(&barrier, Some(&kv), revision),
+    ))
+}
+
+/// Shows a barrier. With `wait` the response comes as soon as the barrier is free.
+#[utoipa::path(
+    get,
+    path = "/barriers/{name}",
+    operation_id = "getBarrier",
+    tag = "barriers",
+    params(
+        ("name" = String, Path, description = "Its name", example = "migration"),
+        ("wait" = Option<String>, Query, description = "Longest wait for the release: up to `10m`"),
+    ),
+    responses((status = 200, description = "The barrier, held or free", body = Barrier))
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    caller: Caller,
+    barrier: Resource,
+    mut query: Query,
+) -> Result<Response, Problem> {
+    let wait = wait::in_query(&mut query)?;
+    query.finish()?;
+    let mut seen = (None, rest.handle.revision());
+    let released = rest.handle.wait_until(
+        &caller,
+        KeyRange::Single(barrier.etcd_name().into()),
+        wait,
+        |keys| {
+            seen = (keys.first_created().cloned(), keys.revision());
+            keys.is_empty().then_some(())
+        },
+    );
+    rest.unless_stopping(released)
+        .await?
+        .map_err(Problem::of_read)?;
+    let (held, revision) = seen;
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Barrier::of(&barrier, held.as_ref(), revision),
+    ))
+}
+
+/// Releases a barrier, so that all waiting clients continue. A repetition is safe.
+#[utoipa::path(
+    delete,
+    path = "/barriers/{name}",
+    operation_id = "releaseBarrier",
+    tag = "barriers",
+    params(("name" = String, Path, description = "Its name", example = "migration"), IfLock),
+    responses((status = 204, description = "The barrier is free"))
+)]
+pub(crate) async fn release(
+    Guarded(rest): Guarded,
+    Call(caller, barrier): Call,
+) -> Result<Response, Problem> {
+    let key = barrier.etcd_name().into();
+    rest.handle
+        .run(caller.0, recipes::Release { key, token: None })
+        .await
+        .map_err(Problem::of_write)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,208 @@
+//! Documents of candidates and leaders.
+
+use model::{Identity, KeyValue};
+use node::Claim;
+use recipes::names::SessionId;
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use crate::lock::holder::{name_of_session, session_of};
+use crate::problem::documents::Mode;
+use crate::request::duration::ApiDuration;
+use crate::request::resource::Resource;
+use crate::request::timestamp::Timestamp;
+use crate::request::value::{Encoding, RequestedEncoding};
+use crate::session::record::{Lifetime, expires_in};
+use crate::state::{ReadAt, Rest};
+
+/// Longest media type of a value, in bytes.
+pub(crate) const CONTENT_TYPE_BYTES_MAX: usize = 256;
+
+/// A candidate.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub(crate) struct Candidate {
+    /// Its session. For a candidacy that was not made over this API: the last part of its key.
+    #[schema(examples("694d805f7877a227"))]
+    pub(crate) session: String,
+    /// The name of its session, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    /// Value that it proclaims when it leads.
+    #[schema(value_type = String, examples("10.0.0.8:8080"))]
+    pub(crate) value: Value,
+    /// Encoding of the value.
+    pub(crate) encoding: Encoding,
+}
+
+/// The leader of an election.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub(crate) struct Leader {
+    /// The candidate.
+    #[serde(flatten)]
+    pub(crate) candidate: Candidate,
+    /// Media type of its value, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) content_type: Option<String>,
+    /// Its fencing token: it rises with every change of the leader.
+    #[schema(examples(18430))]
+    pub(crate) token: i64,
+    /// Start of its leadership. May be absent after a restart of the responding member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) since: Option<Timestamp>,
+    /// Time until its session expires without another keepalive. Not in lists and events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_in: Option<ApiDuration>,
+}
+
+/// Candidacy of a session.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({
+    "election": "shards",
+    "state": "leader",
+    "token": 18430,
+    "session": "694d805f7877a227",
+    "ttl": "10s",
+    "keepalive_interval": "3.333s",
+    "client_deadline": "6.666s",
+    "etcd_key": "/default/elections/shards/694d805f7877a227",
+    "resource": "/v1/elections/shards",
+    "revision": 18430
+}))]
+pub(crate) struct Candidacy {
+    /// Name of the election.
+    pub(crate) election: String,
+    /// State of the candidate.
+    pub(crate) state: CandidateState,
+    /// Fencing token of a leader. It rises with every change of the leader. Send it to the systems
+    /// that the leader changes, which must refuse lower tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<i64>,
+    /// The same token with a signature (a compact JWS). Verify it with the keys at
+    /// `/.well-known/jwks.json`. Only for a leader, from members with a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token_jws: Option<String>,
+    /// Position among the waiting candidates. 1 is the next leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) position: Option<usize>,
+    /// Leader, while this candidate waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leader: Option<Leader>,
+    /// Session of the candidate.
+    pub(crate) session: String,
+    /// Lifetime of the session.
+    #[serde(flatten)]
+    pub(crate) lifetime: Lifetime,
+    /// Key of the candidacy.
+    pub(crate) etcd_key: String,
+    /// Path of the election.
+    pub(crate) resource: String,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// State of a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum CandidateState {
+    /// It leads.
+    Leader,
+    /// It waits.
+    Candidate,
+}
+
+impl Candidate {
+    /// The candidate with the key `kv`. The name of its session comes from the local store.
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        election: &Resource,
+        kv: &KeyValue,
+    ) -> Self {
+        let session = session_of(kv);
+        let shown = RequestedEncoding::Auto.show(&kv.value);
+        let name = name_of_session(rest.latest(caller), &election.namespace, &session).await;
+        Self {
+            session,
+            name,
+            value: shown.value,
+            encoding: shown.encoding,
+        }
+    }
+}
+
+impl Leader {
+    /// The leader with the key `kv`. Its name and media type come from the local store, and are
+    /// absent if that read fails.
+    pub(crate) async fn of(at: ReadAt<'_>, election: &Resource, kv: &KeyValue) -> Self {
+        let ReadAt {
+            rest,
+            caller,
+            revision,
+        } = at;
+        let token = kv.create_revision;
+        let candidate = Candidate::of(rest, caller, election, kv).await;
+        let about = rest
+            .handle
+            .elections()
+            .about(caller, &election.meta(), kv, revision)
+            .await
+            .ok()
+            .flatten();
+        // Any client can write this record.
+        let about = about.filter(|media_type| media_type.len() <= CONTENT_TYPE_BYTES_MAX);
+        let content_type =
+            about.map(|media_type| String::from_utf8_lossy(&media_type).into_owned());
+        let since = rest.handle.locks().first_since(&election.prefix(), token);
+        let since = since.and_then(Timestamp::of_ms);
+        Self {
+            candidate,
+            content_type,
+            token: token.get(),
+            since,
+            expires_in: None,
+        }
+    }
+
+    /// As [`Self::of`], with the remaining lifetime of its session.
+    pub(crate) async fn with_expiry(at: ReadAt<'_>, election: &Resource, kv: &KeyValue) -> Self {
+        Self {
+            expires_in: expires_in(at.rest, kv).await,
+            ..Self::of(at, election, kv).await
+        }
+    }
+}
+
+impl Candidacy {
+    /// The document of `claim` in `election`.
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        election: &Resource,
+        claim: &Claim,
+    ) -> Self {
+        let leads = claim.is_held();
+        let at = rest.at(caller, claim.revision);
+        let leader = match &claim.holder {
+            Some(kv) if !leads => Some(Leader::with_expiry(at, election, kv).await),
+            _ => None,
+        };
+        Self {
+            election: election.name.clone(),
+            state: if leads {
+                CandidateState::Leader
+            } else {
+                CandidateState::Candidate
+            },
+            token: leads.then(|| claim.token.get()),
+            token_jws: rest.signed_token(caller, election, claim, Mode::Exclusive),
+            position: (!leads).then(|| claim.ahead()),
+            leader,
+            session: SessionId::of(claim.lease).to_string(),
+            lifetime: Lifetime::of_named(rest, caller, &election.namespace, claim.lease),
+            etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
+            resource: election.url(),
+            revision: claim.revision.get(),
+        }
+    }
+}

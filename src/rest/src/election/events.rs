@@ -1,0 +1,178 @@
+//! The event stream of an election: its leader, the leader's value, and the waiting candidates.
+//!
+//! Each event comes from the keys of one revision, so an event never names a leader that did not
+//! lead. The absence of a leader is an event too.
+
+use axum::response::Response;
+use bytes::Bytes;
+use model::{KeyValue, Revision};
+use node::Keys;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::election::candidate::{Candidate, Leader};
+use crate::election::{CANDIDATES_MAX, candidates};
+use crate::events::framing::Frame;
+use crate::events::queue_front::QueueFront;
+use crate::events::resource_stream::ResourceEvents;
+use crate::events::subscription::Subscription;
+use crate::problem::Problem;
+use crate::request::caller::Caller;
+use crate::request::resource::Resource;
+use crate::state::Rest;
+
+/// The changed list of waiting candidates.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Candidates {
+    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if
+    /// their values are large.
+    pub(crate) candidates: Vec<Candidate>,
+    /// Number of waiting candidates.
+    pub(crate) waiting: usize,
+    /// Store revision of this event.
+    pub(crate) revision: i64,
+}
+
+/// The election has no leader.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct NoLeader {
+    /// Store revision of this event.
+    pub(crate) revision: i64,
+}
+
+/// Streams the events of an election.
+pub(crate) async fn follow(
+    election: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    let caller = subscription.caller.clone();
+    let prefix = election.prefix();
+    let front = QueueFront::default();
+    subscription
+        .stream(
+            prefix,
+            ElectionEvents {
+                caller,
+                election,
+                front,
+                leader: None,
+                waiting: Waiting::default(),
+            },
+        )
+        .await
+}
+
+/// The election, and the state that was sent last.
+struct ElectionEvents {
+    caller: Caller,
+    election: Resource,
+    front: QueueFront,
+    /// Token of the leader, and revision of its value.
+    leader: Option<(Revision, Revision)>,
+    waiting: Waiting,
+}
+
+/// The waiting candidates, for comparisons.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Waiting {
+    /// Keys of those that events can show, in their order.
+    shown: Vec<Bytes>,
+    count: usize,
+}
+
+fn about_leader(front: &[&KeyValue]) -> Option<(Revision, Revision)> {
+    front
+        .first()
+        .map(|kv| (kv.create_revision, kv.mod_revision))
+}
+
+impl ElectionEvents {
+    /// The keys that events show, the leader first, and the waiting candidates.
+    fn front<'k>(&mut self, keys: &'k Keys) -> (Vec<&'k KeyValue>, Waiting) {
+        let front = self.front.first(keys, 1 + CANDIDATES_MAX);
+        let shown = front.iter().skip(1).map(|kv| kv.key.clone()).collect();
+        let count = keys.len().saturating_sub(1);
+        (front, Waiting { shown, count })
+    }
+
+    async fn leader(
+        &self,
+        rest: &Rest,
+        name: &'static str,
+        front: &[&KeyValue],
+        revision: Revision,
+    ) -> Frame {
+        let at = rest.at(&self.caller, revision);
+        match front.first() {
+            Some(kv) => Frame::event(name, &Leader::of(at, &self.election, kv).await),
+            None => Frame::event(
+                "no-leader",
+                &NoLeader {
+                    revision: revision.get(),
+                },
+            ),
+        }
+    }
+
+    async fn candidates(
+        &self,
+        rest: &Rest,
+        front: &[&KeyValue],
+        waiting: usize,
+        revision: Revision,
+    ) -> Frame {
+        let candidates = candidates(rest, &self.caller, &self.election, front).await;
+        Frame::event(
+            "candidates",
+            &Candidates {
+                candidates,
+                waiting,
+                revision: revision.get(),
+            },
+        )
+    }
+}
+
+impl ResourceEvents for ElectionEvents {
+    async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        let (front, waiting) = self.front(keys);
+        self.leader = about_leader(&front);
+        self.waiting = waiting;
+        let leader = self.leader(rest, "leader", &front, keys.revision()).await;
+        vec![
+            leader,
+            self.candidates(rest, &front, self.waiting.count, keys.revision())
+                .await,
+        ]
+    }
+
+    async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        let (front, waiting) = self.front(keys);
+        let leader = about_leader(&front);
+        let token = |leader: Option<(Revision, Revision)>| leader.map(|(token, _)| token);
+        let mut frames = Vec::new();
+        if token(leader) != token(self.leader) {
+            frames.push(self.leader(rest, "leader", &front, keys.revision()).await);
+        } else if leader != self.leader {
+            frames.push(
+                self.leader(rest, "proclaimed", &front, keys.revision())
+                    .await,
+            );
+        }
+        if waiting != self.waiting {
+            frames.push(
+                self.candidates(rest, &front, waiting.count, keys.revision())
+                    .await,
+            );
+        }
+        self.leader = leader;
+        self.waiting = waiting;
+        frames
+    }
+
+    fn resume_from(&mut self, keys: &Keys) {
+        let (front, waiting) = self.front(keys);
+        self.leader = about_leader(&front);
+        self.waiting = waiting;
+    }
+}

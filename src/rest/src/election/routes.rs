@@ -1,0 +1,257 @@
+//! Routes of elections.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+
+use crate::election::candidate::{Candidacy, Leader};
+use crate::election::events;
+use crate::election::{self, CandidateRequest, Election, ElectionState, NewCandidateRequest};
+use crate::events::subscription::Subscription;
+use crate::lists::list_of;
+use crate::lock::if_lock::{Guarded, IfLock};
+use crate::problem::Problem;
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::request::idempotency::IdempotencyKey;
+use crate::request::path::MemberPath;
+use crate::request::query::Query;
+use crate::request::resource::Resource;
+use crate::session::participation::{WithNewSession, WithOpenSession};
+use crate::state::Rest;
+
+list_of!(
+    list,
+    "/elections",
+    "listElections",
+    "elections",
+    Elections,
+    Election
+);
+
+/// Shows the leader and the waiting candidates of an election. An election without
+/// candidates has no leader.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}",
+    operation_id = "getElection",
+    tag = "elections",
+    params((
+        "name" = String,
+        Path,
+        description = "Its name; a slash in it is written %2F",
+        example = "shards"
+    )),
+    responses((
+        status = 200,
+        description = "The election, with or without a leader",
+        body = ElectionState
+    ))
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, election): Call,
+) -> Result<Response, Problem> {
+    election::show(rest, caller, election).await
+}
+
+/// Becomes a candidate with a new session, which ends with the candidacy. The candidacy
+/// stays after the wait; wait for the leadership again with `GET …?wait=30s`.
+#[utoipa::path(
+    post,
+    path = "/elections/{name}/candidates",
+    operation_id = "createCandidacy",
+    tag = "elections",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "shards"
+        ),
+        IfLock,
+        IdempotencyKey,
+    ),
+    request_body(
+        content = NewCandidateRequest,
+        example = json!({"ttl": "10s", "value": "10.0.0.7:8080"})
+    ),
+    responses(
+        (status = 201, description = "The candidate leads", body = Candidacy, headers(
+            ("Location" = String, description = "The candidacy"),
+            ("ETag" = String, description = "The fencing token"),
+        )),
+        (status = 202, description = "The candidate waits", body = Candidacy),
+        (
+            status = 409,
+            description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
+                the wait"
+        ),
+    )
+)]
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewCandidateRequest>,
+) -> Result<Response, Problem> {
+    election::campaign(request).await
+}
+
+/// Becomes a candidate with an open session. A repetition finds the same candidacy, and
+/// changes its value.
+#[utoipa::path(
+    put,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "standForElection",
+    tag = "elections",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "shards"
+        ),
+        ("session" = String, Path, description = "An open session"),
+        IfLock,
+    ),
+    request_body(content = CandidateRequest, example = json!({"value": "10.0.0.7:8080"})),
+    responses(
+        (
+            status = 201,
+            description = "The candidate leads since this request",
+            body = Candidacy,
+            headers(
+                ("Location" = String, description = "The candidacy"),
+                ("ETag" = String, description = "The fencing token"),
+            )
+        ),
+        (
+            status = 200,
+            description = "The candidate led already, under the same token",
+            body = Candidacy
+        ),
+        (status = 202, description = "The candidate waits", body = Candidacy),
+        (status = 404, description = "`session-not-found`"),
+        (
+            status = 409,
+            description = "`claim-lost`: the candidacy was withdrawn or its session ended during \
+                the wait"
+        ),
+    )
+)]
+pub(crate) async fn stand(
+    WithOpenSession(request): WithOpenSession<CandidateRequest>,
+) -> Result<Response, Problem> {
+    election::campaign(request).await
+}
+
+/// Shows a session's candidacy. With `wait` the response comes as soon as the candidate
+/// leads.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "getCandidacy",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("session" = String, Path, description = "The session"),
+        ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
+    ),
+    responses(
+        (status = 200, description = "The candidate leads or waits", body = Candidacy),
+        (status = 404, description = "`claim-not-found`"),
+    )
+)]
+pub(crate) async fn candidacy(
+    State(rest): State<Rest>,
+    caller: Caller,
+    of: MemberPath,
+    query: Query,
+) -> Result<Response, Problem> {
+    election::show_candidacy(rest, caller, of, query).await
+}
+
+/// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only
+/// if the candidate leads under this token. A repetition is safe.
+#[utoipa::path(
+    delete,
+    path = "/elections/{name}/candidates/{session}",
+    operation_id = "resignFromElection",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("session" = String, Path, description = "The session"),
+        ("If-Match" = Option<String>, Header, description = "The fencing token in quotes"),
+    ),
+    responses(
+        (status = 204, description = "The session is not a candidate"),
+        (status = 412, description = "`not-leader`: nothing was changed"),
+    )
+)]
+pub(crate) async fn resign(
+    State(rest): State<Rest>,
+    caller: Caller,
+    of: MemberPath,
+    query: Query,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    election::resign(rest, caller, of, query, headers).await
+}
+
+/// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
+/// the request. `If-Match` with the token proves that the caller leads.
+#[utoipa::path(
+    put,
+    path = "/elections/{name}/value",
+    operation_id = "proclaimValue",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("If-Match" = String, Header, description = "The leader's fencing token in quotes"),
+        IfLock,
+    ),
+    request_body(
+        content = Vec<u8>,
+        content_type = "application/octet-stream",
+        description = "The value"
+    ),
+    responses(
+        (status = 200, description = "The leader with its new value", body = Leader,
+            headers(("ETag" = String, description = "The fencing token"))),
+        (status = 412, description = "`not-leader`"),
+        (status = 413, description = "`value-too-large`"),
+        (status = 428, description = "`precondition-required`: without If-Match"),
+    )
+)]
+pub(crate) async fn proclaim(
+    Guarded(rest): Guarded,
+    Call(caller, election): Call,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    election::proclaim(rest, caller, election, headers, body).await
+}
+
+/// Follows the leader and the candidates of an election.
+///
+/// Events: `leader` (another candidate leads), `no-leader`, `proclaimed` (the leader's
+/// value has changed), `candidates` (the waiting candidates have changed), `progress`
+/// (no changes up to this revision), `reset` (the cursor is invalid; the current state
+/// follows), `goaway` (the server stops; connect again). The first two events are the
+/// current state. The id of an event is a cursor: send the last one in `Last-Event-ID`
+/// or `cursor` to continue without gaps and repetitions.
+#[utoipa::path(
+    get,
+    path = "/elections/{name}/events",
+    operation_id = "followElection",
+    tag = "elections",
+    params(
+        ("name" = String, Path, description = "Its name", example = "shards"),
+        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+    )
+)]
+pub(crate) async fn follow(
+    election: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    events::follow(election, subscription).await
+}

@@ -1,0 +1,407 @@
+//! Groups of members. A member belongs to a group until it leaves or its session ends. Each event
+//! contains all members.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::LOCATION;
+use axum::response::{IntoResponse, Response};
+use model::{Identity, KeyRange, KeyValue};
+use node::Keys;
+use recipes::Session;
+use recipes::names::SessionId;
+use recipes::sync::{Join, JoinOutcome};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use crate::events::framing::Frame;
+use crate::events::resource_stream::ResourceEvents;
+use crate::events::subscription::Subscription;
+use crate::lists::{Item, list_of};
+use crate::lock::holder::{name_of_session, session_of};
+use crate::lock::if_lock::IfLock;
+use crate::problem::Problem;
+use crate::rendering::bytes_of;
+use crate::request::call::Call;
+use crate::request::idempotency::IdempotencyKey;
+use crate::request::path::MemberPath;
+use crate::request::reply::reply;
+use crate::request::resource::{Named, Resource};
+use crate::request::value::{Encoding, InputEncoding, RequestedEncoding};
+use crate::request::wait;
+use crate::session::new_session::bodies;
+use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
+use crate::session::record::Lifetime;
+use crate::state::{ReadAt, Rest};
+
+/// Size of the members in bytes of JSON at which the document of a group is full. A group has no
+/// pages, so this is more than a page has.
+const MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Number of members that have names in the document of a group. Each name costs a read.
+const NAMED_MAX: usize = 10_000;
+
+bodies! {
+    /// A new member with an open session. All fields are optional.
+    #[schema(example = json!({"value": "10.0.0.7:8080"}))]
+    MemberRequest,
+    /// A new member with a new session. Only `ttl` is required.
+    #[schema(example = json!({"ttl": "10s", "value": "10.0.0.7:8080"}))]
+    NewMemberRequest,
+    {
+        /// Data of the member for other clients. It replaces the value of an existing member.
+        /// Default empty.
+        value: Option<String>,
+        /// Encoding of `value`. Default `utf8`.
+        encoding: Option<InputEncoding>,
+    }
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub(crate) struct GroupMember {
+    /// Its session.
+    #[schema(examples("694d805f7877a227"))]
+    pub(crate) session: String,
+    /// The name of its session, if it has one. Only for the first 10,000 members, and not in
+    /// events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    /// Its value.
+    #[schema(value_type = String, examples("10.0.0.7:8080"))]
+    pub(crate) value: Value,
+    /// Encoding of the value.
+    pub(crate) encoding: Encoding,
+    /// Store revision at which it joined.
+    pub(crate) create_revision: i64,
+}
+
+/// Membership of a session.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Membership {
+    /// Name of the group.
+    #[schema(examples("workers"))]
+    pub(crate) group: String,
+    /// The member.
+    #[serde(flatten)]
+    pub(crate) member: GroupMember,
+    /// Lifetime of its session.
+    #[serde(flatten)]
+    pub(crate) lifetime: Lifetime,
+    /// Path of the group.
+    #[schema(examples("/v1/groups/workers"))]
+    pub(crate) resource: String,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// A group.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Group {
+    /// Its name, namespace and path.
+    #[serde(flatten)]
+    pub(crate) named: Named,
+    /// Number of members.
+    #[schema(examples(1))]
+    pub(crate) size: i64,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// A group with its members.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct GroupState {
+    /// The group.
+    #[serde(flatten)]
+    pub(crate) group: Group,
+    /// All members, in the order in which they joined. The list ends after 32 MiB; then it has
+    /// fewer members than `size`.
+    pub(crate) members: Vec<GroupMember>,
+}
+
+impl From<&KeyValue> for GroupMember {
+    fn from(kv: &KeyValue) -> Self {
+        let shown = RequestedEncoding::Auto.show(&kv.value);
+        let value = shown.value;
+        let encoding = shown.encoding;
+        Self {
+            session: session_of(kv),
+            name: None,
+            value,
+            encoding,
+            create_revision: kv.create_revision.get(),
+        }
+    }
+}
+
+impl GroupState {
+    fn of(group: &Resource, keys: &Keys) -> Self {
+        let mut members: Vec<&KeyValue> = keys.iter().collect();
+        members.sort_by_key(|kv| kv.create_revision);
+        let size = i64::try_from(members.len()).unwrap_or(i64::MAX);
+        let mut bytes = 0;
+        let members = members
+            .into_iter()
+            .map(GroupMember::from)
+            .take_while(|member| {
+                let has_capacity = bytes < MEMBERS_BYTES_MAX;
+                bytes += serde_json::to_vec(member).map_or(0, |text| text.len());
+                has_capacity
+            });
+        let members = members.collect();
+        Self {
+            group: Group {
+                named: group.named(),
+                size,
+                revision: keys.revision().get(),
+            },
+            members,
+        }
+    }
+}
+
+impl Item for Group {
+    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+        let size = at.count(resource.prefix()).await?;
+        Ok((size > 0).then(|| Self {
+            named: resource.named(),
+            size,
+            revision: at.revision.get(),
+        }))
+    }
+}
+
+list_of!(list, "/groups", "listGroups", "groups", Groups, Group);
+
+/// Joins a group with a new session, which ends with the membership.
+#[utoipa::path(
+    post,
+    path = "/groups/{name}/members",
+    operation_id = "createGroupMember",
+    tag = "groups",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "workers"
+        ),
+        IfLock, IdempotencyKey,
+    ),
+    request_body = NewMemberRequest,
+    responses(
+        (
+            status = 201,
+            description = "The session has joined",
+            body = Membership,
+            headers(("Location" = String, description = "The membership"))
+        ),
+        (
+            status = 409,
+            description = "`claim-lost`: an earlier arrival of this request joined, and its \
+                session has ended"
+        ),
+    )
+)]
+pub(crate) async fn create(
+    WithNewSession(request): WithNewSession<NewMemberRequest>,
+) -> Result<Response, Problem> {
+    join_or_update(request).await
+}
+
+/// Joins a group with an open session, or changes the member's value. A repetition is safe.
+#[utoipa::path(
+    put,
+    path = "/groups/{name}/members/{session}",
+    operation_id = "joinGroup",
+    tag = "groups",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "workers"
+        ),
+        ("session" = String, Path, description = "An open session"),
+        IfLock,
+    ),
+    request_body = MemberRequest,
+    responses(
+        (
+            status = 201,
+            description = "The session has joined",
+            body = Membership,
+            headers(("Location" = String, description = "The membership"))
+        ),
+        (status = 200, description = "The session was a member already", body = Membership),
+        (status = 404, description = "`session-not-found`"),
+    )
+)]
+pub(crate) async fn join(
+    WithOpenSession(request): WithOpenSession<MemberRequest>,
+) -> Result<Response, Problem> {
+    join_or_update(request).await
+}
+
+async fn join_or_update(request: Participation<MemberRequest>) -> Result<Response, Problem> {
+    let Participation {
+        rest,
+        caller,
+        resource: group,
+        session,
+        body,
+    } = request;
+    let value = body
+        .encoding
+        .unwrap_or_default()
+        .read(body.value.unwrap_or_default())?;
+    let session = rest
+        .handle
+        .sessions()
+        .of_request(session)
+        .map_err(Problem::of_write)?;
+    let join = Join {
+        prefix: group.prefix(),
+        session: session.clone(),
+        value,
+    };
+    let (revision, outcome) = rest
+        .handle
+        .run(caller.0, join)
+        .await
+        .map_err(Problem::of_write)?;
+    let (kv, is_new) = match outcome {
+        JoinOutcome::Joined { member, is_new } => (member, is_new),
+        JoinOutcome::NoSession(why) => return Err(wait::absent(&session, why)),
+    };
+    // A repeated POST finds the member of the first arrival.
+    let status = if is_new || matches!(session, Session::New(_)) {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    let membership = Membership {
+        group: group.name.clone(),
+        member: GroupMember::from(&kv),
+        lifetime: Lifetime::of_key(&rest, &group.namespace, &kv),
+        resource: group.url(),
+        revision: revision.get(),
+    };
+    let location = format!("{}/members/{}", group.url(), SessionId::of(kv.lease));
+    Ok(reply(status, revision, [(LOCATION, location)], &membership))
+}
+
+/// Leaves a group. A repetition is safe.
+#[utoipa::path(
+    delete,
+    path = "/groups/{name}/members/{session}",
+    operation_id = "leaveGroup",
+    tag = "groups",
+    params(
+        ("name" = String, Path, description = "Its name", example = "workers"),
+        ("session" = String, Path, description = "The session"),
+    ),
+    responses((status = 204, description = "The session is not a member"))
+)]
+pub(crate) async fn leave(
+    State(rest): State<Rest>,
+    Call(
+        caller,
+        MemberPath {
+            resource: group,
+            session,
+        },
+    ): Call<MemberPath>,
+) -> Result<Response, Problem> {
+    let key = recipes::contender_key(&group.prefix(), session.lease());
+    rest.handle
+        .run(caller.0, recipes::Release { key, token: None })
+        .await
+        .map_err(Problem::of_write)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Shows all members of a group. A group without members is empty.
+#[utoipa::path(
+    get,
+    path = "/groups/{name}",
+    operation_id = "getGroup",
+    tag = "groups",
+    params(("name" = String, Path, description = "Its name", example = "workers")),
+    responses((status = 200, description = "The group with its members", body = GroupState))
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(caller, group): Call,
+) -> Result<Response, Problem> {
+    let keys = rest
+        .handle
+        .keys(&caller, KeyRange::prefix(group.prefix()))
+        .await
+        .map_err(Problem::of_read)?;
+    let bytes = bytes_of(keys.iter());
+    let mut state = rest
+        .render(&caller, bytes, || GroupState::of(&group, &keys))
+        .await;
+    for member in state.members.iter_mut().take(NAMED_MAX) {
+        member.name =
+            name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
+    }
+    let bytes = bytes
+        + state
+            .members
+            .iter()
+            .flat_map(|member| &member.name)
+            .map(String::len)
+            .sum::<usize>();
+    let response = || reply(StatusCode::OK, keys.revision(), [], &state);
+    Ok(rest.render(&caller, bytes, response).await)
+}
+
+/// Follows a group. Each event has all members as of one store revision.
+///
+/// Events: `members`, `progress` (no changes up to this revision), `reset` (the cursor is invalid;
+/// the current state follows), `goaway` (the server stops; connect again). The id of an event is a
+/// cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and
+/// repetitions.
+#[utoipa::path(
+    get,
+    path = "/groups/{name}/events",
+    operation_id = "followGroup",
+    tag = "groups",
+    params(
+        ("name" = String, Path, description = "Its name", example = "workers"),
+        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+    )
+)]
+pub(crate) async fn follow(
+    group: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    let caller = subscription.caller.identity();
+    subscription
+        .stream(group.prefix(), GroupEvents { group, caller })
+        .await
+}
+
+struct GroupEvents {
+    caller: Identity,
+    group: Resource,
+}
+
+impl ResourceEvents for GroupEvents {
+    async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        let event = || Frame::event("members", &GroupState::of(&self.group, keys));
+        vec![
+            rest.render(&self.caller, bytes_of(keys.iter()), event)
+                .await,
+        ]
+    }
+
+    /// Every revision that changes the keys changes the members or their values.
+    async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        self.snapshot(rest, keys).await
+    }
+
+    fn resume_from(&mut self, _: &Keys) {}
+}

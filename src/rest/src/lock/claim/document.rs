@@ -1,0 +1,171 @@
+//! The document of a claim.
+
+use model::Identity;
+use node::Claim;
+use recipes::names::SessionId;
+use recipes::{ClaimRecord, ClaimTarget, ResourceKind};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use crate::lock::holder::locks_of;
+use crate::problem::documents::{Holder, Mode};
+use crate::request::resource::Resource;
+use crate::session::record::Lifetime;
+use crate::session::record::expires_in;
+use crate::state::Rest;
+
+/// A session's position in the queue of a lock.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Claim, example = json!({
+    "lock": "nightly",
+    "state": "held",
+    "token": 18420,
+    "session": "694d805f7877a227",
+    "ttl": "60s",
+    "keepalive_interval": "20s",
+    "client_deadline": "40s",
+    "etcd_key": "/default/locks/nightly/694d805f7877a227",
+    "resource": "/v1/locks/nightly",
+    "revision": 18420
+}))]
+pub(crate) struct ClaimDocument {
+    /// Name of the lock; absent for a semaphore or a set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lock: Option<String>,
+    /// Name of the semaphore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) semaphore: Option<String>,
+    /// Name of the lock set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lock_set: Option<String>,
+    /// State of the claim.
+    pub(crate) state: ClaimState,
+    /// Fencing token of a claim that holds. It rises with every change of the holder. Send it to
+    /// the system that the lock protects, which must refuse lower tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<i64>,
+    /// The same token with a signature (a compact JWS). The protected system verifies it with the
+    /// keys at `/.well-known/jwks.json`, without a call to this server. Only for a claim that
+    /// holds, for the user who opened its session, and from members with a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token_jws: Option<String>,
+    /// Position in the queue, while the claim waits. 1 is the next holder of a lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) position: Option<usize>,
+    /// Holder of the lock, while the claim waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) holder: Option<Holder>,
+    /// Session of the claim.
+    pub(crate) session: String,
+    /// Lifetime of the session.
+    #[serde(flatten)]
+    pub(crate) lifetime: Lifetime,
+    /// Mode of a claim on a read-write lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mode: Option<Mode>,
+    /// Number of permits of a claim on a semaphore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permits: Option<u32>,
+    /// Names of the locks of a set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) locks: Option<Vec<String>>,
+    /// Number of holds, if the claim has more than one. The claim is released with its last hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) holds: Option<usize>,
+    /// `meta` of the request that made the claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Map<String, Value>>)]
+    pub(crate) meta: Option<Value>,
+    /// Key of the claim; of a set, its key on the first lock.
+    pub(crate) etcd_key: String,
+    /// Path of the lock.
+    pub(crate) resource: String,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// State of a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ClaimState {
+    /// It holds.
+    Held,
+    /// It waits.
+    Queued,
+}
+
+impl ClaimState {
+    /// The state of `claim`.
+    pub(crate) fn of(claim: &Claim) -> Self {
+        if claim.is_held() {
+            Self::Held
+        } else {
+            Self::Queued
+        }
+    }
+}
+
+impl ClaimDocument {
+    /// The document of `claim` on `resource`.
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+        claim: &Claim,
+    ) -> Self {
+        let holder = match &claim.holder {
+            Some(kv) if !claim.is_held() => {
+                let lifetime = expires_in(rest, kv).await;
+                Some(
+                    Holder::of(rest, caller, resource, kv)
+                        .await
+                        .with_lifetime(lifetime),
+                )
+            }
+            _ => None,
+        };
+        let record = ClaimRecord::read(&claim.value);
+        let named = |folders: &[ResourceKind]| {
+            folders
+                .contains(&resource.kind)
+                .then(|| resource.name.clone())
+        };
+        let mode = mode_of(claim, &record);
+        // Several claims may hold permits of a semaphore.
+        let alone = if resource.kind == ResourceKind::Semaphores {
+            Mode::Shared
+        } else {
+            Mode::Exclusive
+        };
+        Self {
+            lock: named(&[ResourceKind::Locks, ResourceKind::RwLocks]),
+            semaphore: named(&[ResourceKind::Semaphores]),
+            lock_set: named(&[ResourceKind::LockSets]),
+            state: ClaimState::of(claim),
+            token: claim.is_held().then(|| claim.token.get()),
+            token_jws: rest.signed_token(caller, resource, claim, mode.unwrap_or(alone)),
+            position: (!claim.is_held()).then(|| claim.ahead()),
+            holder,
+            session: SessionId::of(claim.lease).to_string(),
+            lifetime: Lifetime::of_named(rest, caller, &resource.namespace, claim.lease),
+            mode,
+            permits: record.permits,
+            locks: locks_of(resource, &record),
+            holds: Some(record.hold_count()).filter(|holds| *holds > 1),
+            meta: record.meta.filter(Value::is_object),
+            etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
+            resource: resource.url(),
+            revision: claim.revision.get(),
+        }
+    }
+}
+
+/// Mode of a claim on a read-write lock.
+fn mode_of(claim: &Claim, record: &ClaimRecord) -> Option<Mode> {
+    match claim.targets.first()? {
+        ClaimTarget::Writer { .. } if record.shared.is_none() => Some(Mode::Exclusive),
+        ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. } => Some(Mode::Shared),
+        ClaimTarget::Mutex { .. } | ClaimTarget::Permits { .. } => None,
+    }
+}

@@ -1,0 +1,327 @@
+//! Claims on locks of every kind: acquire, wait, look up, release.
+//!
+//! A session has at most one claim on a lock, so a repeated request finds the same position and the
+//! same token. If a client disconnects while its request waits, the claim is withdrawn, unless an
+//! earlier response has confirmed it. `routes` declares the routes.
+
+pub(crate) mod changes;
+pub(crate) mod document;
+pub(crate) mod request;
+pub(crate) mod routes;
+
+use std::time::Duration;
+
+use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION, RETRY_AFTER};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use model::{Identity, Revision};
+use node::{Claim, ClaimOutcome, SessionRequest};
+use recipes::names::SessionId;
+use recipes::{ClaimTarget, GiveUp, GiveUpExtent, GiveUpOutcome};
+use serde::Serialize;
+
+use crate::lock::claim::document::ClaimDocument;
+use crate::lock::claim::request::ClaimRequest;
+use crate::lock::shared::NO_LIMIT;
+use crate::problem::documents::Holder;
+use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::request::caller::Caller;
+use crate::request::conditions::Tags;
+use crate::request::path::MemberPath;
+use crate::request::query::Query;
+use crate::request::reply::{not_modified, reply};
+use crate::request::resource::Resource;
+use crate::request::wait;
+use crate::session::participation::Participation;
+use crate::session::record::expires_in;
+use crate::state::Rest;
+
+/// `Retry-After` of a claim that waits: the pace for clients that poll without `wait`.
+pub(crate) const QUEUED_RETRY_AFTER_S: &str = "1";
+
+/// Makes a claim, or finds it.
+pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Response, Problem> {
+    let Participation {
+        rest,
+        caller,
+        resource,
+        session,
+        body,
+    } = request;
+    let opens_session = matches!(session, SessionRequest::New { .. });
+    let request = body.check(&resource, session)?;
+    rest.check_wait_queues(&caller, request.targets.iter().map(ClaimTarget::wait_queue))?;
+    let outcome = rest
+        .unless_stopping(rest.handle.locks().claim(caller.identity(), request))
+        .await?;
+    let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
+        Ok(made) => made,
+        Err(refused) => return Err(Box::pin(refusal(&rest, &caller, &resource, refused)).await),
+    };
+    let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
+    Ok(claim_response(
+        status,
+        &claim,
+        [&document.resource, "/claims"].concat(),
+        &document,
+    ))
+}
+
+/// The status of the response to a request for a claim or a candidacy, and the claim. If the
+/// request opens a session, a repetition gets the status of the first arrival.
+///
+/// # Errors
+///
+/// The request got no claim. The caller converts the returned outcome into a problem.
+#[expect(clippy::result_large_err, reason = "both results are as large")]
+pub(crate) fn claim_status(
+    outcome: ClaimOutcome,
+    opens_session: bool,
+) -> Result<(StatusCode, Claim), ClaimOutcome> {
+    match outcome {
+        ClaimOutcome::Held { claim, was_held } if was_held && !opens_session => {
+            Ok((StatusCode::OK, claim))
+        }
+        ClaimOutcome::Held { claim, .. } => Ok((StatusCode::CREATED, claim)),
+        ClaimOutcome::Queued { claim } => Ok((StatusCode::ACCEPTED, claim)),
+        // An earlier arrival of this request opened the session, which has ended.
+        ClaimOutcome::SessionNotFound if opens_session => Err(ClaimOutcome::Lost),
+        refused => Err(refused),
+    }
+}
+
+/// The response with a claim or a candidacy of the collection at `path`.
+pub(crate) fn claim_response(
+    status: StatusCode,
+    claim: &Claim,
+    path: String,
+    document: &impl Serialize,
+) -> Response {
+    let location = format!("{path}/{}", SessionId::of(claim.lease));
+    if claim.is_held() {
+        return reply(
+            status,
+            claim.revision,
+            [(LOCATION, location), (ETAG, tag_of(claim))],
+            document,
+        );
+    }
+    let retry = QUEUED_RETRY_AFTER_S.to_owned();
+    reply(
+        status,
+        claim.revision,
+        [(LOCATION, location), (RETRY_AFTER, retry)],
+        document,
+    )
+}
+
+/// The problem of a claim that was refused.
+async fn refusal(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    outcome: ClaimOutcome,
+) -> Problem {
+    let name = &resource.name;
+    let problem = |kind, detail: &str| Problem::new(kind, format!("{name}: {detail}"));
+    let (kind, detail, kv) = match outcome {
+        ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is held by", holder),
+        ClaimOutcome::QueueFull { holder } => (
+            Kind::QueueFull,
+            "has more waiting claims than max_waiting allows; it is held by",
+            holder,
+        ),
+        ClaimOutcome::SessionNotFound => {
+            return Problem::new(Kind::SessionNotFound, "there is no such session");
+        }
+        ClaimOutcome::Lost => {
+            return problem(
+                Kind::ClaimLost,
+                "the session has ended, or another request released the claim",
+            );
+        }
+        ClaimOutcome::OtherClaim => {
+            return problem(
+                Kind::ClaimConflict,
+                "the session has another claim here; release it first",
+            );
+        }
+        ClaimOutcome::Broken => {
+            let detail =
+                "another client deleted one of the claim's keys; release it and claim again";
+            return problem(Kind::ClaimLost, detail);
+        }
+        ClaimOutcome::LimitExceeded { limit } => {
+            return problem(
+                Kind::PermitsExceedLimit,
+                &format!("the semaphore has {limit} permits"),
+            );
+        }
+        ClaimOutcome::NoSemaphore => return problem(Kind::SemaphoreNotFound, NO_LIMIT),
+        ClaimOutcome::TooManyHolds => {
+            return problem(Kind::InvalidRequest, "the claim has too many holds");
+        }
+        ClaimOutcome::Held { .. } | ClaimOutcome::Queued { .. } => {
+            unreachable!("the claim was made")
+        }
+    };
+    let holder = match &kv {
+        Some(kv) => {
+            let lifetime = expires_in(rest, kv).await;
+            Some(
+                Holder::of(rest, caller, resource, kv)
+                    .await
+                    .with_lifetime(lifetime),
+            )
+        }
+        None => None,
+    };
+    let who = holder.as_ref().map_or("other sessions", |holder| {
+        holder.name.as_deref().unwrap_or(&holder.session)
+    });
+    Problem::new(kind, format!("{name} {detail} {who}")).with(ProblemExtensions {
+        holder,
+        ..ProblemExtensions::default()
+    })
+}
+
+/// The entity tag of a claim: its token if it holds, its position if it waits.
+pub(crate) fn tag_of(claim: &Claim) -> String {
+    if claim.is_held() {
+        format!("\"{}\"", claim.token)
+    } else {
+        format!("\"queued-{}\"", claim.ahead())
+    }
+}
+
+/// The number of claims before a waiting one, from its tag. For any other tag it is a number that
+/// no claim has.
+fn position_in(tag: &str) -> usize {
+    let target = tag
+        .strip_prefix("\"queued-")
+        .and_then(|tag| tag.strip_suffix('"')?.parse().ok());
+    target.unwrap_or(usize::MAX)
+}
+
+/// Shows a claim. With `wait` it responds when the claim holds, or when the state differs from
+/// `If-None-Match`.
+pub(crate) async fn show(
+    rest: Rest,
+    caller: Caller,
+    MemberPath { resource, session }: MemberPath,
+    mut query: Query,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let wait = wait::in_query(&mut query)?;
+    query.finish()?;
+    let known = headers.get(IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
+    let found = poll(
+        &rest,
+        &caller,
+        &resource,
+        session,
+        known.map(position_in),
+        wait,
+    )
+    .await?;
+    let claim = found.ok_or_else(|| not_found(&resource, session))?;
+    let tag = tag_of(&claim);
+    if known == Some(tag.as_str()) {
+        return Ok(not_modified(claim.revision, tag));
+    }
+    let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
+    Ok(reply(
+        StatusCode::OK,
+        claim.revision,
+        [(ETAG, tag)],
+        &document,
+    ))
+}
+
+/// Returns the claim or the candidacy of a session, and waits for news at most for `wait`. A
+/// foreign session has none, because the caller may mean an ended session with this id.
+pub(crate) async fn poll(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    session: SessionId,
+    known: Option<usize>,
+    wait: Duration,
+) -> Result<Option<Claim>, Problem> {
+    let claimable = resource.claimable();
+    let lease = session.lease();
+    let found = if wait.is_zero() {
+        rest.handle
+            .locks()
+            .claim_of(caller, &claimable, lease)
+            .await
+    } else {
+        rest.unless_stopping(
+            rest.handle
+                .locks()
+                .wait(caller, &claimable, lease, known, wait),
+        )
+        .await?
+    };
+    Ok(found
+        .map_err(Problem::of_read)?
+        .filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
+}
+
+/// The problem of a session without a claim.
+pub(crate) fn not_found(resource: &Resource, session: SessionId) -> Problem {
+    Problem::new(
+        Kind::ClaimNotFound,
+        format!("session {session} has no claim on {}", resource.name),
+    )
+}
+
+/// The token in `If-Match`, if there is one.
+pub(crate) fn token_in(headers: &HeaderMap) -> Result<Option<Revision>, Problem> {
+    Ok(match Tags::parse_one(headers, &IF_MATCH)? {
+        Some(Tags::Listed(tokens)) => tokens.first().copied(),
+        Some(Tags::Any) | None => None,
+    })
+}
+
+/// Releases a claim, or one hold of it.
+pub(crate) async fn release(
+    rest: Rest,
+    caller: Caller,
+    MemberPath { resource, session }: MemberPath,
+    hold: Option<String>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let token = token_in(&headers)?;
+    let record = resource.claimable().record_key(session.lease());
+    let extent = hold.map_or(GiveUpExtent::Whole, |hold| GiveUpExtent::Hold(hold.into()));
+    match rest
+        .handle
+        .run(
+            caller.0,
+            GiveUp {
+                record,
+                token,
+                extent,
+            },
+        )
+        .await
+        .map_err(Problem::of_write)?
+        .1
+    {
+        GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
+        GiveUpOutcome::Stale { .. } => Err(stale(&resource)),
+    }
+}
+
+/// The problem of a token that does not belong to the claim. It does not contain the claim's own
+/// token, because the claim may wait.
+pub(crate) fn stale(resource: &Resource) -> Problem {
+    let detail = format!(
+        "{}: the session's claim has another token; nothing was changed",
+        resource.name
+    );
+    Problem::new(Kind::FencingTokenStale, detail)
+}

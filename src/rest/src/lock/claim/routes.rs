@@ -1,0 +1,362 @@
+//! Routes of claims. One macro declares them for every kind of lock, because only their paths,
+//! names and examples differ.
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+
+use crate::lock::claim;
+use crate::lock::claim::changes::{self, ClaimPatch, Reason, RevocationRequest};
+use crate::lock::claim::document::ClaimDocument;
+use crate::lock::claim::request::{ClaimRequest, NewClaimRequest};
+use crate::lock::if_lock::IfLock;
+use crate::problem::Problem;
+use crate::request::body::Json;
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::path::MemberPath;
+use crate::request::query::Query;
+use crate::session::participation::{WithNewSession, WithOpenSession};
+use crate::state::Rest;
+
+/// Declares the routes of claims on one kind of lock, with their paths, operation ids and example
+/// bodies. The first example of a name is for a claim with a new session, the second one for an
+/// open session: so the examples do not exclude each other.
+macro_rules! claims_of {
+    (
+        $module:ident,
+        $tag:tt,
+        [$another:tt, $example:tt],
+        [$create:tt, $claim:tt, $show:tt, $amend:tt, $release:tt, $revoke:tt],
+        [$new:tt, $known:tt]
+    ) => {
+        pub(crate) mod $module {
+            use super::*;
+
+            /// Acquires a lock with a new session. The session ends with the claim. Extend both
+            /// with `POST …/sessions/{session}/keepalive`.
+            #[utoipa::path(
+                post,
+                path = concat!("/", $tag, "/{name}/claims"),
+                operation_id = $create,
+                tag = $tag,
+                params(
+                    (
+                        "name" = String,
+                        Path,
+                        description = "Its name; a slash in it is written %2F",
+                        example = $another
+                    ),
+                    IfLock,
+                    IdempotencyKey,
+                ),
+                request_body(content = NewClaimRequest, example = json!($new)),
+                responses(
+                    (status = 201, description = "The claim holds", body = ClaimDocument, headers(
+                        ("Location" = String, description = "The claim"),
+                        ("ETag" = String, description = "The fencing token"),
+                    )),
+                    (
+                        status = 202,
+                        description = "The claim waits, and keeps its position (`keep_position`)",
+                        body = ClaimDocument
+                    ),
+                    (status = 404, description = "`semaphore-not-found`"),
+                    (
+                        status = 409,
+                        description = "`lock-held`, `queue-full`, `claim-lost` or \
+                            `permits-exceed-limit`"
+                    ),
+                )
+            )]
+            pub(crate) async fn create(
+                WithNewSession(request): WithNewSession<NewClaimRequest>,
+            ) -> Result<Response, Problem> {
+                claim::claim(request).await
+            }
+
+            /// Acquires a lock for an open session. A repetition finds the same position and the
+            /// same token.
+            #[utoipa::path(
+                put,
+                path = concat!("/", $tag, "/{name}/claims/{session}"),
+                operation_id = $claim,
+                tag = $tag,
+                params(
+                    (
+                        "name" = String,
+                        Path,
+                        description = "Its name; a slash in it is written %2F",
+                        example = $example
+                    ),
+                    ("session" = String, Path, description = "An open session"),
+                    IfLock,
+                ),
+                request_body(content = ClaimRequest, example = json!($known)),
+                responses(
+                    (
+                        status = 201,
+                        description = "The claim holds since this request",
+                        body = ClaimDocument,
+                        headers(
+                            ("Location" = String, description = "The claim"),
+                            ("ETag" = String, description = "The fencing token"),
+                        )
+                    ),
+                    (
+                        status = 200,
+                        description = "The claim held already, under the same token",
+                        body = ClaimDocument
+                    ),
+                    (
+                        status = 202,
+                        description = "The claim waits, and keeps its position (`keep_position`)",
+                        body = ClaimDocument
+                    ),
+                    (status = 404, description = "`session-not-found`, `semaphore-not-found`"),
+                    (
+                        status = 409,
+                        description = "`lock-held`, `queue-full`, `claim-lost`, `claim-conflict` \
+                            or `permits-exceed-limit`"
+                    ),
+                )
+            )]
+            pub(crate) async fn claim(
+                WithOpenSession(request): WithOpenSession<ClaimRequest>,
+            ) -> Result<Response, Problem> {
+                claim::claim(request).await
+            }
+
+            /// Shows a session's claim. With `wait` the response comes as soon as the claim holds;
+            /// with `If-None-Match` too, as soon as its state differs from that tag.
+            #[utoipa::path(
+                get,
+                path = concat!("/", $tag, "/{name}/claims/{session}"),
+                operation_id = $show,
+                tag = $tag,
+                params(
+                    ("name" = String, Path, description = "Its name", example = $example),
+                    ("session" = String, Path, description = "The session"),
+                    ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
+                    (
+                        "If-None-Match" = Option<String>,
+                        Header,
+                        description = "`ETag` of the previous response"
+                    ),
+                ),
+                responses(
+                    (status = 200, description = "The claim holds or waits", body = ClaimDocument),
+                    (
+                        status = 304,
+                        description = "The claim still has the tag of `If-None-Match`, also at the \
+                            end of the wait"
+                    ),
+                    (status = 404, description = "`claim-not-found`"),
+                )
+            )]
+            pub(crate) async fn show(
+                State(rest): State<Rest>,
+                caller: Caller,
+                of: MemberPath,
+                query: Query,
+                headers: HeaderMap,
+            ) -> Result<Response, Problem> {
+                claim::show(rest, caller, of, query, headers).await
+            }
+
+            /// Changes the mode or the `meta` of a claim.
+            #[utoipa::path(
+                patch,
+                path = concat!("/", $tag, "/{name}/claims/{session}"),
+                operation_id = $amend,
+                tag = $tag,
+                params(
+                    ("name" = String, Path, description = "Its name", example = $example),
+                    ("session" = String, Path, description = "The session"),
+                    (
+                        "If-Match" = Option<String>,
+                        Header,
+                        description = "The fencing token in quotes"
+                    ),
+                ),
+                request_body = ClaimPatch,
+                responses(
+                    (status = 200, description = "The changed claim", body = ClaimDocument),
+                    (status = 404, description = "`claim-not-found`"),
+                    (status = 409, description = "`upgrade-not-possible`"),
+                    (status = 412, description = "`fencing-token-stale`"),
+                )
+            )]
+            pub(crate) async fn amend(
+                State(rest): State<Rest>,
+                Call(caller, of): Call<MemberPath>,
+                headers: HeaderMap,
+                Json(patch): Json<ClaimPatch>,
+            ) -> Result<Response, Problem> {
+                changes::amend(rest, caller, of, headers, patch).await
+            }
+
+            /// Releases a lock, or withdraws a claim that waits. With `If-Match` it releases only a
+            /// claim with this token, so that a repetition cannot release a newer claim. With
+            /// `force` it breaks the claim of another client, and notifies the session. A
+            /// repetition is safe.
+            #[utoipa::path(
+                delete,
+                path = concat!("/", $tag, "/{name}/claims/{session}"),
+                operation_id = $release,
+                tag = $tag,
+                params(
+                    ("name" = String, Path, description = "Its name", example = $example),
+                    ("session" = String, Path, description = "The session"),
+                    (
+                        "hold" = Option<String>,
+                        Query,
+                        description = "Releases only the hold of this name. The last hold releases \
+                            the claim"
+                    ),
+                    (
+                        "force" = Option<bool>,
+                        Query,
+                        description = "`true`: break the claim of another client"
+                    ),
+                    (
+                        "reason" = Option<String>,
+                        Query,
+                        description = "Only with `force`: a text for the holder, at most 1024 bytes"
+                    ),
+                    (
+                        "If-Match" = Option<String>,
+                        Header,
+                        description = "The fencing token in quotes"
+                    ),
+                ),
+                responses(
+                    (status = 204, description = "The claim or the hold is gone"),
+                    (
+                        status = 412,
+                        description = "`fencing-token-stale`: the session has a newer claim, which \
+                            stays"
+                    ),
+                )
+            )]
+            pub(crate) async fn release(
+                State(rest): State<Rest>,
+                caller: Caller,
+                of: MemberPath,
+                mut query: Query,
+                headers: HeaderMap,
+            ) -> Result<Response, Problem> {
+                let hold = query.text("hold")?;
+                let reason = query.text("reason")?;
+                let force = query
+                    .choice("force", &[("true", true), ("false", false)])?
+                    .unwrap_or(false);
+                query.finish()?;
+                match (force, hold) {
+                    // On the heap, so that the future of a plain release stays small.
+                    (true, None) => {
+                        Box::pin(changes::force(rest, caller, of, headers, reason)).await
+                    }
+                    (true, Some(_)) => Err(Problem::invalid(
+                        "force breaks the whole claim; it cannot be combined with hold"
+                    )),
+                    (false, _) if reason.is_some() => Err(Problem::invalid(
+                        "reason needs force=true"
+                    )),
+                    (false, hold) => claim::release(rest, caller, of, hold, headers).await,
+                }
+            }
+
+            /// Asks a session to release its claim, with the event `revoke-requested` in its
+            /// stream. The claim stays.
+            #[utoipa::path(
+                post,
+                path = concat!("/", $tag, "/{name}/claims/{session}/revocation-requests"),
+                operation_id = $revoke,
+                tag = $tag,
+                params(
+                    ("name" = String, Path, description = "Its name", example = $example),
+                    ("session" = String, Path, description = "The session"),
+                    IfLock,
+                    IdempotencyKey,
+                ),
+                request_body = Reason,
+                responses(
+                    (
+                        status = 202,
+                        description = "The session has a notice",
+                        body = RevocationRequest
+                    ),
+                    (status = 404, description = "`claim-not-found`"),
+                )
+            )]
+            pub(crate) async fn request_revocation(
+                Call(caller, of): Call<MemberPath>,
+                Idempotent(rest, Json(reason)): Idempotent<Json<Reason>>,
+            ) -> Result<Response, Problem> {
+                changes::request_revocation(rest, caller, of, reason).await
+            }
+        }
+    };
+}
+
+claims_of!(
+    lock_claims,
+    "locks",
+    ["backup", "nightly"],
+    [
+        "createLockClaim",
+        "claimLock",
+        "getLockClaim",
+        "changeLockClaim",
+        "releaseLock",
+        "requestLockRelease"
+    ],
+    [{"ttl": "60s"}, {}]
+);
+
+claims_of!(
+    rw_lock_claims,
+    "rw-locks",
+    ["catalog", "catalog"],
+    [
+        "createRwLockClaim",
+        "claimRwLock",
+        "getRwLockClaim",
+        "changeRwLockClaim",
+        "releaseRwLock",
+        "requestRwLockRelease"
+    ],
+    [{"ttl": "60s", "mode": "shared"}, {"mode": "shared"}]
+);
+
+claims_of!(
+    semaphore_claims,
+    "semaphores",
+    ["workers", "workers"],
+    [
+        "createPermitClaim",
+        "claimPermits",
+        "getPermitClaim",
+        "changePermitClaim",
+        "releasePermits",
+        "requestPermitRelease"
+    ],
+    [{"ttl": "60s"}, {}]
+);
+
+claims_of!(
+    lock_set_claims,
+    "lock-sets",
+    ["transfer", "transfer"],
+    [
+        "createLockSetClaim",
+        "claimLockSet",
+        "getLockSetClaim",
+        "changeLockSetClaim",
+        "releaseLockSet",
+        "requestLockSetRelease"
+    ],
+    [{"ttl": "60s", "locks": ["account-7", "account-9"]}, {"locks": ["account-1", "account-2"]}]
+);

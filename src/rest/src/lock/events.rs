@@ -1,0 +1,193 @@
+//! The event stream of a lock: its holder and its queue.
+//!
+//! Each event comes from the keys of one revision, so an event never names a session that did not
+//! hold the lock.
+
+use axum::response::Response;
+use model::{KeyValue, Revision};
+use node::Keys;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::events::framing::Frame;
+use crate::events::queue_front::QueueFront;
+use crate::events::resource_stream::ResourceEvents;
+use crate::events::subscription::Subscription;
+use crate::lock::holder::Waiter;
+use crate::lock::queue_of;
+use crate::problem::Problem;
+use crate::problem::documents::Holder;
+use crate::request::caller::Caller;
+use crate::request::resource::Resource;
+use crate::state::Rest;
+
+/// Maximum number of waiting claims in an event, because a queue may be long and changes often.
+const SHOWN_MAX: usize = 100;
+
+/// The new holder of a lock.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LockHeld {
+    /// The holder.
+    pub(crate) holder: Holder,
+    /// Store revision of this event.
+    pub(crate) revision: i64,
+}
+
+/// The lock has no holder.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LockFree {
+    /// Store revision of this event.
+    pub(crate) revision: i64,
+}
+
+/// The changed queue of a lock.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LockQueue {
+    /// Waiting claims in the order of their arrival; at most 100 of them.
+    pub(crate) queue: Vec<Waiter>,
+    /// Number of waiting claims.
+    pub(crate) waiting: usize,
+    /// Store revision of this event.
+    pub(crate) revision: i64,
+}
+
+/// Follows the holder and the queue of a lock.
+///
+/// Events: `held` (another claim holds, or the holder's session has expired and its `lock_delay`
+/// runs), `free` (no claim holds), `queue` (the queue has changed), `progress` (no changes up to
+/// this revision), `reset` (the cursor is invalid; the current state follows), `goaway` (the server
+/// stops; connect again). The first two events are the current state. The id of an event is a
+/// cursor: send the last one in `Last-Event-ID` or `cursor` to continue without gaps and
+/// repetitions.
+#[utoipa::path(
+    get,
+    path = "/locks/{name}/events",
+    operation_id = "followLock",
+    tag = "locks",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "nightly"
+        ),
+        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+    )
+)]
+pub(crate) async fn follow(
+    lock: Resource,
+    subscription: Subscription,
+) -> Result<Response, Problem> {
+    let caller = subscription.caller.clone();
+    subscription
+        .stream(
+            lock.prefix(),
+            LockEvents {
+                caller,
+                lock,
+                front: QueueFront::default(),
+                sent: QueueSummary::default(),
+            },
+        )
+        .await
+}
+
+struct LockEvents {
+    caller: Caller,
+    lock: Resource,
+    front: QueueFront,
+    /// The state that was sent last.
+    sent: QueueSummary,
+}
+
+/// The parts of a queue that events show, for comparisons.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct QueueSummary {
+    /// Token of the first claim, and whether its session has ended.
+    holder: Option<(Revision, bool)>,
+    /// Tokens of the waiting claims that events show.
+    queue: Vec<Revision>,
+    waiting: usize,
+}
+
+impl QueueSummary {
+    fn of(wait_queue: &[&KeyValue], keys: &Keys) -> Self {
+        Self {
+            holder: wait_queue
+                .first()
+                .map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
+            queue: wait_queue
+                .iter()
+                .skip(1)
+                .map(|kv| kv.create_revision)
+                .collect(),
+            waiting: keys.len().saturating_sub(1),
+        }
+    }
+}
+
+impl LockEvents {
+    /// The claims that events show, the holder's claim first.
+    fn shown<'k>(&mut self, keys: &'k Keys) -> Vec<&'k KeyValue> {
+        self.front.first(keys, 1 + SHOWN_MAX)
+    }
+
+    async fn holder(&self, rest: &Rest, wait_queue: &[&KeyValue], revision: i64) -> Frame {
+        let Some(kv) = wait_queue.first() else {
+            return Frame::event("free", &LockFree { revision });
+        };
+        let holder = Holder::of(rest, &self.caller, &self.lock, kv).await;
+        Frame::event("held", &LockHeld { holder, revision })
+    }
+
+    async fn queue(
+        &self,
+        rest: &Rest,
+        wait_queue: &[&KeyValue],
+        waiting: usize,
+        revision: i64,
+    ) -> Frame {
+        let waiters = wait_queue.iter().skip(1).copied().collect();
+        let queue = queue_of(rest, &self.caller, &self.lock, waiters).await;
+        Frame::event(
+            "queue",
+            &LockQueue {
+                queue,
+                waiting,
+                revision,
+            },
+        )
+    }
+}
+
+impl ResourceEvents for LockEvents {
+    async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        self.resume_from(keys);
+        let wait_queue = self.shown(keys);
+        let revision = keys.revision().get();
+        vec![
+            self.holder(rest, &wait_queue, revision).await,
+            self.queue(rest, &wait_queue, self.sent.waiting, revision)
+                .await,
+        ]
+    }
+
+    async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
+        let wait_queue = self.shown(keys);
+        let revision = keys.revision().get();
+        let now = QueueSummary::of(&wait_queue, keys);
+        let mut frames = Vec::new();
+        if now.holder != self.sent.holder {
+            frames.push(self.holder(rest, &wait_queue, revision).await);
+        }
+        if (&now.queue, now.waiting) != (&self.sent.queue, self.sent.waiting) {
+            frames.push(self.queue(rest, &wait_queue, now.waiting, revision).await);
+        }
+        self.sent = now;
+        frames
+    }
+
+    fn resume_from(&mut self, keys: &Keys) {
+        self.sent = QueueSummary::of(&self.shown(keys), keys);
+    }
+}

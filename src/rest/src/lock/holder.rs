@@ -1,0 +1,250 @@
+//! Documents of the claims in the queue of a lock: of the holder, and of claims that wait.
+
+use model::{Identity, KeyValue, LeaseId};
+use recipes::names::{Namespace, SessionId};
+use recipes::{ClaimRecord, ResourceKind, contender_key, sharers};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::task::coop::consume_budget;
+use utoipa::ToSchema;
+
+use crate::problem::documents::{Holder, Mode};
+use crate::request::duration::ApiDuration;
+use crate::request::resource::{Resource, claim_of_key};
+use crate::request::timestamp::Timestamp;
+use crate::session::record::SessionRecord;
+use crate::state::{ReadAt, Rest};
+
+/// A claim that waits.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+pub(crate) struct Waiter {
+    /// Its session.
+    #[schema(examples("3a90e6c1d47b5f02"))]
+    pub(crate) session: String,
+    /// The name of its session, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    /// The `meta` of its claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<serde_json::Map<String, Value>>)]
+    pub(crate) meta: Option<Value>,
+    /// Time of its arrival in the queue. Absent for an etcd client's claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) since: Option<Timestamp>,
+    /// Requested mode of a read-write lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mode: Option<Mode>,
+    /// Number of requested permits of a semaphore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) permits: Option<u32>,
+    /// Names of the requested locks of a set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) locks: Option<Vec<String>>,
+}
+
+impl Holder {
+    /// The holder whose claim has the key `kv`. The name of its session comes from the local store.
+    pub(crate) async fn of(
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+        kv: &KeyValue,
+    ) -> Self {
+        let session = session_of(kv);
+        let name = name_of_session(rest.latest(caller), &resource.namespace, &session).await;
+        let record = ClaimRecord::read(&kv.value);
+        let mode = mode_of(resource.kind, kv);
+        let permits = permits_of(resource.kind, &record);
+        // For queues with one holder at a time, the member has recorded the time since which the
+        // first claim holds. A claim on a set is in the queues of all its locks.
+        let whole = resource.prefix();
+        let wait_queues = match resource.kind {
+            ResourceKind::RwLocks => vec![&whole[..]],
+            _ if record.keys.is_empty() => vec![wait_queue_of(&kv.key)],
+            _ => record
+                .keys
+                .iter()
+                .map(|key| wait_queue_of(key.as_bytes()))
+                .collect(),
+        };
+        let is_alone = permits.is_none() && mode != Some(Mode::Shared);
+        let first_since = wait_queues.into_iter().map(|wait_queue| {
+            rest.handle
+                .locks()
+                .first_since(wait_queue, kv.create_revision)
+        });
+        let first_since = first_since
+            .collect::<Option<Vec<u64>>>()
+            .filter(|_| is_alone);
+        let first_since = first_since.and_then(|since| since.into_iter().max());
+        let is_downgraded = mode == Some(Mode::Exclusive)
+            && admits_readers(rest.latest(caller), &whole, kv.lease).await;
+        Self {
+            session,
+            name,
+            token: kv.create_revision.get(),
+            since: first_since.or(record.held_at).and_then(Timestamp::of_ms),
+            expires_in: None,
+            session_ended: record.ended,
+            mode: is_downgraded.then_some(Mode::Shared).or(mode),
+            permits,
+            locks: locks_of(resource, &record),
+            meta: record.meta.filter(Value::is_object),
+        }
+    }
+
+    /// Adds the remaining lifetime of its session.
+    pub(crate) fn with_lifetime(self, expires_in: Option<ApiDuration>) -> Self {
+        Self { expires_in, ..self }
+    }
+}
+
+impl Waiter {
+    /// The claim on `resource` with the key `kv`.
+    pub(crate) fn of(resource: &Resource, kv: &KeyValue) -> Self {
+        let record = ClaimRecord::read(&kv.value);
+        Self {
+            session: session_of(kv),
+            name: None,
+            since: record.queued_at.and_then(Timestamp::of_ms),
+            mode: mode_of(resource.kind, kv),
+            permits: permits_of(resource.kind, &record),
+            locks: locks_of(resource, &record),
+            meta: record.meta.filter(Value::is_object),
+        }
+    }
+
+    /// Adds the name of its session, from the local store.
+    pub(crate) async fn with_name(
+        self,
+        rest: &Rest,
+        caller: &Identity,
+        resource: &Resource,
+    ) -> Self {
+        Self {
+            name: name_of_session(rest.latest(caller), &resource.namespace, &self.session).await,
+            ..self
+        }
+    }
+}
+
+/// Mode of a claim on a read-write lock, from the part of its key before the session.
+fn mode_of(kind: ResourceKind, kv: &KeyValue) -> Option<Mode> {
+    let parent = kv.key.rsplit(|byte| *byte == b'/').nth(1);
+    (kind == ResourceKind::RwLocks).then(|| {
+        if parent == Some(b"read") {
+            Mode::Shared
+        } else {
+            Mode::Exclusive
+        }
+    })
+}
+
+/// Whether the writer of a read-write lock has downgraded its claim. Its own key does not show it.
+async fn admits_readers(at: ReadAt<'_>, prefix: &[u8], lease: LeaseId) -> bool {
+    let marker = contender_key(&sharers(prefix), lease);
+    at.key(marker).await.is_ok_and(|kv| kv.is_some())
+}
+
+fn permits_of(kind: ResourceKind, record: &ClaimRecord) -> Option<u32> {
+    (kind == ResourceKind::Semaphores).then(|| record.permits.unwrap_or(1))
+}
+
+/// Names of the locks of a claim on a set.
+pub(crate) fn locks_of(resource: &Resource, record: &ClaimRecord) -> Option<Vec<String>> {
+    let name =
+        |key: &String| claim_of_key(&resource.namespace, key.as_bytes()).map(|(lock, _)| lock.name);
+    let is_set = resource.kind == ResourceKind::LockSets && !record.keys.is_empty();
+    is_set.then(|| record.keys.iter().filter_map(name).collect())
+}
+
+/// The last part of a claim's key.
+pub(crate) fn session_of(kv: &KeyValue) -> String {
+    String::from_utf8_lossy(&kv.key[wait_queue_of(&kv.key).len()..]).into_owned()
+}
+
+/// The part of a claim's key before the session, with its last slash.
+fn wait_queue_of(key: &[u8]) -> &[u8] {
+    &key[..key
+        .iter()
+        .rposition(|byte| *byte == b'/')
+        .map_or(0, |slash| slash + 1)]
+}
+
+/// The name of a session; `None` if the read fails, because a missing name is no reason to refuse
+/// a response.
+pub(crate) async fn name_of_session(
+    at: ReadAt<'_>,
+    namespace: &Namespace,
+    session: &str,
+) -> Option<String> {
+    // Each loop over claims, candidates or members comes here, and so lets other tasks run.
+    consume_budget().await;
+    let key = namespace.session_record(SessionId::parse(session).ok()?);
+    let record = at.key(key).await.ok()??;
+    SessionRecord::read(&record.value).name
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use model::Revision;
+
+    use super::*;
+
+    /// The claim with this key on a resource of this kind.
+    fn claim(kind: ResourceKind, key: &'static str, value: &'static [u8]) -> Waiter {
+        let create_revision = Revision::new(7);
+        let kv = KeyValue {
+            key: key.into(),
+            value: Bytes::from_static(value),
+            create_revision,
+            ..KeyValue::default()
+        };
+        Waiter::of(
+            &Resource::new(Namespace::default(), kind, "a").unwrap(),
+            &kv,
+        )
+    }
+
+    #[test]
+    fn claims_of_all_clients_have_documents() {
+        let value = br#"{"queued_at":1797562800000,"meta":{"pod":"a-7"}}"#;
+        let ours = claim(ResourceKind::Locks, "/default/locks/a/1f", value);
+        assert_eq!(
+            (ours.session.as_str(), ours.since),
+            ("1f", Timestamp::of_ms(1_797_562_800_000))
+        );
+        assert_eq!(ours.meta, Some(serde_json::json!({"pod": "a-7"})));
+        for value in [&b""[..], b"text", b"7", b"\xff"] {
+            let theirs = claim(ResourceKind::Locks, "/default/locks/a/1f", value);
+            assert_eq!((theirs.meta, theirs.since), (None, None));
+        }
+        assert_eq!(
+            claim(ResourceKind::Locks, "no-slash", b"").session,
+            "no-slash"
+        );
+        let mode = |key| claim(ResourceKind::RwLocks, key, b"").mode;
+        assert_eq!(mode("/default/rw-locks/a/read/1f"), Some(Mode::Shared));
+        assert_eq!(mode("/default/rw-locks/a/write/1f"), Some(Mode::Exclusive));
+        let permits = |value| {
+            claim(
+                ResourceKind::Semaphores,
+                "/default/semaphores/a/claims/1f",
+                value,
+            )
+            .permits
+        };
+        assert_eq!(
+            (permits(b""), permits(br#"{"permits":3}"#)),
+            (Some(1), Some(3))
+        );
+        let value = br#"{"keys":["/default/locks/x%2Fy/1f","/default/locks/z/1f"]}"#;
+        let set = claim(
+            ResourceKind::LockSets,
+            "/default/_meta/lock-sets/a/1f",
+            value,
+        );
+        assert_eq!(set.locks, Some(vec!["x/y".to_owned(), "z".to_owned()]));
+    }
+}

@@ -1,0 +1,345 @@
+//! Locks: their holders and queues.
+//!
+//! A lock has no record of its own. It is the queue of the claims under its prefix, and a free lock
+//! is an empty queue.
+
+pub(crate) mod claim;
+pub(crate) mod events;
+pub(crate) mod holder;
+pub(crate) mod if_lock;
+pub(crate) mod sets;
+pub(crate) mod shared;
+pub(crate) mod signed_token;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bytes::{Buf, Bytes};
+use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, SortTarget};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::lists::{Item, list_of};
+use crate::lock::holder::Waiter;
+use crate::problem::Problem;
+use crate::problem::documents::Holder;
+use crate::request::caller::Caller;
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
+use crate::request::query::Query;
+use crate::request::reply::reply;
+use crate::request::resource::{Named, Resource};
+use crate::session::record::expires_in;
+use crate::state::{ReadAt, Rest};
+
+/// A lock.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Lock {
+    /// Its name, namespace and path.
+    #[serde(flatten)]
+    pub(crate) named: Named,
+    /// State of the lock.
+    pub(crate) state: LockStatus,
+    /// The holder; null when the lock is free.
+    pub(crate) holder: Option<Holder>,
+    /// Number of waiting claims.
+    #[schema(examples(1))]
+    pub(crate) waiting: i64,
+    /// Name of the lock for etcd clients: `etcdctl lock <etcd_prefix>`.
+    #[schema(examples("/default/locks/nightly"))]
+    pub(crate) etcd_prefix: String,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// A lock with its queue.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LockState {
+    /// The lock.
+    #[serde(flatten)]
+    pub(crate) lock: Lock,
+    /// A page of the waiting claims, in the order of their arrival.
+    pub(crate) queue: Vec<Waiter>,
+    /// Token of the next page of the queue; absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_page_token: Option<String>,
+}
+
+/// State of a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum LockStatus {
+    /// No claim holds it.
+    Free,
+    /// A claim holds it.
+    Held,
+}
+
+list_of!(list, "/locks", "listLocks", "locks", Locks, Lock);
+
+/// Shows the holder and the queue of a lock. A lock without claims is free.
+#[utoipa::path(
+    get,
+    path = "/locks/{name}",
+    operation_id = "getLock",
+    tag = "locks",
+    params(
+        (
+            "name" = String,
+            Path,
+            description = "Its name; a slash in it is written %2F",
+            example = "nightly"
+        ),
+        PageParams,
+    ),
+    responses((status = 200, description = "The lock, free or held", body = LockState))
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    caller: Caller,
+    resource: Resource,
+    mut query: Query,
+) -> Result<Response, Problem> {
+    let prefix = resource.prefix();
+    let page = Page::of(&mut query, &prefix)?;
+    query.finish()?;
+    let QueuePage {
+        holder,
+        waiters,
+        has_more,
+        claims,
+        revision,
+    } = QueuePage::read(&rest, &caller, &prefix, &page)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let lifetime = match &holder {
+        Some(kv) => expires_in(&rest, kv).await,
+        None => None,
+    };
+    let mut lock = Lock::of(
+        rest.at(&caller, revision),
+        &resource,
+        holder.as_ref(),
+        claims,
+    )
+    .await;
+    lock.holder = lock.holder.map(|holder| holder.with_lifetime(lifetime));
+    let queue = queue_of(&rest, &caller, &resource, waiters.iter().collect()).await;
+    let last = waiters[..queue.len()]
+        .last()
+        .filter(|_| has_more || queue.len() < waiters.len());
+    let state = LockState {
+        lock,
+        queue,
+        next_page_token: last
+            .map(|last| page_after(revision, &prefix, last.create_revision).encode()),
+    };
+    Ok(reply(StatusCode::OK, revision, [], &state))
+}
+
+/// The documents of the first waiting claims, as many as fit in a page.
+pub(crate) async fn queue_of(
+    rest: &Rest,
+    caller: &Identity,
+    lock: &Resource,
+    waiters: Vec<&KeyValue>,
+) -> Vec<Waiter> {
+    let mut queue = Vec::new();
+    let mut size = PageSize::default();
+    for kv in waiters {
+        queue.push(size.count(Waiter::of(lock, kv).with_name(rest, caller, lock).await));
+        if size.is_full() {
+            break;
+        }
+    }
+    queue
+}
+
+impl Lock {
+    /// The lock with `claims` claims, of which `first` is the first one.
+    async fn of(
+        at: ReadAt<'_>,
+        resource: &Resource,
+        first: Option<&KeyValue>,
+        claims: i64,
+    ) -> Self {
+        let holder = match first {
+            Some(kv) => Some(Holder::of(at.rest, at.caller, resource, kv).await),
+            None => None,
+        };
+        Self {
+            named: resource.named(),
+            state: if holder.is_some() {
+                LockStatus::Held
+            } else {
+                LockStatus::Free
+            },
+            holder,
+            waiting: (claims - 1).max(0),
+            etcd_prefix: resource.etcd_name(),
+            revision: at.revision.get(),
+        }
+    }
+}
+
+impl Item for Lock {
+    async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
+        let wait_queue = at
+            .range(by_creation(&resource.prefix()).with_limit(1))
+            .await?;
+        let Some(first) = wait_queue.kvs.first() else {
+            return Ok(None);
+        };
+        Ok(Some(
+            Self::of(at, &resource, Some(first), wait_queue.count).await,
+        ))
+    }
+}
+
+/// A part of the queue of a lock.
+struct QueuePage {
+    holder: Option<KeyValue>,
+    waiters: Vec<KeyValue>,
+    has_more: bool,
+    /// Number of claims, the holder's included.
+    claims: i64,
+    revision: Revision,
+}
+
+impl QueuePage {
+    async fn read(
+        rest: &Rest,
+        caller: &Identity,
+        prefix: &Bytes,
+        page: &Page,
+    ) -> Result<Self, node::Error> {
+        let Some(cursor) = &page.from else {
+            let read = rest
+                .handle
+                .range(caller, by_creation(prefix).with_limit(page.limit + 1))
+                .await?;
+            let mut kvs = read.kvs.into_iter();
+            let holder = kvs.next();
+            let waiters = kvs.collect();
+            return Ok(Self {
+                holder,
+                waiters,
+                has_more: read.more,
+                claims: read.count,
+                revision: read.revision,
+            });
+        };
+        let at = by_creation(prefix).at(cursor.revision);
+        let head = rest.handle.range(caller, at.clone().with_limit(1)).await?;
+        let min_create_revision = last_seen(cursor).next();
+        let rest_of_queue = RangeRequest {
+            min_create_revision,
+            ..at
+        }
+        .with_limit(page.limit);
+        let read = rest.handle.range(caller, rest_of_queue).await?;
+        Ok(Self {
+            holder: head.kvs.into_iter().next(),
+            waiters: read.kvs,
+            has_more: read.more,
+            claims: head.count,
+            revision: cursor.revision,
+        })
+    }
+}
+
+/// A page of the claims in a queue with several holders, in the order of their arrival.
+pub(crate) struct Claims {
+    pub(crate) kvs: Vec<KeyValue>,
+    /// Number of claims on all pages.
+    pub(crate) count: i64,
+    has_more: bool,
+    /// Store revision of all pages.
+    pub(crate) revision: Revision,
+}
+
+impl Claims {
+    /// Reads the page that a request asks for. The request has no other parameters.
+    pub(crate) async fn read(
+        rest: &Rest,
+        caller: &Identity,
+        prefix: &Bytes,
+        mut query: Query,
+    ) -> Result<Self, Problem> {
+        let page = Page::of(&mut query, prefix)?;
+        query.finish()?;
+        let min_create_revision = page
+            .from
+            .as_ref()
+            .map_or(Revision::ZERO, |from| last_seen(from).next());
+        let range = RangeRequest {
+            min_create_revision,
+            ..by_creation(prefix).at(page.revision())
+        };
+        let read = rest
+            .handle
+            .range(caller, range.with_limit(page.limit))
+            .await
+            .map_err(|error| page.problem(error))?;
+        let revision = page.from.map_or(read.revision, |from| from.revision);
+        Ok(Self {
+            kvs: read.kvs,
+            count: read.count,
+            has_more: read.more,
+            revision,
+        })
+    }
+
+    /// The token of the next page, if this page ends after `used` claims.
+    pub(crate) fn next_page_token(&self, prefix: &Bytes, used: usize) -> Option<String> {
+        let last = self.kvs[..used]
+            .last()
+            .filter(|_| self.has_more || used < self.kvs.len())?;
+        Some(page_after(self.revision, prefix, last.create_revision).encode())
+    }
+}
+
+/// The position of the page that follows the claim with create revision `last`.
+fn page_after(revision: Revision, prefix: &Bytes, last: Revision) -> PageToken {
+    PageToken {
+        revision,
+        prefix: prefix.clone(),
+        after: Bytes::copy_from_slice(&last.get().to_be_bytes()),
+    }
+}
+
+/// Create revision of the last claim of a page. A forged token leads to the first page or behind
+/// the last one.
+fn last_seen(cursor: &PageToken) -> Revision {
+    let last = cursor.after.clone().try_get_i64().unwrap_or(0);
+    Revision::new(last.clamp(0, i64::MAX - 1))
+}
+
+/// The claims of a queue in the order of their arrival.
+pub(crate) fn by_creation(prefix: &Bytes) -> RangeRequest {
+    RangeRequest {
+        order: SortOrder::Ascend,
+        target: SortTarget::Create,
+        ..RangeRequest::new(KeyRange::prefix(prefix.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_begins_after_the_last_claim_of_the_previous_one() {
+        let cursor = |after: &'static [u8]| PageToken {
+            revision: Revision::new(9),
+            prefix: Bytes::new(),
+            after: Bytes::from_static(after),
+        };
+        assert_eq!(
+            last_seen(&cursor(&[0, 0, 0, 0, 0, 0, 0, 7])),
+            Revision::new(7)
+        );
+        assert_eq!(last_seen(&cursor(b"x")), Revision::ZERO);
+        assert_eq!(last_seen(&cursor(&[0xff; 8])), Revision::ZERO);
+        let _ = last_seen(&cursor(&[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])).next();
+    }
+}

@@ -1,0 +1,229 @@
+//! Lists of the sessions of a namespace, from their records. A lease that was granted over the etcd
+//! API has no record, so only a request for its id shows it.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bytes::Bytes;
+use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
+use recipes::names::{Namespace, SessionId};
+
+use crate::lists::Listing;
+use crate::problem::Problem;
+use crate::request::caller::Caller;
+use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::path::NamespacePath;
+use crate::request::query::Query;
+use crate::request::range::after;
+use crate::request::reply::reply;
+use crate::session::Session;
+use crate::session::record::{SessionRecord, lifetimes, remaining};
+use crate::state::Rest;
+
+/// Maximum number of ids in one request.
+const IDS_MAX: usize = 100;
+
+/// Lists the open sessions of the namespace in the order of their ids. With `ids` it lists only
+/// these sessions, with their remaining lifetimes. Ended sessions are missing then, and leases of
+/// etcd clients are included.
+#[utoipa::path(
+    get,
+    path = "/sessions",
+    operation_id = "listSessions",
+    tag = "sessions",
+    params(
+        PageParams,
+        (
+            "name" = Option<String>,
+            Query,
+            description = "Only sessions with this name. A page may then have fewer entries than \
+                `limit`"
+        ),
+        (
+            "label" = Option<String>,
+            Query,
+            description = "Only sessions with this label, `label` or `label=value`. A page may \
+                then have fewer entries than `limit`"
+        ),
+        (
+            "ids" = Option<String>,
+            Query,
+            description = "Only sessions with these ids: 1 to 100, separated by commas. Without \
+                other parameters"
+        ),
+    ),
+    responses((status = 200, description = "A page of sessions", body = Listing<Session>))
+)]
+pub(crate) async fn list(
+    State(rest): State<Rest>,
+    caller: Caller,
+    NamespacePath(namespace): NamespacePath,
+    mut query: Query,
+) -> Result<Response, Problem> {
+    if let Some(ids) = query.text("ids")? {
+        query.finish()?;
+        return show_some(&rest, &caller, &namespace, &ids).await;
+    }
+    let prefix = namespace.session_records();
+    let page = Page::of(&mut query, &prefix)?;
+    let filter = Filter {
+        name: query.text("name")?,
+        label: query.text("label")?,
+    };
+    query.finish()?;
+    let range = match &page.from {
+        None => KeyRange::prefix(prefix.clone()),
+        Some(cursor) => after(&prefix, &cursor.after),
+    };
+    let request = RangeRequest::new(range)
+        .with_limit(page.limit)
+        .at(page.revision());
+    let read = rest
+        .handle
+        .first_of_range(&caller, request)
+        .await
+        .map_err(|error| page.problem(error))?;
+    let revision = page
+        .from
+        .as_ref()
+        .map_or(read.revision, |cursor| cursor.revision);
+    let last = read
+        .kvs
+        .last()
+        .filter(|_| read.more)
+        .map(|kv| kv.key.clone());
+    let next_page_token = last.map(|last| {
+        PageToken {
+            revision,
+            prefix: prefix.clone(),
+            after: last,
+        }
+        .encode()
+    });
+    let sessions = read
+        .kvs
+        .iter()
+        .filter_map(|kv| session_of(&rest, &prefix, kv, revision));
+    let items: Vec<Session> = sessions.filter(|session| filter.lets(session)).collect();
+    Ok(reply(
+        StatusCode::OK,
+        revision,
+        [],
+        &Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        },
+    ))
+}
+
+/// Lists the sessions with these ids, and their remaining lifetimes.
+async fn show_some(
+    rest: &Rest,
+    caller: &Identity,
+    namespace: &Namespace,
+    ids: &str,
+) -> Result<Response, Problem> {
+    let ids: Vec<SessionId> = ids
+        .split(',')
+        .take(IDS_MAX + 1)
+        .map(SessionId::parse)
+        .collect::<Result<_, _>>()?;
+    if ids.len() > IDS_MAX {
+        return Err(Problem::invalid(format!(
+            "ids may have at most {IDS_MAX} entries"
+        )));
+    }
+    let auth = rest.handle.auth();
+    let records = KeyRange::prefix(namespace.session_records());
+    auth.with_catch_up(caller, || auth.permit_read(caller, &records))
+        .await
+        .map_err(Problem::of_read)?;
+    // A member that is behind would omit an open session, as if it had ended.
+    rest.handle
+        .confirm_reads()
+        .await
+        .map_err(Problem::of_read)?;
+    let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
+    let lifetimes = lifetimes(rest, caller, &leases).await;
+    // The roles may have changed during the wait.
+    auth.permit_read(caller, &records)
+        .map_err(Problem::of_read)?;
+    let revision = rest.handle.revision();
+    let mut items = Vec::new();
+    for (at, id) in ids.into_iter().enumerate() {
+        let lifetime = lifetimes
+            .as_ref()
+            .map(|lifetimes| lifetimes.get(at).copied().flatten());
+        // Without a response of the leader, a session counts as alive if this member has its lease.
+        let ttl = rest.handle.leases().ttl_for(caller, id.lease());
+        let Some(ttl) = ttl.filter(|_| lifetime != Some(None) && is_of(rest, namespace, id)) else {
+            continue;
+        };
+        let record = rest
+            .at(caller, revision)
+            .key(namespace.session_record(id))
+            .await
+            .map_err(Problem::of_read)?;
+        let record = record
+            .filter(|kv| kv.lease == id.lease())
+            .map(|kv| SessionRecord::of(&kv));
+        let session = Session::of(rest, id, record.unwrap_or_default(), Some(ttl), revision);
+        items.push(Session {
+            expires_in: lifetime.flatten().map(remaining),
+            ..session
+        });
+    }
+    let listing = Listing {
+        items,
+        next_page_token: None,
+        revision: revision.get(),
+    };
+    Ok(reply(StatusCode::OK, revision, [], &listing))
+}
+
+/// Whether a lease has keys in the namespace, such as the record of a session.
+fn is_of(rest: &Rest, namespace: &Namespace, id: SessionId) -> bool {
+    let prefix = namespace.keys();
+    rest.handle.leases().has_key_below(id.lease(), &prefix)
+}
+
+/// Conditions for listed sessions.
+struct Filter {
+    name: Option<String>,
+    /// A label, or a label and its value.
+    label: Option<String>,
+}
+
+impl Filter {
+    fn lets(&self, session: &Session) -> bool {
+        let has = |wanted: &String| match wanted.split_once('=') {
+            Some((label, value)) => session.labels.get(label).is_some_and(|own| own == value),
+            None => session.labels.contains_key(wanted),
+        };
+        self.name
+            .as_ref()
+            .is_none_or(|name| session.name.as_ref() == Some(name))
+            && self.label.as_ref().is_none_or(has)
+    }
+}
+
+/// The session with the record `kv`; `None` if the key is not the record of a session.
+pub(crate) fn session_of(
+    rest: &Rest,
+    prefix: &Bytes,
+    kv: &KeyValue,
+    revision: Revision,
+) -> Option<Session> {
+    let id = std::str::from_utf8(kv.key.strip_prefix(prefix.as_ref())?).ok()?;
+    let id = SessionId::parse(id)
+        .ok()
+        .filter(|id| id.lease() == kv.lease)?;
+    Some(Session::of(
+        rest,
+        id,
+        SessionRecord::of(kv),
+        rest.handle.leases().ttl_of_key(kv),
+        revision,
+    ))
+}

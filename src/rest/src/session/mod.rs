@@ -1,0 +1,424 @@
+//! Sessions. A session is an etcd lease with a record. Its claims end with it.
+//!
+//! The record is a key on the session's own lease, so both begin and end in one revision. The key
+//! of the record contains the namespace of the session. A lease without a record is not a session,
+//! and a session exists only under the path of its own namespace.
+
+pub(crate) mod claims;
+pub(crate) mod deliveries;
+pub(crate) mod events;
+pub(crate) mod keepalives;
+pub(crate) mod list;
+pub(crate) mod new_session;
+pub(crate) mod notice;
+pub(crate) mod participation;
+pub(crate) mod record;
+pub(crate) mod settings;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::LOCATION;
+use axum::response::{IntoResponse, Response};
+use model::{Identity, Rejection, Revision};
+use node::Error;
+use recipes::names::{Namespace, SessionId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::lock::if_lock::IfLock;
+use crate::problem::{Kind, Problem};
+use crate::request::body::Json;
+use crate::request::call::Call;
+use crate::request::duration::ApiDuration;
+use crate::request::idempotency::{IdempotencyKey, Idempotent};
+use crate::request::path::{NamespacePath, SessionPath};
+use crate::request::reply::reply;
+use crate::request::url;
+use crate::session::claims::{SessionClaim, claims_of};
+use crate::session::deliveries::{SessionDelivery, deliveries_of};
+use crate::session::record::{Lifetime, SessionRecord, expires_in};
+use crate::session::settings::{SessionRequest, ttl_seconds};
+use crate::state::Rest;
+
+/// A session.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct Session {
+    /// Its id, in paths and keys.
+    #[schema(examples("694d805f7877a227"))]
+    pub(crate) id: String,
+    /// Its name, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    /// Its labels.
+    pub(crate) labels: BTreeMap<String, String>,
+    /// Its lifetime.
+    #[serde(flatten)]
+    pub(crate) lifetime: Lifetime,
+    /// Its lifetime after the end of its last event stream, if it depends on its streams.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disconnect_grace: Option<ApiDuration>,
+    /// Time for which its locks stay taken after it has expired, if they do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lock_delay: Option<ApiDuration>,
+    /// History of the store. Fencing tokens are comparable only within one epoch.
+    pub(crate) epoch: String,
+    /// Id of its etcd lease, as a decimal number.
+    #[schema(examples("7587862094720508455"))]
+    pub(crate) lease_id: String,
+    /// Time until it expires without another keepalive, in whole seconds. In lists only with the
+    /// parameter `ids`; absent if no leader responds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_in: Option<ApiDuration>,
+    /// Store revision of this response.
+    pub(crate) revision: i64,
+}
+
+/// A session with its claims.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct SessionState {
+    /// The session.
+    #[serde(flatten)]
+    pub(crate) session: Session,
+    /// Its claims on locks of every kind, and its candidacies, held and waiting; at most 6000.
+    pub(crate) claims: Vec<SessionClaim>,
+    /// The messages that it has in flight; at most 6000. Absent in the event stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deliveries: Option<Vec<SessionDelivery>>,
+}
+
+/// A keepalive.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({}))]
+pub(crate) struct KeepaliveRequest {
+    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the
+    /// owner of the session and root can change it.
+    pub(crate) ttl: Option<ApiDuration>,
+}
+
+impl Session {
+    /// The session with this record. It has no TTL if it has just ended.
+    pub(crate) fn of(
+        rest: &Rest,
+        id: SessionId,
+        record: SessionRecord,
+        ttl_s: Option<i64>,
+        revision: Revision,
+    ) -> Self {
+        let seconds = |seconds| ApiDuration::from(Duration::from_secs(seconds));
+        Self {
+            id: id.to_string(),
+            name: record.name,
+            labels: record.labels,
+            lifetime: ttl_s
+                .map(|ttl| Lifetime::new(ttl, record.disconnect_grace_s))
+                .unwrap_or_default(),
+            disconnect_grace: record.disconnect_grace_s.map(seconds),
+            lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
+            epoch: rest.epoch().to_string(),
+            lease_id: id.lease().to_string(),
+            expires_in: None,
+            revision: revision.get(),
+        }
+    }
+}
+
+/// Opens a session. The server chooses its id.
+#[utoipa::path(
+    post,
+    path = "/sessions",
+    operation_id = "createSession",
+    tag = "sessions",
+    params(IfLock, IdempotencyKey),
+    request_body = SessionRequest,
+    responses(
+        (
+            status = 201,
+            description = "The new session",
+            body = Session,
+            headers(("Location" = String, description = "The session"))
+        ),
+    )
+)]
+pub(crate) async fn create(
+    Call(caller, NamespacePath(namespace)): Call<NamespacePath>,
+    Idempotent(rest, Json(request)): Idempotent<Json<SessionRequest>>,
+) -> Result<Response, Problem> {
+    let (ttl, record) = request.check(&namespace)?;
+    let opening = rest.handle.sessions().open(
+        caller.0,
+        None,
+        ttl,
+        namespace.session_records(),
+        record.write(),
+    );
+    let opened = opening.await.map_err(Problem::of_write)?;
+    let id = SessionId::of(opened.lease);
+    if !opened.is_new {
+        return Err(conflict(id));
+    }
+    let location = format!("{}/sessions/{id}", url::of_namespace(&namespace));
+    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
+    Ok(reply(
+        StatusCode::CREATED,
+        opened.revision,
+        [(LOCATION, location)],
+        &session,
+    ))
+}
+
+/// Opens a session. The client chooses its id. A repetition is safe.
+#[utoipa::path(
+    put,
+    path = "/sessions/{id}",
+    operation_id = "openSession",
+    tag = "sessions",
+    params((
+        "id" = String,
+        Path,
+        description = "1 to 7fffffffffffffff in lower-case hexadecimal without leading zeros; \
+            preferably 63 random bits"
+    )),
+    request_body(content = SessionRequest, example = json!({"ttl": "1h"})),
+    responses(
+        (status = 201, description = "The new session", body = Session),
+        (status = 200, description = "The same session was open already", body = Session),
+        (
+            status = 409,
+            description = "`session-conflict`: the id belongs to another session or lease"
+        ),
+    )
+)]
+pub(crate) async fn open(
+    State(rest): State<Rest>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
+    Json(request): Json<SessionRequest>,
+) -> Result<Response, Problem> {
+    let (ttl, record) = request.check(&namespace)?;
+    let prefix = namespace.session_records();
+    let lease = id.lease();
+    let opening =
+        rest.handle
+            .sessions()
+            .open(caller.identity(), Some(lease), ttl, prefix, record.write());
+    let opened = opening.await.map_err(Problem::of_write)?;
+    let status = if opened.is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    if !opened.is_new {
+        let known = find_record(&rest, &caller, &namespace, id)
+            .await
+            .map_err(Problem::of_read)?;
+        let granted = ttl.max(rest.handle.config().lease_ttl_min());
+        let is_owner =
+            |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
+        let is_own = rest
+            .handle
+            .leases()
+            .info(lease)
+            .is_some_and(|info| is_owner(&info.owner));
+        if !is_own || opened.ttl != granted || known.as_ref() != Some(&record) {
+            return Err(conflict(id));
+        }
+    }
+    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
+    Ok(reply(status, opened.revision, [], &session))
+}
+
+fn conflict(id: SessionId) -> Problem {
+    Problem::new(
+        Kind::SessionConflict,
+        format!("session {id} exists with other settings, or belongs to another client"),
+    )
+}
+
+/// Shows a session with its remaining lifetime, its claims and its deliveries.
+#[utoipa::path(
+    get,
+    path = "/sessions/{id}",
+    operation_id = "getSession",
+    tag = "sessions",
+    params(("id" = String, Path, description = "The session")),
+    responses(
+        (status = 200, description = "The open session", body = SessionState),
+        (status = 404, description = "`session-not-found`"),
+    )
+)]
+pub(crate) async fn show(
+    State(rest): State<Rest>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
+) -> Result<Response, Problem> {
+    let kv = rest
+        .handle
+        .sessions()
+        .record(&caller, id.lease(), namespace.session_record(id))
+        .await;
+    let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
+    let revision = rest.handle.revision();
+    let ttl = rest.handle.leases().ttl_of_key(&kv);
+    let (expires_in, claims, deliveries) = tokio::join!(
+        expires_in(&rest, &kv),
+        claims_of(rest.latest(&caller), &namespace, id),
+        deliveries_of(rest.latest(&caller), &namespace, id)
+    );
+    let session = Session {
+        expires_in,
+        ..Session::of(&rest, id, SessionRecord::of(&kv), ttl, revision)
+    };
+    let state = SessionState {
+        session,
+        claims: claims.map_err(Problem::of_read)?,
+        deliveries: Some(deliveries.map_err(Problem::of_read)?),
+    };
+    Ok(reply(StatusCode::OK, revision, [], &state))
+}
+
+/// Renews a session for its whole TTL, or for a new one.
+#[utoipa::path(
+    post,
+    path = "/sessions/{id}/keepalive",
+    operation_id = "keepSessionAlive",
+    tag = "sessions",
+    params(("id" = String, Path, description = "The session")),
+    request_body = KeepaliveRequest,
+    responses(
+        (status = 200, description = "The session is renewed", body = Lifetime),
+        (
+            status = 404,
+            description = "`session-not-found`: the session has ended, together with all its claims"
+        ),
+    )
+)]
+pub(crate) async fn keep_alive(
+    State(rest): State<Rest>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
+    Json(request): Json<KeepaliveRequest>,
+) -> Result<Response, Problem> {
+    let ttl = request
+        .ttl
+        .map(ttl_seconds)
+        .transpose()?
+        .map(|ttl| ttl.max(rest.handle.config().lease_ttl_min()));
+    let info = rest
+        .handle
+        .sessions()
+        .find_own(&caller, id.lease(), &namespace.session_record(id))
+        .await;
+    let info = info
+        .map_err(Problem::of_read)?
+        .ok_or_else(|| not_found(id))?;
+    if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
+        rest.handle
+            .leases()
+            .change_ttl(caller.identity(), id.lease(), ttl)
+            .await
+            .map_err(|error| match error {
+                Error::Rejected(Rejection::PermissionDenied) if !caller.owns(&info.owner) => {
+                    Problem::denied_because(
+                        "only the owner of a session and root can change its TTL",
+                    )
+                }
+                error => Problem::of_write(error),
+            })?;
+    }
+    let renewed = rest
+        .handle
+        .leases()
+        .keep_alive_for(&caller, id.lease())
+        .await
+        .map_err(Problem::of_write)?;
+    let ttl = renewed.ok_or_else(|| not_found(id))?;
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle.revision(),
+        [],
+        &Lifetime::read(&rest, &namespace, id.lease(), ttl),
+    ))
+}
+
+/// Closes a session, and deletes all its claims and keys in one revision. A repetition is safe.
+#[utoipa::path(
+    delete,
+    path = "/sessions/{id}",
+    operation_id = "closeSession",
+    tag = "sessions",
+    params(("id" = String, Path, description = "The session")),
+    responses(
+        (status = 204, description = "The session does not exist"),
+        (status = 404, description = "`session-not-found`: the id belongs to another lease"),
+    )
+)]
+pub(crate) async fn close(
+    State(rest): State<Rest>,
+    Call(
+        caller,
+        SessionPath {
+            namespace,
+            session: id,
+        },
+    ): Call<SessionPath>,
+) -> Result<Response, Problem> {
+    let found = rest
+        .handle
+        .sessions()
+        .find_to_close(&caller, id.lease(), &namespace.session_record(id))
+        .await;
+    let found = found.map_err(Problem::of_read)?;
+    if found.is_none() {
+        let is_another = rest.handle.leases().exists(id.lease());
+        return if is_another {
+            Err(not_found(id))
+        } else {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        };
+    }
+    match rest.handle.leases().revoke(caller.0, id.lease()).await {
+        Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
+            Ok(StatusCode::NO_CONTENT.into_response())
+        }
+        Err(error) => Err(Problem::of_write(error)),
+    }
+}
+
+/// The problem of a session that does not exist.
+pub(crate) fn not_found(id: SessionId) -> Problem {
+    Problem::new(Kind::SessionNotFound, format!("there is no session {id}"))
+}
+
+/// The record of a session of `namespace`. A key with its name on another lease does not count.
+pub(crate) async fn find_record(
+    rest: &Rest,
+    caller: &Identity,
+    namespace: &Namespace,
+    id: SessionId,
+) -> Result<Option<SessionRecord>, Error> {
+    let record = rest
+        .handle
+        .sessions()
+        .record(caller, id.lease(), namespace.session_record(id))
+        .await?;
+    Ok(record.as_ref().map(SessionRecord::of))
+}

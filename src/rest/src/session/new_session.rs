@@ -1,0 +1,112 @@
+//! The session of a claim, a candidacy, a party or a member: a PUT names an open session, and a
+//! POST opens a new one in the same step.
+
+use node::SessionRequest as OwnerSession;
+use recipes::names::{Namespace, SessionId};
+
+use crate::problem::Problem;
+use crate::session::not_found;
+use crate::session::settings::SessionRequest;
+use crate::state::Rest;
+
+/// The body of a POST that opens a session in the same step.
+pub(crate) trait OpensSession {
+    /// Body of the corresponding PUT.
+    type Put;
+
+    /// The settings of the session, and the rest of the body.
+    fn split(self) -> (SessionRequest, Self::Put);
+}
+
+/// Declares the body of a PUT, and the body of the POST, which has the fields of the new session as
+/// well.
+macro_rules! bodies {
+    (
+        $(#[$($of_put:tt)*])* $put:ident,
+        $(#[$($of_post:tt)*])* $post:ident,
+        { $($(#[$($of_field:tt)*])* $field:ident: $type:ty,)* }
+    ) => {
+        #[derive(Debug, Default, serde::Deserialize, utoipa::ToSchema)]
+        #[serde(deny_unknown_fields)]
+        $(#[$($of_put)*])*
+        pub(crate) struct $put {
+            $($(#[$($of_field)*])* pub(crate) $field: $type,)*
+        }
+
+        #[derive(Debug, Default, serde::Deserialize, utoipa::ToSchema)]
+        #[serde(deny_unknown_fields)]
+        $(#[$($of_post)*])*
+        pub(crate) struct $post {
+            /// Required: lifetime of the session without a keepalive, `1ms` to `8760h`, raised to
+            /// whole seconds, and to at least 1.5 election timeouts.
+            pub(crate) ttl: Option<$crate::request::duration::ApiDuration>,
+            /// Name of the session for people: at most 256 bytes.
+            pub(crate) name: Option<String>,
+            /// Labels of the session for people and tools: at most 64, with at most 256 bytes each.
+            pub(crate) labels: Option<std::collections::BTreeMap<String, String>>,
+            /// Lifetime after the end of the session's last event stream, unless a keepalive
+            /// follows. Without it, the end of a stream does not matter.
+            pub(crate) disconnect_grace: Option<$crate::request::duration::ApiDuration>,
+            /// Time for which the session's locks stay taken after it has expired, because its
+            /// client may only be paused: up to `60s`. Default `0s`.
+            pub(crate) lock_delay: Option<$crate::request::duration::ApiDuration>,
+            $($(#[$($of_field)*])* pub(crate) $field: $type,)*
+        }
+
+        impl $crate::session::new_session::OpensSession for $post {
+            type Put = $put;
+
+            fn split(self) -> ($crate::session::settings::SessionRequest, $put) {
+                let Self { ttl, name, labels, disconnect_grace, lock_delay, $($field,)* } = self;
+                let session =
+                    $crate::session::settings::SessionRequest {
+                        ttl,
+                        name,
+                        labels,
+                        disconnect_grace,
+                        lock_delay
+                    };
+                (session, $put { $($field,)* })
+            }
+        }
+    };
+}
+pub(crate) use bodies;
+
+impl SessionRequest {
+    /// A session that is opened together with a claim, and ends with it. The TTL is required,
+    /// because only the client knows the duration of its work.
+    pub(crate) fn with_claim(self, namespace: &Namespace) -> Result<OwnerSession, Problem> {
+        if self.ttl.is_none() {
+            return Err(Problem::invalid(
+                "ttl is missing: the lifetime of the session and its claim without a keepalive, \
+                 such as \"60s\"",
+            ));
+        }
+        let (ttl, record) = self.check(namespace)?;
+        Ok(OwnerSession::New {
+            ttl,
+            record_prefix: namespace.session_records(),
+            record: record.write(),
+        })
+    }
+}
+
+/// Finds an open session of the namespace.
+pub(crate) async fn open_session(
+    rest: &Rest,
+    namespace: &Namespace,
+    id: SessionId,
+) -> Result<OwnerSession, Problem> {
+    let record = namespace.session_record(id);
+    if rest
+        .handle
+        .sessions()
+        .is_open(id.lease(), &record)
+        .await
+        .map_err(Problem::of_read)?
+    {
+        return Ok(OwnerSession::Existing(id.lease()));
+    }
+    Err(not_found(id))
+}

@@ -1,0 +1,85 @@
+//! Requests that take part in something with a session: a claim on a lock, a candidacy, a party of
+//! a barrier, a member of a group.
+//!
+//! Each of them has two forms. A PUT names an open session. A POST opens a session in the same
+//! step, and may have an `Idempotency-Key`. Both extractors make the same [`Participation`], so
+//! that one function serves both.
+
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use node::SessionRequest as OwnerSession;
+use serde::de::DeserializeOwned;
+
+use crate::lock::if_lock::Guarded;
+use crate::problem::Problem;
+use crate::request::body::Json;
+use crate::request::call::Call;
+use crate::request::caller::Caller;
+use crate::request::idempotency::Idempotent;
+use crate::request::path::MemberPath;
+use crate::request::resource::Resource;
+use crate::session::new_session::{OpensSession, open_session};
+use crate::state::Rest;
+
+/// A checked request to take part with a session.
+pub(crate) struct Participation<B> {
+    /// Its writes depend on `If-Lock` and `Idempotency-Key`.
+    pub(crate) rest: Rest,
+    pub(crate) caller: Caller,
+    /// The lock, the election, the barrier or the group.
+    pub(crate) resource: Resource,
+    pub(crate) session: OwnerSession,
+    /// The body without the settings of the session.
+    pub(crate) body: B,
+}
+
+/// The request of a POST.
+pub(crate) struct WithNewSession<B: OpensSession>(pub(crate) Participation<B::Put>);
+
+/// The request of a PUT.
+pub(crate) struct WithOpenSession<B>(pub(crate) Participation<B>);
+
+impl<B> FromRequest<Rest> for WithNewSession<B>
+where
+    B: OpensSession + DeserializeOwned + Default + Send + 'static,
+{
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
+        let (mut parts, body) = request.into_parts();
+        let Call(caller, resource) = Call::<Resource>::from_request_parts(&mut parts, rest).await?;
+        let Idempotent(rest, Json(body)) =
+            Idempotent::<Json<B>>::from_request(Request::from_parts(parts, body), rest).await?;
+        let (session, body) = body.split();
+        let session = session.with_claim(&resource.namespace)?;
+        Ok(Self(Participation {
+            rest,
+            caller,
+            resource,
+            session,
+            body,
+        }))
+    }
+}
+
+impl<B> FromRequest<Rest> for WithOpenSession<B>
+where
+    B: DeserializeOwned + Default + Send + 'static,
+{
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
+        let (mut parts, body) = request.into_parts();
+        let Guarded(rest) = Guarded::from_request_parts(&mut parts, rest).await?;
+        let Call(caller, MemberPath { resource, session }) =
+            Call::from_request_parts(&mut parts, &rest).await?;
+        let Json(body) = Json::<B>::from_request(Request::from_parts(parts, body), &rest).await?;
+        let session = open_session(&rest, &resource.namespace, session).await?;
+        Ok(Self(Participation {
+            rest,
+            caller,
+            resource,
+            session,
+            body,
+        }))
+    }
+}

@@ -1,0 +1,178 @@
+//! Settings of a new session, and their checks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use recipes::names::Namespace;
+use recipes::{LOCK_DELAY_SECONDS_MAX, LockDelay, ResourceKind};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::problem::Problem;
+use crate::request::duration::ApiDuration;
+use crate::session::record::{SessionRecord, TEXT_BYTES_MAX};
+
+/// Default TTL of a session: short, so that the claims of a crashed client end soon.
+const TTL_DEFAULT: Duration = Duration::from_secs(10);
+
+/// Longest TTL of a session.
+const TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Maximum number of labels of a session.
+const LABELS_MAX: usize = 64;
+
+/// Settings of a new session. All fields are optional.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"ttl": "10s"}))]
+pub(crate) struct SessionRequest {
+    /// Lifetime without a keepalive: `1ms` to `8760h`, raised to whole seconds, and to at least 1.5
+    /// election timeouts. Default `10s`.
+    pub(crate) ttl: Option<ApiDuration>,
+    /// Name for people: at most 256 bytes.
+    pub(crate) name: Option<String>,
+    /// Labels for people and tools: at most 64, with at most 256 bytes each.
+    pub(crate) labels: Option<BTreeMap<String, String>>,
+    /// Lifetime after the end of the session's last event stream, unless a keepalive or a new
+    /// stream follows: `0s` to the TTL, in whole seconds. Without it, the end of a stream does not
+    /// matter. A grace shortens `client_deadline`. With `0s`, the next holder can start before the
+    /// client notices its loss.
+    pub(crate) disconnect_grace: Option<ApiDuration>,
+    /// Time for which the session's locks stay taken after it has expired, because its client may
+    /// only be paused: up to `60s`, in whole seconds. Released locks, and locks of a closed
+    /// session, are free at once. Default `0s`.
+    pub(crate) lock_delay: Option<ApiDuration>,
+}
+
+impl SessionRequest {
+    /// Checks the settings. Returns the TTL in seconds and the record of a session of `namespace`.
+    pub(crate) fn check(self, namespace: &Namespace) -> Result<(i64, SessionRecord), Problem> {
+        let ttl = self.ttl.unwrap_or(TTL_DEFAULT.into());
+        let (ttl, longest) = (
+            ttl_seconds(ttl)?,
+            ttl.within("ttl", Duration::ZERO, TTL_MAX)?,
+        );
+        let labels = self.labels.unwrap_or_default();
+        let labels_fit = labels.len() <= LABELS_MAX
+            && labels
+                .iter()
+                .all(|(label, value)| !label.is_empty() && is_text(label) && is_text(value));
+        if !labels_fit || !self.name.as_deref().is_none_or(is_text) {
+            return Err(Problem::invalid(format!(
+                "name, labels and their values have at most {TEXT_BYTES_MAX} bytes without control \
+                 characters, and there are at most {LABELS_MAX} labels"
+            )));
+        }
+        let grace = self
+            .disconnect_grace
+            .map(|span| span.within("disconnect_grace", Duration::ZERO, longest));
+        let grace = grace.transpose()?.map(whole_seconds);
+        let lock_delay = self
+            .lock_delay
+            .map(|span| lock_delay(span, namespace))
+            .transpose()?
+            .flatten();
+        Ok((
+            ttl,
+            SessionRecord {
+                name: self.name,
+                labels,
+                disconnect_grace_s: grace,
+                lock_delay,
+            },
+        ))
+    }
+}
+
+/// A TTL in whole seconds.
+pub(crate) fn ttl_seconds(ttl: ApiDuration) -> Result<i64, Problem> {
+    let ttl = ttl.within("ttl", Duration::from_millis(1), TTL_MAX)?;
+    Ok(i64::try_from(whole_seconds(ttl)).expect("the longest TTL is a year"))
+}
+
+/// Checks a lock delay; `None` if it is zero.
+fn lock_delay(span: ApiDuration, namespace: &Namespace) -> Result<Option<LockDelay>, Problem> {
+    let longest = Duration::from_secs(LOCK_DELAY_SECONDS_MAX.into());
+    let seconds = whole_seconds(span.within("lock_delay", Duration::ZERO, longest)?);
+    let locks = ResourceKind::Locks.names_in(namespace);
+    let seconds = u32::try_from(seconds).expect("the longest delay is a minute");
+    Ok((seconds > 0).then_some(LockDelay { seconds, locks }))
+}
+
+/// Seconds, rounded up.
+fn whole_seconds(span: Duration) -> u64 {
+    span.as_secs() + u64::from(span.subsec_nanos() > 0)
+}
+
+fn is_text(text: &str) -> bool {
+    text.len() <= TEXT_BYTES_MAX && !text.chars().any(char::is_control)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(json: &str) -> Result<(i64, SessionRecord), Problem> {
+        serde_json::from_str::<SessionRequest>(json)
+            .unwrap()
+            .check(&Namespace::default())
+    }
+
+    #[test]
+    fn a_ttl_is_whole_seconds_rounded_up() {
+        for (json, ttl) in [
+            ("{}", 10),
+            (r#"{"ttl":"1500ms"}"#, 2),
+            (r#"{"ttl":"1ms"}"#, 1),
+            (r#"{"ttl":"1h"}"#, 3600),
+        ] {
+            assert_eq!(check(json).unwrap().0, ttl, "{json}");
+        }
+        assert!(check(r#"{"ttl":"0s"}"#).is_err());
+        assert!(check(r#"{"ttl":"8761h"}"#).is_err());
+    }
+
+    #[test]
+    fn names_and_labels_are_bounded() {
+        let long = "x".repeat(TEXT_BYTES_MAX + 1);
+        assert!(check(&format!(r#"{{"name":"{long}"}}"#)).is_err());
+        assert!(check(&format!(r#"{{"labels":{{"a":"{long}"}}}}"#)).is_err());
+        assert!(check(r#"{"labels":{"":"a"}}"#).is_err());
+        assert!(check(r#"{"name":"a\nb"}"#).is_err());
+        let many: BTreeMap<String, String> = (0..=LABELS_MAX)
+            .map(|label| (label.to_string(), String::new()))
+            .collect();
+        assert!(
+            SessionRequest {
+                labels: Some(many),
+                ..SessionRequest::default()
+            }
+            .check(&Namespace::default())
+            .is_err()
+        );
+    }
+
+    #[test]
+    fn a_session_may_end_with_its_stream() {
+        let grace = |json: &str| check(json).unwrap().1.disconnect_grace_s;
+        assert_eq!(grace("{}"), None);
+        assert_eq!(grace(r#"{"disconnect_grace":0}"#), Some(0));
+        assert_eq!(
+            grace(r#"{"ttl":"5s","disconnect_grace":"2500ms"}"#),
+            Some(3)
+        );
+        assert!(check(r#"{"ttl":"5s","disconnect_grace":"6s"}"#).is_err());
+    }
+
+    #[test]
+    fn a_lock_delay_is_for_the_locks_of_its_namespace() {
+        let delay = |json: &str| check(json).unwrap().1.lock_delay;
+        let locks = "/default/locks/".to_owned();
+        assert_eq!(
+            delay(r#"{"lock_delay":"1500ms"}"#),
+            Some(LockDelay { seconds: 2, locks })
+        );
+        assert_eq!(delay(r#"{"lock_delay":"0s"}"#), None);
+        assert!(check(r#"{"lock_delay":"61s"}"#).is_err());
+    }
+}
