@@ -1,0 +1,305 @@
+//! The JSON form of Protocol Buffers, by the descriptors of the API.
+//!
+//! Output: names as in the .proto files, 64-bit numbers as strings, bytes in base64, and no fields
+//! with default values. Input: either form of names, numbers, enums and base64. Unknown fields and
+//! enum names are ignored, as in etcd since 3.6.
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use prost::encoding::{self, DecodeContext, WireType};
+use prost::{DecodeError, Message};
+use prost_reflect::{
+    DeserializeOptions, DynamicMessage, FieldDescriptor, MessageDescriptor, SerializeOptions,
+};
+use tonic::Status;
+
+use crate::gateway::messages::sum_of_depths;
+
+/// Maximum number of objects in a message. That is enough for any transaction that a member
+/// decodes, but a small text can have more of them than fit in memory.
+const OBJECTS_MAX: usize = 200_000;
+
+/// Maximum sum of the depths of all objects in a message. The encoder measures an object again for
+/// each object around it.
+const DEPTHS_MAX: usize = 1_000_000;
+
+/// Greatest depth that `serde_json` parses.
+const DEPTH_MAX: usize = 128;
+
+/// Size from which an encoded message is written in parts.
+const WHOLE_BYTES_MAX: usize = if cfg!(test) { 16 } else { 1024 * 1024 };
+
+/// Parses the first JSON value in `text`. An empty text and `null` mean a message without fields.
+/// As in etcd, anything behind the value is ignored.
+///
+/// # Errors
+///
+/// `InvalidArgument`, with the mistake and its position.
+pub(crate) fn parse(descriptor: &MessageDescriptor, text: &[u8]) -> Result<DynamicMessage, Status> {
+    let text = text.trim_ascii_start();
+    if text.is_empty() || text.trim_ascii_end() == b"null" {
+        return Ok(DynamicMessage::new(descriptor.clone()));
+    }
+    let objects = objects(text);
+    if objects > OBJECTS_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the body has more than {OBJECTS_MAX} objects"
+        )));
+    }
+    if objects > DEPTHS_MAX / DEPTH_MAX && sum_of_depths(text) > DEPTHS_MAX {
+        return Err(Status::invalid_argument(
+            "the body has too many deeply nested objects",
+        ));
+    }
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let mut deserializer = serde_json::Deserializer::from_slice(text);
+    DynamicMessage::deserialize_with_options(descriptor.clone(), &mut deserializer, &options)
+        .map_err(|error| Status::invalid_argument(format!("the body is invalid: {error}")))
+}
+
+/// The number of objects in `text`. Braces in strings count too: keys and values are in base64,
+/// which has none.
+pub(crate) fn objects(text: &[u8]) -> usize {
+    text.iter().filter(|byte| **byte == b'{').count()
+}
+
+/// Appends the JSON of an encoded message to `text`.
+///
+/// # Errors
+///
+/// `Internal`: a service of this server has responded with another type of message.
+pub(crate) fn write(
+    descriptor: &MessageDescriptor,
+    encoded: Bytes,
+    text: &mut BytesMut,
+) -> Result<(), Status> {
+    if encoded.len() <= WHOLE_BYTES_MAX {
+        return write_whole(descriptor, encoded, text);
+    }
+    if let Some(list) = descriptor
+        .fields()
+        .find(|field| field.is_list() && field.kind().as_message().is_some())
+    {
+        return write_list(descriptor, &list, encoded, text);
+    }
+    let Some((field, inner, encoded)) = wrapped(descriptor, encoded.clone()) else {
+        return write_whole(descriptor, encoded, text);
+    };
+    text.put_slice(format!("{{\"{}\":", field.name()).as_bytes());
+    write(&inner, encoded, text)?;
+    text.put_u8(b'}');
+    Ok(())
+}
+
+/// The only field of a message with its type and content, if that field is a message too. Each
+/// response in a transaction has this form.
+fn wrapped(
+    descriptor: &MessageDescriptor,
+    mut encoded: Bytes,
+) -> Option<(FieldDescriptor, MessageDescriptor, Bytes)> {
+    let field = descriptor.get_field(encoding::decode_key(&mut encoded).ok()?.0)?;
+    let inner = field.kind().as_message()?.clone();
+    (encoding::decode_varint(&mut encoded).ok()? == encoded.len() as u64)
+        .then_some((field, inner, encoded))
+}
+
+/// Writes a message with a long list, one entry after the other. A whole message takes ten times
+/// the memory of its encoded form.
+fn write_list(
+    descriptor: &MessageDescriptor,
+    list: &FieldDescriptor,
+    mut encoded: Bytes,
+    text: &mut BytesMut,
+) -> Result<(), Status> {
+    let own_fault = |error: DecodeError| Status::internal(error.to_string());
+    let prost_reflect::Kind::Message(entry) = list.kind() else {
+        return write_whole(descriptor, encoded, text);
+    };
+    let mut before = BytesMut::new();
+    let mut entries = Vec::new();
+    let mut after = BytesMut::new();
+    while encoded.has_remaining() {
+        let mut field = encoded.clone();
+        let (number, wire_type) = encoding::decode_key(&mut encoded).map_err(own_fault)?;
+        if number == list.number() && wire_type == WireType::LengthDelimited {
+            let length = encoding::decode_varint(&mut encoded).map_err(own_fault)?;
+            let length = usize::try_from(length)
+                .ok()
+                .filter(|length| *length <= encoded.len());
+            entries.push(
+                encoded.split_to(length.ok_or_else(|| Status::internal("a list is cut short"))?),
+            );
+            continue;
+        }
+        encoding::skip_field(wire_type, number, &mut encoded, DecodeContext::default())
+            .map_err(own_fault)?;
+        field.truncate(field.len() - encoded.len());
+        if number < list.number() {
+            &mut before
+        } else {
+            &mut after
+        }
+        .put(field);
+    }
+    text.put_u8(b'{');
+    let begin = text.len();
+    write_fields(descriptor, before, false, text)?;
+    if !entries.is_empty() {
+        let comma = if text.len() > begin { "," } else { "" };
+        text.put_slice(format!("{comma}\"{}\":", list.name()).as_bytes());
+        for (number, encoded) in entries.into_iter().enumerate() {
+            text.put_u8(if number == 0 { b'[' } else { b',' });
+            write(&entry, encoded, text)?;
+        }
+        text.put_u8(b']');
+    }
+    write_fields(descriptor, after, text.len() > begin, text)?;
+    text.put_u8(b'}');
+    Ok(())
+}
+
+/// Writes the fields of a message without braces, after a comma if there are others before them.
+fn write_fields(
+    descriptor: &MessageDescriptor,
+    encoded: BytesMut,
+    has_others: bool,
+    text: &mut BytesMut,
+) -> Result<(), Status> {
+    let mut object = BytesMut::new();
+    write_whole(descriptor, encoded.freeze(), &mut object)?;
+    let fields = &object[1..object.len() - 1];
+    if has_others && !fields.is_empty() {
+        text.put_u8(b',');
+    }
+    text.put_slice(fields);
+    Ok(())
+}
+
+fn write_whole(
+    descriptor: &MessageDescriptor,
+    encoded: Bytes,
+    text: &mut BytesMut,
+) -> Result<(), Status> {
+    let own_fault = |error: &dyn std::error::Error| Status::internal(error.to_string());
+    let message =
+        DynamicMessage::decode(descriptor.clone(), encoded).map_err(|error| own_fault(&error))?;
+    let options = SerializeOptions::new()
+        .use_proto_field_name(true)
+        .skip_default_fields(true);
+    let mut serializer = serde_json::Serializer::new(text.writer());
+    message
+        .serialize_with_options(&mut serializer, &options)
+        .map_err(|error| own_fault(&error))
+}
+
+/// The gRPC frame of `message`: not compressed, with its length.
+pub(crate) fn frame(message: &DynamicMessage) -> Result<Bytes, Status> {
+    let bytes = message.encoded_len();
+    let length =
+        u32::try_from(bytes).map_err(|_| Status::resource_exhausted("the message is too large"))?;
+    let mut frame = BytesMut::with_capacity(PREFIX_BYTES + bytes);
+    frame.put_u8(0);
+    frame.put_u32(length);
+    message
+        .encode(&mut frame)
+        .map_err(|error| Status::internal(error.to_string()))?;
+    Ok(frame.freeze())
+}
+
+/// Length of the prefix of each gRPC message: compression flag and length.
+pub(crate) const PREFIX_BYTES: usize = 5;
+
+#[cfg(test)]
+mod tests {
+    use prost_reflect::DescriptorPool;
+
+    use super::*;
+
+    #[test]
+    fn a_body_of_countless_empty_objects_is_refused() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let transaction = pool
+            .get_message_by_name("etcdserverpb.TxnRequest")
+            .expect("a message of etcd's");
+        let body = |ops: usize| format!("{{\"success\":[{}{{}}]}}", "{},".repeat(ops - 1));
+        assert!(parse(&transaction, body(OBJECTS_MAX - 1).as_bytes()).is_ok());
+        let status =
+            parse(&transaction, body(OBJECTS_MAX).as_bytes()).expect_err("an object too many");
+        assert_eq!(status.code(), tonic::Code::InvalidArgument);
+    }
+
+    #[test]
+    fn a_deep_nest_of_many_objects_is_refused() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let transaction = pool
+            .get_message_by_name("etcdserverpb.TxnRequest")
+            .expect("a message of etcd's");
+        let body = |objects: usize| {
+            let open = r#"{"x":"}}","success":[{"request_txn":"#.repeat(20);
+            let close = "}]}".repeat(20);
+            format!(
+                "{open}{{\"compare\":[{}{{}}]}}{close}",
+                "{},".repeat(objects)
+            )
+        };
+        assert!(parse(&transaction, body(10).as_bytes()).is_ok());
+        let status =
+            parse(&transaction, body(30_000).as_bytes()).expect_err("30,000 objects at depth 42");
+        assert_eq!(
+            status.message(),
+            "the body has too many deeply nested objects"
+        );
+    }
+
+    #[test]
+    fn a_range_in_a_nested_transaction_is_written_in_parts() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let operation = pool
+            .get_message_by_name("etcdserverpb.ResponseOp")
+            .expect("a message of etcd's");
+        let range = r#"{"response_range":{"kvs":[{"key":"bG9uZyBlbm91Z2gga2V5"},{"key":"YQ=="}],"count":"2"}}"#;
+        let json =
+            format!(r#"{{"response_txn":{{"succeeded":true,"responses":[{range},{range}]}}}}"#);
+        let encoded = Bytes::from(
+            parse(&operation, json.as_bytes())
+                .expect("a response")
+                .encode_to_vec(),
+        );
+        let mut text = BytesMut::new();
+        write(&operation, encoded.clone(), &mut text).expect("a message can be written");
+        assert_eq!(text, json);
+
+        // The last key has a wrong length. So the earlier keys are in the text only if the gateway
+        // decodes the keys one by one.
+        let mut damaged = encoded.to_vec();
+        let mut text = BytesMut::new();
+        damaged[encoded.len() - 4] += 1;
+        assert!(write(&operation, damaged.into(), &mut text).is_err());
+        assert_eq!(
+            text,
+            json[..json.rfind(r#"{"key":"YQ=="}"#).expect("the last key")]
+        );
+    }
+
+    /// Any body is either refused, or a message that survives writing and parsing.
+    #[test]
+    fn bodies_fuzzed() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let transaction = pool
+            .get_message_by_name("etcdserverpb.TxnRequest")
+            .expect("a message of etcd's");
+        let good = br#"{"compare":[{"key":"YQ==","result":"EQUAL","target":1,"mod_revision":"7"}],
+            "success":[{"requestPut":{"key":"YQ==","lease":3}}],"failure":[{"request_range":{"key":"AA==","limit":"-1"}}]}"#;
+        bolero::check!()
+            .with_generator(testkit::Edits::new([good]))
+            .for_each(|input| {
+                let Ok(message) = parse(&transaction, input) else {
+                    return;
+                };
+                let mut text = BytesMut::new();
+                write(&transaction, message.encode_to_vec().into(), &mut text)
+                    .expect("a message can be written");
+                let again = parse(&transaction, &text).expect("the written JSON is valid");
+                assert_eq!(again.encode_to_vec(), message.encode_to_vec());
+            });
+    }
+}

@@ -1,0 +1,313 @@
+//! The Maintenance service: status, alarms, checksums and backups. Starts a defragmentation without
+//! waiting for its end.
+
+use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Identity, MemberId, Revision};
+use node::Unavailable;
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Status};
+
+use crate::error::{status, transfer_status};
+use crate::grpc::downgrade;
+use crate::grpc::service_context::{GrpcResult, ServiceContext};
+use crate::grpc::snapshot::BackupResponses;
+use crate::methods::Method;
+use crate::version;
+
+/// etcd's number for a store without a quota.
+const NO_QUOTA: i64 = -1;
+
+/// etcd's number for a history without compaction.
+const NEVER_COMPACTED: i64 = -1;
+
+/// The Maintenance service.
+#[derive(Debug)]
+pub(crate) struct Maintenance {
+    context: ServiceContext,
+}
+
+impl Maintenance {
+    pub(crate) fn new(context: ServiceContext) -> Self {
+        Self { context }
+    }
+
+    async fn serve_status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<pb::StatusResponse, Status> {
+        self.context.admit_also_learner(request.metadata())?;
+        self.context
+            .caller(Method::Status, request.metadata(), request.extensions())
+            .await?;
+        let member = self.context.handle().status();
+        let no_leader = member
+            .leader
+            .is_none()
+            .then(|| Unavailable::NoLeader.to_string());
+        let alarms = self
+            .context
+            .handle()
+            .maintenance()
+            .alarms()
+            .map_err(status)?;
+        let errors = no_leader
+            .into_iter()
+            .chain(alarms.iter().map(Alarm::to_string))
+            .collect();
+        let quota = self.context.handle().config().maintenance.quota_bytes;
+        Ok(pb::StatusResponse {
+            header: Some(self.context.header_now()),
+            version: version::SERVER.to_owned(),
+            db_size: signed(member.size),
+            leader: member.leader.map_or(0, model::MemberId::get),
+            raft_index: member.committed.get(),
+            raft_term: member.term.get(),
+            raft_applied_index: member.applied.get(),
+            errors,
+            // Never 0, which JSON omits: scripts for etcd expect a number.
+            db_size_in_use: signed(member.size_in_use).max(1),
+            is_learner: self.context.handle().cluster().is_learner(),
+            storage_version: version::STORAGE.to_owned(),
+            db_size_quota: quota.map_or(NO_QUOTA, signed),
+            downgrade_info: Some(downgrade::info(&self.context)),
+        })
+    }
+
+    async fn change_alarm(
+        &self,
+        caller: Identity,
+        change: AlarmChange,
+    ) -> Result<(Revision, Vec<Alarm>), Status> {
+        let changed = self
+            .context
+            .handle()
+            .maintenance()
+            .change_alarm(caller, change)
+            .await;
+        let (revision, alarm) = changed.map_err(status)?;
+        Ok((revision, alarm.into_iter().collect()))
+    }
+}
+
+/// The kind of alarm with this number; `None` for etcd's NONE.
+fn kind_of_alarm(number: i32) -> Result<Option<AlarmKind>, Status> {
+    if number == pb::AlarmType::None as i32 {
+        return Ok(None);
+    }
+    let kind = u8::try_from(number)
+        .ok()
+        .and_then(AlarmKind::from_number)
+        .filter(|kind| kind.is_refusal());
+    kind.map(Some)
+        .ok_or_else(|| Status::invalid_argument("unknown type of alarm"))
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+#[tonic::async_trait]
+impl pb::maintenance_server::Maintenance for Maintenance {
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> GrpcResult<pb::AlarmResponse> {
+        let result = self
+            .context
+            .respond(Method::Alarm, request, async |caller, request| {
+                let pb::AlarmRequest {
+                    action,
+                    member_id,
+                    alarm,
+                } = request;
+                let kind = kind_of_alarm(alarm)?;
+                let action = AlarmAction::try_from(action)
+                    .map_err(|_| Status::invalid_argument("unknown action"))?;
+                let (revision, alarms) = match (action, kind) {
+                    (AlarmAction::Get, kind) => {
+                        self.context
+                            .handle()
+                            .confirm_reads()
+                            .await
+                            .map_err(status)?;
+                        let mut alarms = self
+                            .context
+                            .handle()
+                            .maintenance()
+                            .alarms()
+                            .map_err(status)?;
+                        alarms.retain(|alarm| {
+                            alarm.kind.is_refusal() && kind.is_none_or(|kind| kind == alarm.kind)
+                        });
+                        (self.context.handle().revision(), alarms)
+                    }
+                    // An alarm without a kind cannot be raised or ended.
+                    (AlarmAction::Activate | AlarmAction::Deactivate, None) => {
+                        (self.context.handle().revision(), Vec::new())
+                    }
+                    (AlarmAction::Activate, Some(kind)) => {
+                        let alarm = Alarm {
+                            kind,
+                            member: MemberId::new(member_id),
+                            cause: AlarmCause::Request,
+                        };
+                        self.change_alarm(caller, AlarmChange::Raise(alarm)).await?
+                    }
+                    (AlarmAction::Deactivate, Some(kind)) => {
+                        self.change_alarm(
+                            caller,
+                            AlarmChange::End {
+                                kind,
+                                member: MemberId::new(member_id),
+                            },
+                        )
+                        .await?
+                    }
+                };
+                let alarms = alarms.into_iter().map(|alarm| pb::AlarmMember {
+                    member_id: alarm.member.get(),
+                    alarm: i32::from(alarm.kind.number()),
+                });
+                Ok(pb::AlarmResponse {
+                    header: Some(self.context.header(revision)),
+                    alarms: alarms.collect(),
+                })
+            });
+        result.await
+    }
+
+    async fn status(&self, request: Request<pb::StatusRequest>) -> GrpcResult<pb::StatusResponse> {
+        let call = self.context.unary(Method::Status, &request);
+        call.respond(self.serve_status(request).await)
+    }
+
+    async fn defragment(
+        &self,
+        request: Request<pb::DefragmentRequest>,
+    ) -> GrpcResult<pb::DefragmentResponse> {
+        let result = self
+            .context
+            .respond(Method::Defragment, request, async |_, _| {
+                self.context.handle().maintenance().defragment();
+                Ok(pb::DefragmentResponse { header: None })
+            });
+        result.await
+    }
+
+    async fn hash(&self, request: Request<pb::HashRequest>) -> GrpcResult<pb::HashResponse> {
+        let result = self.context.respond(Method::Hash, request, async |_, _| {
+            let hash = self
+                .context
+                .handle()
+                .maintenance()
+                .hash()
+                .await
+                .map_err(status)?;
+            Ok(pb::HashResponse {
+                header: Some(self.context.header_now()),
+                hash,
+            })
+        });
+        result.await
+    }
+
+    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> GrpcResult<pb::HashKvResponse> {
+        let result = self
+            .context
+            .respond(Method::HashKV, request, async |_, request| {
+                let revision = Revision::new(request.revision);
+                let hashed = self
+                    .context
+                    .handle()
+                    .maintenance()
+                    .hash_kv(revision)
+                    .await
+                    .map_err(status)?;
+                let compacted =
+                    Some(hashed.compact_revision.get()).filter(|revision| *revision > 0);
+                Ok(pb::HashKvResponse {
+                    // The header has the revision of the hash, because tools compare members by it.
+                    // Later writes may have raised the store's revision.
+                    header: Some(self.context.header(hashed.revision)),
+                    hash: hashed.hash,
+                    compact_revision: compacted.unwrap_or(NEVER_COMPACTED),
+                    hash_revision: hashed.hash_revision.get(),
+                })
+            });
+        result.await
+    }
+
+    type SnapshotStream = BoxStream<pb::SnapshotResponse>;
+
+    async fn snapshot(
+        &self,
+        request: Request<pb::SnapshotRequest>,
+    ) -> GrpcResult<Self::SnapshotStream> {
+        let is_serializable = request
+            .metadata()
+            .get(proto::SERIALIZABLE_SNAPSHOT)
+            .is_some_and(|value| value == "true");
+        let begun = self
+            .context
+            .stream(Method::Snapshot, request, async |caller, _, end| {
+                let maintenance = self.context.handle().maintenance();
+                let backup = if is_serializable {
+                    maintenance
+                        .serializable_backup(&caller)
+                        .await
+                        .map_err(status)?
+                } else {
+                    maintenance.backup(&caller).await.map_err(backup_status)?
+                };
+                Ok(BackupResponses { backup, end })
+            });
+        begun.await
+    }
+
+    async fn move_leader(
+        &self,
+        request: Request<pb::MoveLeaderRequest>,
+    ) -> GrpcResult<pb::MoveLeaderResponse> {
+        let result = self
+            .context
+            .respond(Method::MoveLeader, request, async |caller, request| {
+                self.context
+                    .handle()
+                    .auth()
+                    .confirm_root(&caller)
+                    .await
+                    .map_err(status)?;
+                let target = MemberId::new(request.target_id);
+                self.context
+                    .handle()
+                    .cluster()
+                    .move_leader(target)
+                    .await
+                    .map_err(transfer_status)?;
+                Ok(pb::MoveLeaderResponse { header: None })
+            });
+        result.await
+    }
+
+    async fn downgrade(
+        &self,
+        request: Request<pb::DowngradeRequest>,
+    ) -> GrpcResult<pb::DowngradeResponse> {
+        let response =
+            async |caller, request| downgrade::respond(&self.context, caller, request).await;
+        self.context
+            .respond(Method::Downgrade, request, response)
+            .await
+    }
+}
+
+/// Clients retry a snapshot for a long time after `UNAVAILABLE`, and would hide the remedy.
+fn backup_status(error: node::Error) -> tonic::Status {
+    match error {
+        node::Error::Unavailable(cause) if cause != node::Unavailable::Stopped => {
+            tonic::Status::failed_precondition(format!(
+                "no leader confirms that the data of this member are current ({cause}). Ask \
+                 another member, or accept old data: quorate snapshot save --consistency=s FILE"
+            ))
+        }
+        other => status(other),
+    }
+}

@@ -1,0 +1,5 @@
+//! The etcd v3 API.
+
+mod convert;
+mod gateway;
+mod grpc;

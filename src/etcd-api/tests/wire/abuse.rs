@@ -1,0 +1,517 @@
+//! Malicious clients: floods and stalls of HTTP/2, and more requests than an address may send.
+//! Other clients are served meanwhile.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use admission::{MemoryReservation, Purpose};
+use server::Options;
+use proto::etcdserverpb::{
+    AuthUserDeleteRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+    WatchCreateRequest,
+};
+use testkit::TIMEOUT;
+use testkit_member::Member;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::auth::{
+    add_user, auth, grant_role, log_in, secured_with, secured_with_signed_tokens, with,
+};
+use crate::gateway::{read_until, send};
+use crate::support::{assert_refused, put};
+use crate::watch::Stream;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Frame types.
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const GOAWAY: u8 = 7;
+const CONTINUATION: u8 = 9;
+
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+/// The error code for a peer that sends too much.
+const ENHANCE_YOUR_CALM: u8 = 0xb;
+
+/// `:method GET`, `:scheme http`, `:path /`, by their indexes in HPACK's static table.
+const GET: &[u8] = &[0x82, 0x86, 0x84];
+
+/// Far more than the buffers of loopback sockets.
+const FLOOD_BYTES: usize = 256 * 1024 * 1024;
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len())
+        .expect("a short payload")
+        .to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// A connection that has sent the preface and `settings`.
+async fn open(member: &Member, settings: &[u8]) -> TcpStream {
+    let mut stream = member.connect().await;
+    stream.write_all(PREFACE).await.expect("a preface");
+    stream
+        .write_all(&frame(SETTINGS, 0, 0, settings))
+        .await
+        .expect("settings");
+    stream
+}
+
+/// Reads to the end. Returns whether the server sent this error before it disconnected.
+async fn got_enhance_your_calm(mut stream: TcpStream) -> bool {
+    let mut read = Vec::new();
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut read))
+        .await
+        .expect("the server hangs up");
+    let mut rest = &read[..];
+    while rest.len() >= 9 {
+        let length = usize::from(rest[0]) << 16 | usize::from(rest[1]) << 8 | usize::from(rest[2]);
+        let payload = &rest[9..rest.len().min(9 + length)];
+        if rest[3] == GOAWAY && payload.get(7) == Some(&ENHANCE_YOUR_CALM) {
+            return true;
+        }
+        rest = &rest[rest.len().min(9 + length)..];
+    }
+    false
+}
+
+/// Checks that other clients are served.
+async fn assert_serves(member: &Member) {
+    timeout(TIMEOUT, async {
+        member.kv().await.put(put("other", "v")).await
+    })
+    .await
+    .expect("in time")
+    .expect("a put");
+}
+
+#[tokio::test]
+async fn who_opens_streams_to_reset_them_is_hung_up_on() {
+    let member = Member::start().await;
+    let mut stream = open(&member, &[]).await;
+    let burst: Vec<u8> = (0..500)
+        .flat_map(|number| {
+            let id = 2 * number + 1;
+            let reset = frame(RST_STREAM, 0, id, &8_u32.to_be_bytes());
+            [frame(HEADERS, END_HEADERS | END_STREAM, id, GET), reset].concat()
+        })
+        .collect();
+    let _ = stream.write_all(&burst).await;
+    assert!(got_enhance_your_calm(stream).await);
+    assert_serves(&member).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn who_never_ends_its_headers_is_hung_up_on() {
+    let member = Member::start().await;
+    let mut stream = open(&member, &[]).await;
+    stream
+        .write_all(&frame(HEADERS, 0, 1, GET))
+        .await
+        .expect("a beginning");
+    let more = frame(CONTINUATION, 0, 1, &[0; 16_000]);
+    for _ in 0..1000 {
+        if stream.write_all(&more).await.is_err() {
+            break;
+        }
+    }
+    assert!(got_enhance_your_calm(stream).await);
+    assert_serves(&member).await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn who_asks_without_listening_is_not_listened_to() {
+    let member = Member::start().await;
+    let ping = frame(PING, 0, 0, b"anybody?");
+    let settings = frame(SETTINGS, 0, 0, &[]);
+    for request in [ping, settings] {
+        let mut stream = open(&member, &[]).await;
+        let flood = request.repeat(8192);
+        let mut sent = 0;
+        // Unread responses fill the connection, and then the server stops reading.
+        while let Ok(written) = timeout(Duration::from_secs(1), stream.write_all(&flood)).await {
+            if written.is_err() {
+                break;
+            }
+            sent += flood.len();
+            assert!(
+                sent < FLOOD_BYTES,
+                "the server never stops reading requests"
+            );
+        }
+        assert_serves(&member).await;
+    }
+    member.stop().await;
+}
+
+/// A literal header with a literal name.
+fn literal(name: &str, value: &str) -> Vec<u8> {
+    let length = |text: &str| u8::try_from(text.len()).expect("a short text");
+    [
+        &[0, length(name)][..],
+        name.as_bytes(),
+        &[length(value)],
+        value.as_bytes(),
+    ]
+    .concat()
+}
+
+#[tokio::test]
+async fn who_takes_no_response_holds_nobody_up() {
+    let member = Member::start().await;
+    let value = vec![7; 1_000_000].into();
+    member
+        .kv()
+        .await
+        .put(PutRequest {
+            key: "k".into(),
+            value,
+            ..Default::default()
+        })
+        .await
+        .expect("a put");
+    // The window of every stream is 0, so responses cannot be sent.
+    let mut stream = open(&member, &[0, 4, 0, 0, 0, 0]).await;
+    let head = [
+        &[0x83, 0x86][..],
+        &literal(":path", "/etcdserverpb.KV/Range"),
+        &literal("content-type", "application/grpc"),
+        &literal("te", "trailers"),
+    ]
+    .concat();
+    let message = [0, 0, 0, 0, 3, 0x0a, 1, b'k'];
+    for number in 0..64 {
+        let id = 2 * number + 1;
+        stream
+            .write_all(&frame(HEADERS, END_HEADERS, id, &head))
+            .await
+            .expect("a head");
+        stream
+            .write_all(&frame(0, END_STREAM, id, &message))
+            .await
+            .expect("a message");
+    }
+    let mut first = [0; 9];
+    timeout(TIMEOUT, stream.read_exact(&mut first))
+        .await
+        .expect("settings in time")
+        .expect("settings");
+    assert_serves(&member).await;
+    let begun = std::time::Instant::now();
+    member.stop().await;
+    assert!(begun.elapsed() < TIMEOUT, "stopping is bounded");
+}
+
+#[tokio::test]
+async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
+    let member = Member::start().await;
+    let mut stream = member.connect().await;
+    let mut request = async |headers: &str, body: &[u8]| {
+        let head = format!("POST /v1/none HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n");
+        stream
+            .write_all(&[head.as_bytes(), body].concat())
+            .await
+            .expect("a request");
+        read_until(&mut stream, "}").await
+    };
+    for _ in 0..2 {
+        let response = request("content-length: 60000", &vec![b' '; 60_000]).await;
+        assert!(
+            response.starts_with("HTTP/1.1 404 ") && !response.contains("connection: close"),
+            "{response}"
+        );
+    }
+    let response = request("content-length: 60000\r\nexpect: 100-continue", b"").await;
+    assert!(
+        response.starts_with("HTTP/1.1 404 ") && response.contains("connection: close"),
+        "{response}"
+    );
+    member.stop().await;
+}
+
+/// Opens a connection whose requests never get their bodies. Returns when the member refuses
+/// further ones, because no more can wait.
+async fn unfinished_requests(member: &Member, token: &str) -> (TcpStream, MemoryReservation) {
+    // Streams leave 1 MiB for waiting requests, so that the flood can be short.
+    let memory = member.handle().memory().clone();
+    let bytes = memory.bytes_max(Purpose::Streams) / 4 * 3 - (1 << 20);
+    let streams = memory.count(Purpose::Streams, bytes);
+    let mut stream = open(member, &[]).await;
+    let head = [
+        &[0x83, 0x86][..],
+        &literal(":path", "/v3/kv/range"),
+        &literal("authorization", token),
+    ]
+    .concat();
+    let unfinished: Vec<u8> = (0..17_000)
+        .flat_map(|number| frame(HEADERS, END_HEADERS, 2 * number + 1, &head))
+        .collect();
+    stream
+        .write_all(&unfinished)
+        .await
+        .expect("heads without bodies");
+    let first_response = async {
+        let mut head = [0; 9];
+        while head[3] != HEADERS {
+            stream.read_exact(&mut head).await.expect("a frame");
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            stream.read_exact(&mut payload).await.expect("its payload");
+        }
+    };
+    timeout(TIMEOUT, first_response).await.expect("a bound");
+    (stream, streams)
+}
+
+/// All clients of this test have the same address. An orchestrator among them would end a healthy
+/// member.
+#[tokio::test]
+async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
+    let member = secured_with(Options {
+        max_concurrent_streams: 20_000,
+        ..Options::default()
+    })
+    .await;
+    for token in ["bogus".to_owned(), log_in(&member, "writer").await] {
+        let _flood = unfinished_requests(&member, &token).await;
+        // It is too large for a pass.
+        let large = || RangeRequest {
+            key: vec![b'b'; 20_000].into(),
+            ..Default::default()
+        };
+        let refused = member.kv().await.range(with(Some(&token), large())).await;
+        assert_refused(
+            refused,
+            Code::ResourceExhausted,
+            "etcdserver: too many requests",
+        );
+        let reader = log_in(&member, "reader").await;
+        member
+            .kv()
+            .await
+            .range(with(Some(&reader), large()))
+            .await
+            .expect("the account of another user");
+        for path in ["/health", "/livez", "/readyz"] {
+            let response = member.http(&format!("GET {path} HTTP/1.1")).await;
+            assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unfinished_anonymous_requests_do_not_block_the_first_request_with_a_signed_token() {
+    let member = secured_with_signed_tokens(Options {
+        max_concurrent_streams: 20_000,
+        ..Options::default()
+    })
+    .await;
+    let _flood = unfinished_requests(&member, "bogus").await;
+    let large = RangeRequest {
+        key: vec![b'b'; 20_000].into(),
+        ..Default::default()
+    };
+    member
+        .kv()
+        .await
+        .range(with(Some(&log_in(&member, "root").await), large))
+        .await
+        .expect("the account of its user");
+    let anonymous = format!(r#"{{"key":"{}"}}"#, "A".repeat(24_000));
+    let refused = read_until(
+        &mut send(&member, "/v3/kv/range", "", &anonymous).await,
+        "\r\n",
+    )
+    .await;
+    assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unfinished_requests_of_a_deleted_user_do_not_block_a_new_user_with_its_name() {
+    let member = secured_with(Options {
+        max_concurrent_streams: 20_000,
+        ..Options::default()
+    })
+    .await;
+    let _flood = unfinished_requests(&member, &log_in(&member, "writer").await).await;
+    let token = log_in(&member, "root").await;
+    let root = Some(token.as_str());
+    let mut auth = auth(&member).await;
+    auth.user_delete(with(
+        root,
+        AuthUserDeleteRequest {
+            name: "writer".to_owned(),
+        },
+    ))
+    .await
+    .expect("a deletion");
+    auth.user_add(with(root, add_user("writer")))
+        .await
+        .expect("a new user");
+    auth.user_grant_role(with(root, grant_role("writer", "root")))
+        .await
+        .expect("a role");
+    let large = RangeRequest {
+        key: vec![b'b'; 20_000].into(),
+        ..Default::default()
+    };
+    member
+        .kv()
+        .await
+        .range(with(Some(&log_in(&member, "writer").await), large))
+        .await
+        .expect("a new account");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_connection_may_have_so_many_streams() {
+    for (is_secured, max_concurrent_streams, expected) in [
+        (false, u32::MAX, 65_536_u32),
+        (true, u32::MAX, 65_536),
+        (true, 20_000, 20_000),
+    ] {
+        let options = Options {
+            max_concurrent_streams,
+            ..Options::default()
+        };
+        let member = if is_secured {
+            secured_with(options).await
+        } else {
+            Member::start_with(options).await
+        };
+        let mut stream = open(&member, &[]).await;
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await.expect("a frame");
+        assert_eq!((&head[..2], head[3]), (&[0, 0][..], SETTINGS));
+        let mut settings = vec![0; usize::from(head[2])];
+        stream.read_exact(&mut settings).await.expect("its payload");
+        let most = settings
+            .chunks(6)
+            .find(|setting| setting[..2] == [0, 3])
+            .expect("the number of streams");
+        assert_eq!(most[2..], expected.to_be_bytes());
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_opens_connections_without_end_keeps_no_other_out() {
+    let member = Member::start_with(Options {
+        connections_per_address_max: 3,
+        ..Options::default()
+    })
+    .await;
+    let mut watch = Stream::open(&member).await;
+    watch
+        .create(WatchCreateRequest {
+            key: "other".into(),
+            ..Default::default()
+        })
+        .await;
+    let mut idle = Vec::new();
+    for _ in 0..20 {
+        idle.push(open(&member, &[]).await);
+    }
+    assert_serves(&member).await;
+    assert_eq!(
+        watch.next().await.events.len(),
+        1,
+        "a connection in use stays"
+    );
+    assert!(
+        !got_enhance_your_calm(idle.remove(0)).await,
+        "it was only closed"
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_rate_limit_of_an_address_exempts_releases() {
+    let requests_per_second = NonZeroU32::new(2);
+    let member = Member::start_with(Options {
+        requests_per_second,
+        ..Options::default()
+    })
+    .await;
+    let mut kv = member.kv().await;
+    let mut lease = member.lease().await;
+    lease
+        .lease_grant(LeaseGrantRequest { id: 7, ttl: 60 })
+        .await
+        .expect("the first");
+    let range = || RangeRequest {
+        key: "k".into(),
+        ..Default::default()
+    };
+    let mut refused = None;
+    for _ in 0..100 {
+        match kv.range(range()).await {
+            Ok(_) => {}
+            refusal => {
+                refused = Some(refusal);
+                break;
+            }
+        }
+    }
+    assert_refused(
+        refused.expect("a refusal"),
+        Code::ResourceExhausted,
+        "etcdserver: too many requests",
+    );
+    for path in ["/v3/kv/range", "/v1/kv/k"] {
+        let mut response = String::new();
+        for _ in 0..100 {
+            let method = if path.starts_with("/v3") {
+                "POST"
+            } else {
+                "GET"
+            };
+            response = member
+                .http(&format!("{method} {path} HTTP/1.1\r\ncontent-length: 0"))
+                .await;
+            if response.starts_with("HTTP/1.1 429 ") {
+                break;
+            }
+        }
+        assert!(response.starts_with("HTTP/1.1 429 "), "{path}: {response}");
+    }
+    lease
+        .lease_revoke(LeaseRevokeRequest { id: 7 })
+        .await
+        .expect("releases are never refused");
+    let health = member.http("GET /health HTTP/1.1").await;
+    assert!(health.starts_with("HTTP/1.1 200 "), "{health}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_client_that_ignores_pings_is_hung_up_on() {
+    let member = Member::start_with(Options {
+        ping_after: Duration::from_millis(100),
+        ping_timeout: Duration::from_secs(3),
+        ..Options::default()
+    })
+    .await;
+    let mut watch = Stream::open(&member).await;
+    watch
+        .create(WatchCreateRequest {
+            key: "other".into(),
+            ..Default::default()
+        })
+        .await;
+    assert!(!got_enhance_your_calm(open(&member, &[]).await).await);
+    assert_serves(&member).await;
+    assert_eq!(watch.next().await.events.len(), 1);
+    member.stop().await;
+}

@@ -1,0 +1,181 @@
+//! Every refusal of etcd's Auth service, with its code and text.
+
+use server::{AccessTokens, Options};
+use proto::etcdserverpb as pb;
+use testkit_member::Member;
+use tokio::task::JoinSet;
+use tonic::Code;
+
+use crate::auth::{
+    READ, add_role, add_user, allow, auth, get, grant_role, log_in, secured_with_signed_tokens,
+    with,
+};
+use crate::support::assert_refused;
+
+#[tokio::test]
+async fn changes_of_users_and_roles_are_refused_in_etcds_words() {
+    let member = Member::start().await;
+    let mut auth = auth(&member).await;
+    let failed = Code::FailedPrecondition;
+    let invalid = Code::InvalidArgument;
+    let enable = pb::AuthEnableRequest {};
+    assert_refused(
+        auth.auth_enable(enable).await,
+        failed,
+        "etcdserver: root user does not exist",
+    );
+    assert_refused(
+        auth.user_add(add_user("")).await,
+        invalid,
+        "etcdserver: user name is empty",
+    );
+    auth.user_add(add_user("root")).await.expect("a user");
+    assert_refused(
+        auth.auth_enable(enable).await,
+        failed,
+        "etcdserver: root user does not have root role",
+    );
+    assert_refused(
+        auth.user_add(add_user("root")).await,
+        failed,
+        "etcdserver: user name already exists",
+    );
+    let nobody = pb::AuthUserDeleteRequest {
+        name: "nobody".to_owned(),
+    };
+    assert_refused(
+        auth.user_delete(nobody).await,
+        failed,
+        "etcdserver: user name not found",
+    );
+
+    assert_refused(
+        auth.role_add(add_role("")).await,
+        invalid,
+        "etcdserver: role name is empty",
+    );
+    auth.role_add(add_role("r")).await.expect("a role");
+    assert_refused(
+        auth.role_add(add_role("r")).await,
+        failed,
+        "etcdserver: role name already exists",
+    );
+    let no_role = auth.user_grant_role(grant_role("root", "none")).await;
+    assert_refused(no_role, failed, "etcdserver: role name not found");
+    let revoke = pb::AuthUserRevokeRoleRequest {
+        name: "root".to_owned(),
+        role: "r".to_owned(),
+    };
+    assert_refused(
+        auth.user_revoke_role(revoke).await,
+        failed,
+        "etcdserver: role is not granted to the user",
+    );
+    let nothing = pb::AuthRoleGrantPermissionRequest {
+        name: "r".to_owned(),
+        perm: None,
+    };
+    assert_refused(
+        auth.role_grant_permission(nothing).await,
+        invalid,
+        "etcdserver: permission not given",
+    );
+    let backwards = auth.role_grant_permission(allow("r", READ, "b", "a")).await;
+    assert_refused(backwards, invalid, "etcdserver: invalid auth management");
+    let revoke = pb::AuthRoleRevokePermissionRequest {
+        role: "r".to_owned(),
+        key: "a".into(),
+        ..Default::default()
+    };
+    let not_granted = auth.role_revoke_permission(revoke).await;
+    assert_refused(
+        not_granted,
+        failed,
+        "etcdserver: permission is not granted to the role",
+    );
+    member.stop().await;
+}
+
+#[test]
+fn a_file_of_issuers_is_refused_if_the_rights_of_a_subject_would_grant_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("issuers.yaml");
+    let read = |rights: &str| {
+        let issuer = "issuer: k8s, audiences: [quorate], jwks_file: keys, namespaces: [pay]";
+        let text = format!("[{{{issuer}, subjects: {{billing: {{{rights}}}}}}}]");
+        std::fs::write(&path, text).expect("written");
+        AccessTokens::from_file(&path)
+    };
+    assert!(
+        read("namespace: pay")
+            .expect("issuers")
+            .has_external_issuers()
+    );
+    for (rights, reason) in [
+        ("namespace: shop", "the issuer does not list its namespace"),
+        ("namespace: a/b", "a namespace has 1 to"),
+        ("namespace: pay, scopes: []", "list at least one scope"),
+        ("namespace: pay, scopes: ['kv:acquire']", "unknown scope"),
+    ] {
+        let error = read(rights).expect_err(rights).to_string();
+        let expected = format!("issuer \"k8s\": subject \"billing\": {reason}");
+        assert!(error.starts_with(&expected), "{error}");
+    }
+}
+
+/// The code is the one that etcd sends, not the one that it declares.
+#[tokio::test]
+async fn more_passwords_than_can_wait_are_too_many_requests() {
+    // Hashing takes far longer than sending all requests.
+    let member = Member::start_with_auth(Options::default(), |auth| {
+        auth.bcrypt_cost = "12".parse().expect("a cost")
+    })
+    .await;
+    let client = auth(&member).await;
+    let mut request = JoinSet::new();
+    for number in 0..1000 {
+        let mut client = client.clone();
+        request.spawn(async move { client.user_add(add_user(&number.to_string())).await });
+    }
+    let refused = loop {
+        let response = request
+            .join_next()
+            .await
+            .expect("a refusal")
+            .expect("a response");
+        if response.is_err() {
+            break response;
+        }
+    };
+    assert_refused(refused, Code::Unknown, "etcdserver: too many requests");
+    drop(request);
+    member.stop().await;
+}
+
+/// Simple tokens never have an old revision: it is that of the moment of use.
+#[tokio::test]
+async fn a_json_web_token_is_worthless_after_the_next_change() {
+    let member = secured_with_signed_tokens(Options::default()).await;
+    let mut auth = auth(&member).await;
+    let token = log_in(&member, "root").await;
+    let mut kv = member.kv().await;
+    for _ in 0..2 {
+        kv.range(with(Some(&token), get("a", "")))
+            .await
+            .expect("a read");
+    }
+    auth.role_add(with(Some(&token), add_role("r")))
+        .await
+        .expect("a role");
+    let old = kv.range(with(Some(&token), get("a", ""))).await;
+    assert_refused(
+        old,
+        Code::InvalidArgument,
+        "etcdserver: revision of auth store is old",
+    );
+    let token = log_in(&member, "root").await;
+    kv.range(with(Some(&token), get("a", "")))
+        .await
+        .expect("a read");
+    member.stop().await;
+}

@@ -1,0 +1,408 @@
+//! The JSON gateway over real connections: both prefixes, streams, errors, limits and access rules.
+
+use server::{Names, Options};
+use testkit::TIMEOUT;
+use testkit_member::{Member, read_to_end};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::support::put;
+
+/// Sends `body` to `path`.
+pub(crate) async fn send(member: &Member, path: &str, headers: &str, body: &str) -> TcpStream {
+    let mut stream = member.connect().await;
+    let length = body.len();
+    let request = format!(
+        "POST {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\ncontent-length: {length}\r\n"
+    );
+    stream
+        .write_all(format!("{request}{headers}\r\n{body}").as_bytes())
+        .await
+        .expect("a request");
+    stream
+}
+
+/// The whole response.
+pub(crate) async fn post(member: &Member, path: &str, body: &str) -> String {
+    read_to_end(send(member, path, "", body).await).await
+}
+
+fn body(response: &str) -> &str {
+    response
+        .split_once("\r\n\r\n")
+        .expect("a head and a body")
+        .1
+}
+
+/// Reads until `text` has arrived.
+pub(crate) async fn read_until(stream: &mut TcpStream, text: &str) -> String {
+    let mut read = Vec::new();
+    while !String::from_utf8_lossy(&read).contains(text) {
+        let count = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut read))
+            .await
+            .expect("it comes")
+            .expect("bytes");
+        assert!(
+            count > 0,
+            "the stream ended without {text}: {}",
+            String::from_utf8_lossy(&read)
+        );
+    }
+    String::from_utf8(read).expect("text")
+}
+
+#[tokio::test]
+async fn what_is_put_as_json_is_read_as_json_and_by_grpc() {
+    let member = Member::start().await;
+    let response = post(&member, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#).await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    for header in [
+        "content-type: application/json",
+        "grpc-metadata-content-type: application/grpc",
+    ] {
+        assert!(
+            response.contains(&format!("\r\n{header}\r\n")),
+            "{response}"
+        );
+    }
+    assert!(body(&response).contains(r#""revision":"2""#), "{response}");
+    for prefix in ["/v3", "/v3beta"] {
+        let response = post(&member, &format!("{prefix}/kv/range"), r#"{"key":"Zm9v"}"#).await;
+        assert!(body(&response).contains(r#""value":"YmFy""#), "{response}");
+    }
+    member
+        .kv()
+        .await
+        .put(put("foo", "baz"))
+        .await
+        .expect("a put");
+    let response = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(body(&response).contains(r#""value":"YmF6""#), "{response}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_path_may_begin_with_two_slashes() {
+    let member = Member::start().await;
+    let response = post(&member, "//v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(
+        response.starts_with("HTTP/1.1 200 OK\r\n") && response.contains("revision"),
+        "{response}"
+    );
+    member.stop().await;
+}
+
+/// JSON omits zeros, and scripts for etcd expect these fields.
+#[tokio::test]
+async fn an_empty_store_has_a_size_and_hashes() {
+    let member = Member::start().await;
+    for (method, field) in [
+        ("status", "dbSizeInUse"),
+        ("hash", "hash"),
+        ("hashkv", "hash"),
+    ] {
+        let response = post(&member, &format!("/v3/maintenance/{method}"), "{}").await;
+        assert!(
+            body(&response).contains(&format!(r#""{field}":"#)),
+            "{method}: {response}"
+        );
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn refusals_have_etcds_shape_and_codes() {
+    let member = Member::start().await;
+    let refusal = |code: u32, text: &str| {
+        format!(r#"{{"error":"{text}","code":{code},"message":"{text}","details":[]}}"#)
+    };
+    for (path, request, status, expected) in [
+        (
+            "/v3/kv/range",
+            "",
+            400,
+            refusal(3, "etcdserver: key is not provided"),
+        ),
+        (
+            "/v3/kv/put",
+            r#"{"key":"Zm9v","lease":"77"}"#,
+            404,
+            refusal(5, "etcdserver: requested lease not found"),
+        ),
+        ("/v3/kv/nothing", "{}", 404, refusal(5, "Not Found")),
+        ("/v3/kv/range/", "{}", 404, refusal(5, "Not Found")),
+    ] {
+        let response = post(&member, path, request).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{path}: {response}"
+        );
+        assert_eq!(body(&response), expected, "{path}");
+    }
+    let response = post(&member, "/v3/kv/range", "nonsense").await;
+    assert!(
+        response.starts_with("HTTP/1.1 400 ") && body(&response).contains(r#""code":3"#),
+        "{response}"
+    );
+    let response = member.http("GET /v3/kv/range HTTP/1.1").await;
+    assert!(response.starts_with("HTTP/1.1 405 "), "{response}");
+    assert_eq!(body(&response), refusal(12, "Method Not Allowed"));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_watch_goes_on_after_its_request_and_sees_what_comes() {
+    let member = Member::start().await;
+    let mut watch = send(
+        &member,
+        "/v3/watch",
+        "",
+        r#"{"create_request":{"key":"Zm9v"}}"#,
+    )
+    .await;
+    let created = read_until(&mut watch, "}\n").await;
+    assert!(
+        created.contains(r#"{"result":{"header":{"#) && created.contains(r#""created":true"#),
+        "{created}"
+    );
+    member
+        .kv()
+        .await
+        .put(put("foo", "bar"))
+        .await
+        .expect("a put");
+    let event = read_until(&mut watch, "}\n").await;
+    assert!(
+        event.contains(r#""events":[{"kv":{"key":"Zm9v","#),
+        "{event}"
+    );
+    member.begin_shutdown();
+    let end = read_to_end(watch).await;
+    assert!(
+        end.contains(
+            r#"{"error":{"grpc_code":14,"http_code":503,"message":"etcdserver: server stopped""#
+        ),
+        "{end}"
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn keepalives_are_served_line_by_line_and_end_with_their_requests() {
+    let member = Member::start().await;
+    post(&member, "/v3/lease/grant", r#"{"ID":7,"TTL":60}"#).await;
+    let response = post(&member, "/v3/lease/keepalive", r#"{"ID":7} {"ID":"8"}"#).await;
+    let lines: Vec<_> = response
+        .lines()
+        .filter(|line| line.starts_with(r#"{"result""#))
+        .collect();
+    assert_eq!(lines.len(), 2, "{response}");
+    assert!(lines[0].ends_with(r#""ID":"7","TTL":"60"}}"#), "{response}");
+    assert!(
+        lines[1].ends_with(r#""ID":"8"}}"#),
+        "a lease that is not there has no TTL: {response}"
+    );
+    let response = post(&member, "/v3/lease/keepalive", "nonsense").await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn bodies_are_bounded_as_messages_are() {
+    let member = Member::start_with(Options {
+        message_bytes_max: 1000,
+        ..Options::default()
+    })
+    .await;
+    let put = |bytes: usize| format!(r#"{{"key":"Zm9v","value":"{}"}}"#, "A".repeat(bytes));
+    let response = post(&member, "/v3/kv/put", &put(1200)).await;
+    assert!(
+        response.starts_with("HTTP/1.1 200 "),
+        "900 bytes as a message: {response}"
+    );
+    let response = post(&member, "/v3/kv/put", &put(1600)).await;
+    assert!(response.starts_with("HTTP/1.1 429 "), "{response}");
+    assert!(
+        body(&response).contains("grpc: received message larger than max (1208 vs. 1000)"),
+        "{response}"
+    );
+    let response = post(&member, "/v3/kv/put", &put(2400)).await;
+    assert!(
+        response.starts_with("HTTP/1.1 429 ") && body(&response).contains("more than 2000 bytes"),
+        "{response}"
+    );
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn methods_that_are_switched_off_are_not_there() {
+    let member = Member::start_with(Options {
+        serves_gateway: false,
+        ..Options::default()
+    })
+    .await;
+    let response = post(&member, "/v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn pages_of_other_sites_get_what_the_list_allows() {
+    let member = Member::start().await;
+    for line in [
+        "POST /v1/locks/a/claims HTTP/1.1",
+        "GET /v1/kv/foo HTTP/1.1",
+        "OPTIONS /v1/kv/foo HTTP/1.1",
+        "POST /v3/kv/range HTTP/1.1\r\ncontent-type: text/plain",
+        "OPTIONS /v3/kv/range HTTP/1.1",
+    ] {
+        for sent_by in ["origin: https://site", "sec-fetch-site: cross-site"] {
+            let response = member.http(&format!("{line}\r\n{sent_by}")).await;
+            assert!(
+                response.starts_with("HTTP/1.1 403 ") && response.contains("--cors"),
+                "{line} {sent_by}: {response}"
+            );
+            assert!(!response.contains("access-control"), "{response}");
+            assert_eq!(
+                response.contains("\"code\":\"origin-not-allowed\""),
+                line.contains("/v1/"),
+                "{response}"
+            );
+        }
+    }
+    let response = member
+        .http("GET /console HTTP/1.1\r\nsec-fetch-site: cross-site")
+        .await;
+    assert!(
+        response.starts_with("HTTP/1.1 200 ") && response.contains("frame-ancestors 'none'"),
+        "{response}"
+    );
+    member.stop().await;
+    let origins = Names::new(&["https://site".to_owned()]);
+    let member = Member::start_with(Options {
+        origins,
+        ..Options::default()
+    })
+    .await;
+    let response = member
+        .http("GET /v1/kv/foo HTTP/1.1\r\norigin: https://site")
+        .await;
+    assert!(
+        response.contains("access-control-allow-origin: https://site\r\n"),
+        "{response}"
+    );
+    assert!(
+        response.contains("access-control-expose-headers: etag, location, revision, request-id"),
+        "{response}"
+    );
+    let preflight = "OPTIONS /v1/locks/a/claims HTTP/1.1\r\norigin: https://site\r\n\
+        access-control-request-method: PATCH";
+    let response = member.http(preflight).await;
+    assert!(
+        response.starts_with("HTTP/1.1 200 ") && response.contains("access-control-max-age: 600"),
+        "{response}"
+    );
+    for allowed in ["PATCH", "if-lock", "idempotency-key", "last-event-id"] {
+        assert!(response.contains(allowed), "{allowed}: {response}");
+    }
+    let response = member
+        .http("GET /v1/kv/foo HTTP/1.1\r\norigin: https://other")
+        .await;
+    assert!(
+        response.starts_with("HTTP/1.1 403 ") && !response.contains("access-control"),
+        "{response}"
+    );
+    member.stop().await;
+}
+
+/// DNS rebinding: a page's own name resolves to this member, and the browser considers both to be
+/// one site.
+#[tokio::test]
+async fn without_authentication_a_page_needs_a_name_of_this_member() {
+    let member = Member::start().await;
+    for (method, path) in [("GET", "/v1/kv/foo"), ("POST", "/v3/kv/range")] {
+        let request = async |target: &str| {
+            member
+                .http(&format!(
+                    "{method} {target} HTTP/1.1\r\nsec-fetch-site: same-origin"
+                ))
+                .await
+        };
+        let response = request(&format!("http://evil.example{path}")).await;
+        assert!(
+            response.starts_with("HTTP/1.1 403 ") && response.contains("--host-whitelist"),
+            "{response}"
+        );
+        let response = request(&format!("http://localhost{path}")).await;
+        assert!(!response.starts_with("HTTP/1.1 403 "), "{response}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_server_responds_to_its_names_only() {
+    let hosts = Names::new(&["quorate.local".to_owned()]);
+    let member = Member::start_with(Options {
+        hosts,
+        ..Options::default()
+    })
+    .await;
+    let response = member.http("GET /version HTTP/1.1").await;
+    assert!(
+        response.starts_with("HTTP/1.1 421 ") && response.contains("--host-whitelist"),
+        "{response}"
+    );
+    member
+        .kv()
+        .await
+        .put(put("k", "v"))
+        .await
+        .expect("gRPC is not asked for a name");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_method_takes_no_longer_than_its_client_gives_it() {
+    let member = Member::start().await;
+    let held = post(&member, "/v3/lock/lock", r#"{"name":"bA=="}"#).await;
+    assert!(held.starts_with("HTTP/1.1 200 OK"), "{held}");
+    let late = r#"{"error":"context deadline exceeded","code":4,"message":"context deadline exceeded","details":[]}"#;
+    let waits = send(
+        &member,
+        "/v3/lock/lock",
+        "grpc-timeout: 50m\r\n",
+        r#"{"name":"bA=="}"#,
+    )
+    .await;
+    let response = read_to_end(waits).await;
+    assert!(
+        response.starts_with("HTTP/1.1 504 ") && body(&response) == late,
+        "{response}"
+    );
+    let watches = send(
+        &member,
+        "/v3/watch",
+        "grpc-timeout: 1000m\r\n",
+        r#"{"create_request":{"key":"YQ=="}}"#,
+    )
+    .await;
+    let response = read_to_end(watches).await;
+    let created = response.find(r#""created":true"#);
+    let ended = response.find("context deadline exceeded");
+    assert!(created.is_some() && created < ended, "{response}");
+    let response = read_to_end(
+        send(
+            &member,
+            "/v3/kv/range",
+            "grpc-timeout: soon\r\n",
+            r#"{"key":"YQ=="}"#,
+        )
+        .await,
+    )
+    .await;
+    assert!(
+        response.starts_with("HTTP/1.1 400 ") && response.contains("invalid grpc-timeout"),
+        "{response}"
+    );
+    member.stop().await;
+}

@@ -1,0 +1,171 @@
+//! Refusals name their limit, and full memory accounts leave small requests alone.
+
+use admission::{Purpose, Tenant};
+use server::Options;
+use proto::etcdserverpb as pb;
+use proto::etcdserverpb::request_op::Request as Op;
+use proto::v3lockpb::LockRequest;
+use proto::v3lockpb::lock_client::LockClient;
+use testkit::Poller;
+use testkit_member::Member;
+use tonic::{Code, Status};
+
+use crate::auth::{get, log_in, secured_with, with};
+use crate::gateway::post;
+use crate::support::put;
+
+fn txn(ops: impl IntoIterator<Item = Op>) -> pb::TxnRequest {
+    pb::TxnRequest {
+        success: ops
+            .into_iter()
+            .map(|op| pb::RequestOp { request: Some(op) })
+            .collect(),
+        ..Default::default()
+    }
+}
+
+fn put_of(key_bytes: usize, value_bytes: usize) -> pb::PutRequest {
+    pb::PutRequest {
+        key: vec![b'b'; key_bytes].into(),
+        value: vec![7; value_bytes].into(),
+        ..Default::default()
+    }
+}
+
+fn metadata<'a>(status: &'a Status, name: &str) -> &'a str {
+    let value = status.metadata().get(name).expect("the metadata");
+    value.to_str().expect("text")
+}
+
+#[tokio::test]
+async fn a_refusal_has_the_text_of_etcd_and_names_its_limit() {
+    const LARGE: &str = "etcdserver: request is too large";
+    const MANY: &str = "etcdserver: too many operations in txn request";
+    let member = secured_with(Options::default()).await;
+    let user = log_in(&member, "writer").await;
+    let root = log_in(&member, "root").await;
+    let mut kv = member.kv().await;
+    let count = Op::RequestRange(pb::RangeRequest {
+        count_only: true,
+        ..get("a", "m")
+    });
+    let counts = |number| vec![count.clone(); number];
+    let write = |key, value| vec![Op::RequestPut(put_of(key, value))];
+    let nested = vec![Op::RequestTxn(txn(counts(50))); 40];
+    kv.txn(with(
+        Some(&user),
+        txn([counts(70), write(1900, 0)].concat()),
+    ))
+    .await
+    .expect("within the limits");
+    for (token, ops, text, name, value) in [
+        (
+            &user,
+            write(1, 1_600_000),
+            LARGE,
+            "request-size",
+            "--max-request-bytes=1572864",
+        ),
+        (&user, write(1901, 0), LARGE, "key-size", "1,900"),
+        (
+            &user,
+            [counts(77), write(2, 0)].concat(),
+            LARGE,
+            "write-work",
+            "--max-write-work=400000",
+        ),
+        (&user, counts(129), MANY, "txn-ops", "--max-txn-ops=128"),
+        (
+            &user,
+            nested.clone(),
+            MANY,
+            "nested-txn-ops",
+            "--max-txn-ops=128",
+        ),
+        (&root, nested, LARGE, "txn-ranges", "1,000"),
+    ] {
+        let status = kv.txn(with(Some(token), txn(ops))).await.expect_err(name);
+        assert_eq!(
+            (status.code(), status.message()),
+            (Code::InvalidArgument, text)
+        );
+        assert_eq!(metadata(&status, "quorate-limit"), name);
+        assert!(
+            metadata(&status, "quorate-limit-detail").contains(value),
+            "{status:?}"
+        );
+        let metrics = member.http("GET /metrics HTTP/1.1").await;
+        let counter = format!("quorate_limit_refusals_total{{limit=\"{name}\"}} 1\n");
+        assert!(metrics.contains(&counter), "{name}");
+    }
+    let lock = LockRequest {
+        name: "b/".repeat(24).into(),
+        lease: 9,
+    };
+    let refused = LockClient::new(member.channel().await)
+        .lock(with(Some(&user), lock))
+        .await
+        .expect_err("too deep");
+    assert_eq!(refused.code(), Code::InvalidArgument);
+    assert_eq!(metadata(&refused, "quorate-limit"), "name-depth");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_large_read_waits_for_memory_while_small_requests_pass() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    kv.put(put_of(1, 1_000_000)).await.expect("a put");
+    let memory = member.handle().memory().clone();
+    let fill = |purpose| memory.count(purpose, memory.bytes_max(purpose) + 1);
+    let full = fill(Purpose::Responses);
+    let reading = tokio::spawn(async move { kv.range(get("b", "")).await });
+    let poller = Poller::start();
+    while !memory.is_contended() {
+        poller.wait("the read does not wait").await;
+    }
+    let others = [Purpose::Requests, Purpose::Streams].map(fill);
+    member
+        .kv()
+        .await
+        .put(put("a", "small"))
+        .await
+        .expect("a pass");
+    assert!(!reading.is_finished());
+    drop(full);
+    let response = reading.await.expect("no panic").expect("no refusal");
+    assert_eq!(response.get_ref().kvs[0].value.len(), 1_000_000);
+    drop(others);
+    while Purpose::ALL.iter().any(|purpose| memory.used(*purpose) > 0) {
+        poller.wait("memory stays reserved").await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn messages_count_while_they_wait_for_the_encoding_limiter() {
+    let member = Member::start().await;
+    let memory = member.handle().memory().clone();
+    let encoding = member.handle().limiters().encoding.share(Tenant::Trusted);
+    let large_request = format!(r#"{{"key":"Yg==","value":"{}"}}"#, "A".repeat(200_000));
+    let large_response = r#"{"key":"Yg==","prev_kv":true}"#;
+    for (body, purpose, bytes) in [
+        (large_request.as_str(), Purpose::Requests, 200_000),
+        (large_response, Purpose::Responses, 150_000),
+    ] {
+        let busy: Vec<_> = std::iter::from_fn(|| encoding.try_acquire(1)).collect();
+        let waits = || member.handle().limiters().encoding.waits();
+        let before = waits();
+        let check = async {
+            let poller = Poller::start();
+            while waits() == before {
+                poller.wait("the message does not wait").await;
+            }
+            assert!(memory.used(purpose) >= bytes, "{purpose:?}");
+            drop(busy);
+        };
+        let (response, ()) = tokio::join!(post(&member, "/v3/kv/put", body), check);
+        assert!(response.starts_with("HTTP/1.1 200"), "{purpose:?}");
+    }
+    member.stop().await;
+}

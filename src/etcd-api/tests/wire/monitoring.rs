@@ -1,0 +1,229 @@
+//! Every metric in `deploy/monitoring` exists. A dashboard or an alert with a wrong name would
+//! never show anything.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use server::{Audit, AuditScope, AuditTarget, Options};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
+use testkit_member::{MEMBER_ID, Member};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::put;
+
+/// Prefixes of metrics.
+const PREFIXES: [&str; 5] = ["etcd_", "grpc_server_", "process_", "os_", "quorate_"];
+
+/// Metrics of the other members. A single member has no such series, but their families exist.
+const OF_PEERS: &str = "etcd_network_peer_";
+
+/// Names of metrics in a text.
+fn names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    words
+        .filter(|word| PREFIXES.iter().any(|prefix| word.starts_with(prefix)))
+        .collect()
+}
+
+/// The family of a series, without the suffixes that the format adds.
+fn family(name: &str) -> &str {
+    ["_bucket", "_total", "_count", "_sum"]
+        .iter()
+        .find_map(|suffix| name.strip_suffix(suffix))
+        .unwrap_or(name)
+}
+
+async fn page(member: &Member) -> String {
+    member
+        .http("GET /metrics HTTP/1.1\r\naccept: application/openmetrics-text")
+        .await
+}
+
+/// A path in this repository.
+fn path_of_ours(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(path)
+}
+
+/// A file of this repository.
+fn file_of_ours(path: &str) -> String {
+    fs::read_to_string(path_of_ours(path)).expect(path)
+}
+
+#[test]
+fn every_alert_links_to_its_runbook() {
+    let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
+    let index = file_of_ours("docs/runbooks/README.md");
+    let mut expected = BTreeSet::from(["README.md".to_owned()]);
+    for rule in alerts.split("- alert: ").skip(1) {
+        let name = rule.lines().next().expect("a name");
+        // The two severities of one condition share a runbook.
+        let file = format!("{}.md", name.trim_end_matches("Critical"));
+        let path = format!("docs/runbooks/{file}");
+        assert!(rule.contains(" description: "), "{name} has no description");
+        assert!(
+            rule.contains(&format!(" runbook: {path}\n")),
+            "{name} has no link to {path}"
+        );
+        let runbook = file_of_ours(&path);
+        for part in [name, "## Meaning", "## Diagnosis", "## Remedy"] {
+            assert!(runbook.contains(part), "{path} lacks {part}");
+        }
+        assert!(index.contains(&file), "the index lacks {file}");
+        expected.insert(file);
+    }
+    let files: BTreeSet<String> = fs::read_dir(path_of_ours("docs/runbooks"))
+        .expect("a folder")
+        .map(|entry| entry.expect("an entry").file_name())
+        .map(|name| name.into_string().expect("UTF-8"))
+        .collect();
+    assert_eq!(files, expected, "each runbook has an alert");
+}
+
+#[test]
+fn a_call_that_waits_for_a_lock_is_not_slow() {
+    let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
+    let queries: Vec<&str> = alerts
+        .lines()
+        .filter(|line| line.contains("grpc_server_handling_seconds"))
+        .collect();
+    let omits = |query: &str, method| {
+        let omitted = query
+            .split_once(r#"grpc_method!~""#)
+            .and_then(|(_, rest)| rest.split('"').next());
+        omitted.is_some_and(|omitted| omitted.split('|').any(|other| other == method))
+    };
+    let omits_waits = |query: &&str| omits(query, "Lock") && omits(query, "Campaign");
+    assert!(
+        !queries.is_empty() && queries.iter().all(omits_waits),
+        "{queries:?}"
+    );
+}
+
+#[tokio::test]
+async fn dashboard_and_alerts_name_what_is_served() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let audit = Audit::open(
+        AuditTarget::File(folder.path().join("audit.log")),
+        AuditScope::Changes,
+    )
+    .expect("a file");
+    let ca = testkit::Ca::generate();
+    let member = Member::start_with(Options {
+        certificates: vec![tls::Expiry::from_ca_bundle(&ca.path("ca.pem")).expect("a CA")],
+        audit: Some(audit),
+        ..Options::default()
+    })
+    .await;
+    member.kv().await.put(put("k", "v")).await.expect("a put");
+    let mut events = member.connect().await;
+    let watch =
+        "GET /v1/watch?prefix=k HTTP/1.1\r\nhost: localhost\r\naccept: text/event-stream\r\n\r\n";
+    events.write_all(watch.as_bytes()).await.expect("a request");
+    events.read_u8().await.expect("a response");
+    let alarm = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: MEMBER_ID,
+        alarm: AlarmType::Nospace.into(),
+    };
+    member
+        .maintenance()
+        .await
+        .alarm(alarm)
+        .await
+        .expect("an alarm");
+    let page = page(&member).await;
+    let series: BTreeSet<&str> = page
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| line.split(['{', ' ']).next())
+        .collect();
+    let families: BTreeSet<&str> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE "))
+        .filter_map(|line| line.split(' ').next())
+        .collect();
+    for (file, least) in [("alerts.yaml", 12), ("dashboard.json", 20)] {
+        let text = file_of_ours(&format!("deploy/monitoring/{file}"));
+        let names = names(&text);
+        assert!(names.len() >= least, "{file} names too little: {names:?}");
+        for name in names {
+            let is_served = series.contains(name)
+                || (name.starts_with(OF_PEERS) && families.contains(family(name)));
+            assert!(is_served, "{file}: {name}\n{page}");
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn what_happens_is_counted_under_etcds_names() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    kv.put(put("key", "value")).await.expect("a put");
+    kv.range(proto::etcdserverpb::RangeRequest {
+        key: "key".into(),
+        ..Default::default()
+    })
+    .await
+    .expect("a range");
+    kv.txn(proto::etcdserverpb::TxnRequest::default())
+        .await
+        .expect("a transaction");
+    kv.compact(CompactionRequest {
+        revision: 2,
+        physical: false,
+    })
+    .await
+    .expect("a compaction");
+    member
+        .lease()
+        .await
+        .lease_grant(proto::etcdserverpb::LeaseGrantRequest { ttl: 30, id: 0 })
+        .await
+        .expect("a lease");
+    let page = page(&member).await;
+    let put = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
+    for line in [
+        "etcd_mvcc_put_total 1".to_owned(),
+        "etcd_debugging_mvcc_keys_total 1".to_owned(),
+        "etcd_mvcc_range_total 1".to_owned(),
+        "etcd_mvcc_txn_total 1".to_owned(),
+        "etcd_debugging_mvcc_total_put_size_in_bytes 8".to_owned(),
+        "etcd_debugging_lease_granted_total 1".to_owned(),
+        r#"etcd_debugging_lease_ttl_total_bucket{le="32.0"} 1"#.to_owned(),
+        "etcd_server_quota_backend_bytes 2147483648".to_owned(),
+        "etcd_server_read_indexes_failed_total 0".to_owned(),
+        "etcd_server_slow_apply_total".to_owned(),
+        "etcd_server_slow_read_indexes_total 0".to_owned(),
+        r#"etcd_server_range_duration_seconds_count{success="true"} 1"#.to_owned(),
+        r#"etcd_server_client_requests_total{type="unary",client_api_version="unknown"}"#
+            .to_owned(),
+        r#"etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"} 0"#.to_owned(),
+        "etcd_server_learner_promote_successes 0".to_owned(),
+        "etcd_server_snapshot_apply_in_progress_total 0".to_owned(),
+        "etcd_mvcc_hash_duration_seconds_count 0".to_owned(),
+        "etcd_debugging_auth_revision".to_owned(),
+        "process_virtual_memory_max_bytes".to_owned(),
+        "etcd_debugging_mvcc_db_compaction_keys_total".to_owned(),
+        "etcd_disk_wal_write_duration_seconds_count".to_owned(),
+        "etcd_disk_wal_fsync_duration_seconds_count".to_owned(),
+        "etcd_disk_backend_commit_duration_seconds_count".to_owned(),
+        r#"etcd_server_apply_duration_seconds_count{version="v3",op="Group",success="true"}"#
+            .to_owned(),
+        format!("grpc_server_handling_seconds_count{{{put}}} 1"),
+    ] {
+        assert!(
+            page.lines().any(|other| other.starts_with(&line)),
+            "{line}\n{page}"
+        );
+    }
+    assert!(
+        !page.contains("etcd_debugging_mvcc_db_compaction_last 0\n"),
+        "the compaction is not counted\n{page}"
+    );
+    member.stop().await;
+}

@@ -1,0 +1,505 @@
+//! Access rules for HTTP: the accepted names of the server, and the sites whose pages may send
+//! requests (CORS).
+//!
+//! The server refuses requests from pages of other sites, unless they are listed. A browser sends
+//! such requests with the user's privileges, such as access to a trusted network or a client
+//! certificate. Links to the server's own pages work from everywhere.
+//!
+//! The check of names stops DNS rebinding: a page whose own name resolves to this server. TLS needs
+//! no such check, because the certificate prevents it. While authentication is off, nothing else
+//! stops such a page. So requests that a page could have sent may then only use names that are
+//! known to be this server's, even if `--host-whitelist` lists none. No header tells a page's GET
+//! from a program's, so this applies to all clients of the REST API. It does not apply to etcd's
+//! clients: a page cannot send gRPC, nor a POST without `Origin` (Fetch Standard, "`Origin`
+//! header").
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::ready;
+use std::net::IpAddr;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use futures::TryFutureExt;
+use futures::future::Either;
+use http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, HOST, ORIGIN, VARY,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
+use node::{Config, Handle};
+use tonic::Status;
+use tower::Service;
+
+use crate::auth::caller::Secured;
+use crate::gateway::refusal;
+
+/// Request headers for pages of other sites: etcd's list, and those of the REST API.
+const HEADERS: HeaderValue = HeaderValue::from_static(
+    "accept, content-type, authorization, if-match, if-none-match, if-lock, idempotency-key, \
+     last-event-id",
+);
+const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE, PATCH");
+
+/// Response headers for pages of other sites: all that the REST API sends.
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "etag, location, revision, request-id, retry-after, config-version, ratelimit, \
+     ratelimit-policy, www-authenticate",
+);
+
+/// Time in seconds for which a browser may cache these rules.
+const MAX_AGE: HeaderValue = HeaderValue::from_static("600");
+
+/// The accepted names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Names {
+    /// All names.
+    #[default]
+    Any,
+    /// Only the names in this set.
+    Only(BTreeSet<String>),
+}
+
+impl Names {
+    /// The names in `list`. An empty list or `*` accepts all names.
+    #[must_use]
+    pub fn new(list: &[String]) -> Self {
+        let names: BTreeSet<_> = list
+            .iter()
+            .map(|name| name.trim().to_owned())
+            .filter(|name| !name.is_empty())
+            .collect();
+        if names.is_empty() || names.contains("*") {
+            Self::Any
+        } else {
+            Self::Only(names)
+        }
+    }
+
+    fn accept(&self, name: &str) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Only(names) => names.contains(name),
+        }
+    }
+}
+
+/// Marks a request to the REST API that its page may not send, with the reason. The API renders the
+/// refusal.
+#[derive(Clone, Copy, Debug)]
+pub struct RefusedPage(pub &'static str);
+
+/// The reason for a request from another site.
+const OTHER_SITE: &str =
+    "a page of another site has sent this request; --cors lists the sites that may";
+
+/// The reason for a request under a name that anyone could control.
+const UNKNOWN_NAME: &str = "authentication is off, and this member does not know the name in the \
+    Host header as its own; use an IP address, or add the name to --advertise-client-urls or \
+    --host-whitelist";
+
+/// The header in which a browser states the origin of a request.
+const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// Top-level domains in which the public DNS has no names. Kubernetes uses `svc` and `local`.
+const PRIVATE_DOMAINS: [&str; 3] = ["internal", "local", "svc"];
+
+/// The access rules of a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Access {
+    hosts: Names,
+    origins: Names,
+    /// Names in the client URLs that the member advertises.
+    own_names: BTreeSet<String>,
+    /// Whether other machines can connect without a certificate.
+    is_on_network: bool,
+}
+
+/// The HTTP routes of a member behind its access rules. It is not a layer of axum, which would copy
+/// the route several times for each request.
+pub(crate) struct GuardedRouter {
+    pub(crate) router: Router,
+    pub(crate) access: Access,
+    pub(crate) handle: Handle,
+}
+
+impl GuardedRouter {
+    /// Applies the rules to a request, and sends it to its route if they allow that.
+    pub(crate) fn call(
+        &self,
+        mut request: Request,
+    ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+        let respond = |response| Either::Left(ready(Ok(response)));
+        let access = &self.access;
+        let is_secured = request.extensions().get::<Secured>().is_some();
+        if !is_secured && !access.hosts.accept(host(&request)) {
+            return respond(wrong_host(host(&request)));
+        }
+        let origin = access.origin_for(&request);
+        let is_open = !is_secured && !self.handle.auth().is_enabled();
+        if let Some(origin) = &origin {
+            if request.method() == Method::OPTIONS {
+                let preflight = [(ACCESS_CONTROL_MAX_AGE, MAX_AGE)].into_response();
+                return respond(allow(origin.clone(), preflight));
+            }
+        } else if let Some(reason) = access.refusal(&request, is_open) {
+            if !is_below(request.uri().path(), "/v1") {
+                return respond(refusal(&Status::permission_denied(reason)));
+            }
+            request.extensions_mut().insert(RefusedPage(reason));
+        }
+        let expose = move |mut response: Response| {
+            let Some(origin) = origin else {
+                return response;
+            };
+            response
+                .headers_mut()
+                .insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+            allow(origin, response)
+        };
+        Either::Right(self.router.clone().call(request).map_ok(expose))
+    }
+}
+
+/// Adds the headers that allow requests from the pages of `origin`.
+fn allow(origin: HeaderValue, mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
+    headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HEADERS);
+    headers.append(VARY, HeaderValue::from_static("origin"));
+    response
+}
+
+impl Access {
+    /// The rules of a member with these settings.
+    pub(crate) fn new(hosts: Names, origins: Names, config: &Config) -> Self {
+        let name = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase());
+        Self {
+            hosts,
+            origins,
+            own_names: config.client_urls.iter().filter_map(name).collect(),
+            is_on_network: config.is_client_port_open,
+        }
+    }
+
+    /// The origin of the request, if it is listed. `*`, which is etcd's default, lists none.
+    fn origin_for(&self, request: &Request) -> Option<HeaderValue> {
+        let Names::Only(listed) = &self.origins else {
+            return None;
+        };
+        let origin = request.headers().get(ORIGIN)?;
+        origin
+            .to_str()
+            .is_ok_and(|name| listed.contains(name))
+            .then(|| origin.clone())
+    }
+
+    /// The reason why a page may not send this request. There is one only for APIs and for requests
+    /// that can change something. `is_open`: every client that reaches the member may do
+    /// everything.
+    fn refusal(&self, request: &Request, is_open: bool) -> Option<&'static str> {
+        let path = request.uri().path();
+        let only_shows = matches!(*request.method(), Method::GET | Method::HEAD);
+        if only_shows && !is_below(path, "/v1") && !is_below(path, "/v3") {
+            return None;
+        }
+        if is_from_other_site(request) {
+            return Some(OTHER_SITE);
+        }
+        if !is_open || self.is_known_as(host(request)) {
+            return None;
+        }
+        if is_marked_by_browser(request.headers()) {
+            return Some(UNKNOWN_NAME);
+        }
+        let is_etcd_client = !only_shows && !is_below(path, "/v1");
+        // An attacker who controls a private name is in the network, and could connect anyway.
+        let is_neighbour = self.is_on_network && is_private(host(request));
+        (!is_etcd_client && !is_neighbour).then_some(UNKNOWN_NAME)
+    }
+
+    /// Whether `host` can only mean this server: it is an address, or a name that no attacker
+    /// controls.
+    fn is_known_as(&self, host: &str) -> bool {
+        let address = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'))
+            .unwrap_or(host);
+        let is_listed = matches!(&self.hosts, Names::Only(names) if names.contains(host));
+        let name = host.to_ascii_lowercase();
+        address.parse::<IpAddr>().is_ok()
+            || is_listed
+            || name == "localhost"
+            || self.own_names.contains(&name)
+    }
+}
+
+/// Whether a page of another site has sent a request.
+fn is_from_other_site(request: &Request) -> bool {
+    let headers = request.headers();
+    match headers.get(SEC_FETCH_SITE) {
+        Some(site) => site != "same-origin" && site != "none",
+        None => headers.get(ORIGIN).is_some_and(|origin| {
+            let site = origin
+                .to_str()
+                .ok()
+                .and_then(|origin| Some(origin.split_once("://")?.1));
+            site != Some(authority(request))
+        }),
+    }
+}
+
+/// Whether a request has a header that only browsers add. A GET within one site without TLS has
+/// none, and its page chooses the `User-Agent`.
+fn is_marked_by_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
+}
+
+/// Whether only the local network can resolve `host`, such as the name of a container.
+fn is_private(host: &str) -> bool {
+    let name = host.strip_suffix('.').unwrap_or(host);
+    name.rsplit_once('.').is_none_or(|(_, domain)| {
+        PRIVATE_DOMAINS
+            .iter()
+            .any(|private| private.eq_ignore_ascii_case(domain))
+    })
+}
+
+fn is_below(path: &str, folder: &str) -> bool {
+    path.strip_prefix(folder)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// The name and port by which the client addresses this server. They are in the URI of HTTP/2, and
+/// in a header of HTTP/1.
+#[must_use]
+pub fn authority(request: &Request) -> &str {
+    let in_header = || {
+        request
+            .headers()
+            .get(HOST)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
+    };
+    request
+        .uri()
+        .authority()
+        .map_or_else(in_header, http::uri::Authority::as_str)
+}
+
+/// The host that a request names, without the port.
+fn host(request: &Request) -> &str {
+    let authority = authority(request);
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
+        Some(_) | None => authority,
+    }
+}
+
+fn wrong_host(host: &str) -> Response {
+    let text = format!(
+        "{host:?} is not an accepted name of this server. Add it to --host-whitelist, or use TLS, \
+         which needs no such list.\n"
+    );
+    (StatusCode::MISDIRECTED_REQUEST, text).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
+        let mut request = Request::builder().uri(uri);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        request.body(Body::empty()).expect("a request")
+    }
+
+    fn only(name: &str) -> Names {
+        Names::new(&[name.to_owned()])
+    }
+
+    fn refusal(
+        access: &Access,
+        uri: &str,
+        headers: &[(&str, &str)],
+        is_open: bool,
+    ) -> Option<&'static str> {
+        access.refusal(&request(uri, headers), is_open)
+    }
+
+    #[test]
+    fn a_star_or_nothing_is_every_name() {
+        let list =
+            |names: &[&str]| Names::new(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
+        assert_eq!(list(&[]), Names::Any);
+        assert_eq!(list(&["a", "*"]), Names::Any);
+        assert_eq!(list(&["", " "]), Names::Any);
+        assert!(list(&["a", " b"]).accept("b"));
+        assert!(!list(&["a"]).accept("A"));
+    }
+
+    #[test]
+    fn the_host_is_found_in_either_version_of_http() {
+        assert_eq!(host(&request("/a", &[("host", "name:2379")])), "name");
+        assert_eq!(host(&request("/a", &[("host", "name")])), "name");
+        assert_eq!(
+            host(&request("http://name:1/a", &[("host", "other")])),
+            "name"
+        );
+        assert_eq!(host(&request("/a", &[("host", "[::1]:1")])), "[::1]");
+        assert_eq!(host(&request("/a", &[("host", "[::1]")])), "[::1]");
+        assert_eq!(host(&request("/a", &[])), "");
+    }
+
+    #[test]
+    fn pages_of_other_sites_are_identified_by_what_browsers_say() {
+        let any = Access::default();
+        for (uri, headers, is_refused) in [
+            ("/v1/kv/a", &[][..], false),
+            ("/v3/kv/range", &[("sec-fetch-site", "cross-site")], true),
+            ("/v1/kv/a", &[("sec-fetch-site", "same-site")], true),
+            (
+                "/v1/kv/a",
+                &[
+                    ("sec-fetch-site", "same-origin"),
+                    ("origin", "https://proxy"),
+                    ("host", "a:2379"),
+                ],
+                false,
+            ),
+            ("/v1/kv/a", &[("sec-fetch-site", "none")], false),
+            (
+                "/v1/kv/a",
+                &[("origin", "http://a:2379"), ("host", "a:2379")],
+                false,
+            ),
+            (
+                "/v1/kv/a",
+                &[("origin", "http://a:80"), ("host", "a:2379")],
+                true,
+            ),
+            ("/v1/kv/a", &[("origin", "null"), ("host", "a:2379")], true),
+            ("/console", &[("sec-fetch-site", "cross-site")], false),
+            (
+                "/problems/not-found",
+                &[("origin", "https://b"), ("host", "a")],
+                false,
+            ),
+        ] {
+            assert_eq!(
+                refusal(&any, uri, headers, false).is_some(),
+                is_refused,
+                "{uri} {headers:?}"
+            );
+        }
+        let mut sent = request("/elsewhere", &[("sec-fetch-site", "cross-site")]);
+        *sent.method_mut() = Method::POST;
+        assert_eq!(any.refusal(&sent, false), Some(OTHER_SITE));
+    }
+
+    /// The browser considers a rebound page to be of the same site.
+    #[test]
+    fn a_browser_uses_known_names_while_everybody_may_do_everything() {
+        let access = Access {
+            own_names: BTreeSet::from(["member-1".to_owned()]),
+            ..Access::default()
+        };
+        let listed = Access {
+            hosts: only("evil.example"),
+            ..access.clone()
+        };
+        let same_site = ("sec-fetch-site", "same-origin");
+        for host in [
+            "127.0.0.1:2379",
+            "[::1]:2379",
+            "localhost",
+            "LOCALHOST:1",
+            "member-1:2379",
+            "Member-1",
+        ] {
+            assert_eq!(
+                refusal(&access, "/v1/kv/a", &[same_site, ("host", host)], true),
+                None,
+                "{host}"
+            );
+        }
+        let evil = ("host", "evil.example:2379");
+        for sign in [
+            same_site,
+            ("origin", "http://evil.example:2379"),
+            ("user-agent", "Mozilla/5.0 (X11)"),
+            ("user-agent", "curl/8"),
+        ] {
+            for uri in ["/v1/kv/a", "/v3/kv/range"] {
+                assert_eq!(
+                    refusal(&access, uri, &[sign, evil], true),
+                    Some(UNKNOWN_NAME),
+                    "{uri} {sign:?}"
+                );
+                assert_eq!(
+                    refusal(&access, uri, &[sign, evil], false),
+                    None,
+                    "credentials protect it"
+                );
+                assert_eq!(refusal(&listed, uri, &[sign, evil], true), None);
+            }
+            assert_eq!(
+                refusal(&access, "/console", &[sign, evil], true),
+                None,
+                "it shows nothing of the store"
+            );
+        }
+    }
+
+    #[test]
+    fn programs_may_use_private_names_of_a_member_on_the_network() {
+        let on_loopback = Access::default();
+        let on_network = Access {
+            is_on_network: true,
+            ..Access::default()
+        };
+        for (name, is_allowed) in [
+            ("quorate:2379", true),
+            ("quorate.shop.svc", true),
+            ("quorate.shop.svc.cluster.local.:2379", true),
+            ("host.docker.INTERNAL", true),
+            ("quorate.shop", false),
+            ("evil.example.", false),
+            ("svc.local.evil.example", false),
+        ] {
+            let host = ("host", name);
+            let refused = refusal(&on_network, "/v1/kv/a", &[host], true);
+            assert_eq!(refused.is_none(), is_allowed, "{name}");
+            assert!(refusal(&on_loopback, "/v1/kv/a", &[host], true).is_some());
+            let page = [host, ("sec-fetch-site", "same-origin")];
+            assert!(refusal(&on_network, "/v1/kv/a", &page, true).is_some());
+        }
+    }
+
+    #[test]
+    fn only_listed_sites_may_read_responses() {
+        let any = Access::default();
+        let listed = Access {
+            origins: only("https://a"),
+            ..Access::default()
+        };
+        let from = |uri: &str, origin: &str| request(uri, &[("origin", origin)]);
+        for uri in ["/v3/kv/range", "/v1/kv/a"] {
+            assert_eq!(any.origin_for(&from(uri, "https://b")), None);
+            assert_eq!(
+                listed
+                    .origin_for(&from(uri, "https://a"))
+                    .expect("on the list"),
+                "https://a"
+            );
+            assert_eq!(listed.origin_for(&from(uri, "https://b")), None);
+            assert_eq!(listed.origin_for(&request(uri, &[])), None);
+        }
+    }
+}

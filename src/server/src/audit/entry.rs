@@ -1,0 +1,223 @@
+//! A line of the audit log. It begins with the request, and is written with the response.
+
+use bytes::Bytes;
+use model::Rejection;
+use serde::Serialize;
+use tonic::{Code, Status};
+
+use super::log::{AuditScope, now};
+use super::objects::{AuditedRequest, AuditedResponse, Category, Object, Objects};
+use super::request_origin::SharedOrigin;
+use crate::methods::Method;
+
+/// A pending line; empty without an audit log. If it is dropped before its end, the line states
+/// that the client did not wait for the response.
+#[derive(Debug)]
+#[must_use = "the line is written with the response"]
+pub struct Entry(Option<Box<Draft>>);
+
+#[derive(Debug)]
+struct Draft {
+    trail: SharedOrigin,
+    action: Action,
+    objects: Objects,
+    category: Category,
+}
+
+/// The requested operation.
+#[derive(Debug)]
+enum Action {
+    Call(Method),
+    Http(http::Method),
+}
+
+/// The outcome of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The request succeeded.
+    Done,
+    /// The caller lacks a permission, or is not authenticated.
+    Denied(String),
+    /// The request failed for this reason.
+    Failed(String),
+    /// The client did not wait for the response. The request may have succeeded.
+    Canceled,
+}
+
+#[derive(Serialize)]
+struct LogLine<'a> {
+    time: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<&'a str>,
+    address: String,
+    via: &'static str,
+    action: String,
+    #[serde(skip_serializing_if = "<[Object]>::is_empty")]
+    on: &'a [Object],
+    #[serde(skip_serializing_if = "is_zero")]
+    and_more: usize,
+    result: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<i64>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+fn is_zero(number: &usize) -> bool {
+    *number == 0
+}
+
+impl Entry {
+    /// The line of a call of `method`.
+    pub(crate) fn from_call(
+        trail: Option<SharedOrigin>,
+        method: Method,
+        request: &impl AuditedRequest,
+    ) -> Self {
+        let Some(trail) = trail else {
+            return Self(None);
+        };
+        let mut objects = Objects::default();
+        let category = request.describe(&mut objects);
+        Self(Some(Box::new(Draft {
+            trail,
+            action: Action::Call(method),
+            objects,
+            category,
+        })))
+    }
+
+    /// The line of a request of the REST API.
+    pub fn from_http(
+        trail: SharedOrigin,
+        method: http::Method,
+        path: impl Into<Bytes>,
+        category: Category,
+    ) -> Self {
+        let mut objects = Objects::default();
+        objects.add::<Bytes>("path", &path.into());
+        Self(Some(Box::new(Draft {
+            trail,
+            action: Action::Http(method),
+            objects,
+            category,
+        })))
+    }
+
+    /// Writes the line of a call with one response, which is `result`.
+    pub(crate) fn end_call<T: AuditedResponse>(self, result: &Result<T, Status>) {
+        self.end_with(result.as_ref().map(AuditedResponse::revision));
+    }
+
+    /// Writes the line of a stream that was begun or refused.
+    pub(crate) fn log_stream_start<T>(self, begun: &Result<T, Status>) {
+        self.end_with(begun.as_ref().map(|_| None));
+    }
+
+    fn end_with(self, result: Result<Option<i64>, &Status>) {
+        if self.0.is_some() {
+            match result {
+                Ok(revision) => self.end(&Outcome::Done, revision),
+                Err(status) => self.end(&Outcome::from_status(status), None),
+            }
+        }
+    }
+
+    /// Writes the line.
+    pub fn end(mut self, outcome: &Outcome, revision: Option<i64>) {
+        if let Some(draft) = self.0.take() {
+            draft.write(outcome, revision);
+        }
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let Some(draft) = self.0.take() {
+            draft.write(&Outcome::Canceled, None);
+        }
+    }
+}
+
+impl Draft {
+    fn write(&self, outcome: &Outcome, revision: Option<i64>) {
+        let origin = &*self.trail.origin;
+        let matters = self.category == Category::Change || matches!(outcome, Outcome::Denied(_));
+        if !matters && origin.audit.scope == AuditScope::Changes {
+            return;
+        }
+        let (result, reason) = match outcome {
+            Outcome::Done => ("ok", None),
+            Outcome::Denied(reason) => ("denied", Some(&**reason)),
+            Outcome::Failed(reason) => ("failed", Some(&**reason)),
+            Outcome::Canceled => ("canceled", None),
+        };
+        let line = LogLine {
+            time: now(),
+            user: origin.user.get().map(String::as_str),
+            certificate: origin.certificate.as_deref(),
+            address: origin.address.to_string(),
+            via: match self.action {
+                Action::Http(_) => "rest",
+                Action::Call(_) if self.trail.is_translated => "json",
+                Action::Call(_) => "grpc",
+            },
+            action: match &self.action {
+                Action::Call(method) => method.to_string(),
+                Action::Http(method) => method.to_string(),
+            },
+            on: &self.objects.named,
+            and_more: self.objects.more,
+            result,
+            reason,
+            revision,
+        };
+        let mut line = serde_json::to_vec(&line).expect("texts and numbers are always JSON");
+        line.push(b'\n');
+        origin.audit.log.add(&line);
+    }
+}
+
+impl Outcome {
+    fn from_status(status: &Status) -> Self {
+        let says = |rejection: Rejection| status.message() == rejection.to_string();
+        let reason = status.message().to_owned();
+        match status.code() {
+            Code::PermissionDenied | Code::Unauthenticated => Self::Denied(reason),
+            Code::InvalidArgument
+                if says(Rejection::UserNameEmpty) || says(Rejection::AuthFailed) =>
+            {
+                Self::Denied(reason)
+            }
+            _ => Self::Failed(reason),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_for_who_asked_is_distinguished_from_other_failures() {
+        let of = |rejection: Rejection| Outcome::from_status(&crate::error::status(rejection));
+        for rejection in [
+            Rejection::PermissionDenied,
+            Rejection::InvalidAuthToken,
+            Rejection::UserNameEmpty,
+            Rejection::AuthFailed,
+        ] {
+            assert_eq!(of(rejection), Outcome::Denied(rejection.to_string()));
+        }
+        for rejection in [
+            Rejection::EmptyKey,
+            Rejection::UserNotFound,
+            Rejection::NoSpace,
+        ] {
+            assert_eq!(of(rejection), Outcome::Failed(rejection.to_string()));
+        }
+    }
+}

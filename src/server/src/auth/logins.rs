@@ -1,0 +1,411 @@
+//! The order of password checks. A check is slow by design, and the queues for it are bounded.
+//!
+//! Each address has a few permits in the queues, and its other logins wait for these: many clients
+//! can share an address. A probable guess waits behind other logins. That is a login of a user who
+//! has failed several times recently, or from an address that has failed, unless the user has
+//! logged in from that address before. So guesses from many addresses delay only each other. An
+//! address that has failed has only one guess in the queue, so such addresses are served
+//! round-robin.
+//!
+//! Each user has a few permits in the first queue, so a user with many addresses cannot fill it
+//! with correct passwords.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::{KeyedSemaphore, LoginPriority};
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::connection::admission::network;
+
+/// Maximum number of passwords of one address that are queued or being checked. One user has as
+/// many in the first queue.
+const LOGINS_MAX: usize = 16;
+
+/// Number of logins of one user that may fail, or be in progress, before further ones count as
+/// guesses. People mistype.
+const FAILURES_OF_USER_MAX: u32 = 4;
+
+/// Time for which a failure counts.
+const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+
+/// Maximum number of users, addresses and pairs in memory. Beyond that, all are dropped.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// The address of a login. It is in the extensions of requests that may be logins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoginFrom(pub(crate) IpAddr);
+
+/// Logins in progress, and recent failures. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Logins(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    /// The permits of each address.
+    slots: KeyedSemaphore,
+    /// The permits for users who have logged in from that address. Behind a proxy, guesses come
+    /// from the address of all clients.
+    known_slots: KeyedSemaphore,
+    /// The one permit of each address in the queue of probable guesses.
+    permits: KeyedSemaphore,
+    /// The permits of each user in the first queue.
+    user_slots: KeyedSemaphore,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Failures and logins in progress, by user.
+    users: Failures,
+    /// Failures and logins in progress, by address.
+    addresses: Failures,
+    /// Failures alone, by address.
+    failed: Failures,
+    /// Pairs of user and address that have logged in, as hashes.
+    good: HashSet<u64>,
+    hasher: RandomState,
+}
+
+/// Counts by the hash of a user or an address, because names can be long.
+#[derive(Debug, Default)]
+struct Failures(HashMap<u64, (u32, Instant)>);
+
+/// A login in progress. When it is dropped, it counts as failed unless [`Self::succeed`] was
+/// called.
+#[derive(Debug)]
+pub(crate) struct Login {
+    all: Logins,
+    _slot: OwnedSemaphorePermit,
+    /// The permit of its address if it is a probable guess, or else the permit of its user.
+    permit: Option<OwnedSemaphorePermit>,
+    priority: LoginPriority,
+    user: u64,
+    address: u64,
+    both: u64,
+    has_succeeded: bool,
+}
+
+/// Whether a request to `path` may be a login, over gRPC or JSON. The gateway decodes paths before
+/// it matches them.
+pub(crate) fn is_login(path: &str) -> bool {
+    let is_encoded = || {
+        percent_decode_str(path)
+            .decode_utf8()
+            .is_ok_and(|path| path.ends_with("/authenticate"))
+    };
+    path.ends_with("/Authenticate")
+        || path.ends_with("/authenticate")
+        || (path.contains('%') && is_encoded())
+}
+
+impl Default for Logins {
+    fn default() -> Self {
+        let slots = KeyedSemaphore::new(LOGINS_MAX);
+        let permits = KeyedSemaphore::new(1);
+        Self(Arc::new(Shared {
+            slots,
+            known_slots: KeyedSemaphore::new(LOGINS_MAX),
+            permits,
+            user_slots: KeyedSemaphore::new(LOGINS_MAX),
+            state: Mutex::default(),
+        }))
+    }
+}
+
+impl Logins {
+    /// Begins a login of `user`. Waits until its address has a free permit. If its address has
+    /// failed, a probable guess also waits for the earlier guesses of that address. Other logins
+    /// wait until their user has a free permit.
+    pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
+        let key = network(address).to_string().into_bytes();
+        let slots = if self.has_succeeded(address, user) {
+            &self.0.known_slots
+        } else {
+            &self.0.slots
+        };
+        let slot = slots
+            .get(&key)
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
+        let mut login = self.count(address, user, slot);
+        let permits = match login.priority {
+            LoginPriority::High => self.0.user_slots.get(login.user.to_string().as_bytes()),
+            LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => {
+                self.0.permits.get(&key)
+            }
+            LoginPriority::Low => return login,
+        };
+        login.permit = Some(
+            permits
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed"),
+        );
+        login
+    }
+
+    /// Whether the last login of `user` from `address` has succeeded.
+    fn has_succeeded(&self, address: IpAddr, user: &str) -> bool {
+        let state = self.0.state.lock();
+        let both = state.hasher.hash_one((user, network(address)));
+        state.good.contains(&both)
+    }
+
+    /// Counts a login as failed until it succeeds, and chooses its priority.
+    fn count(&self, address: IpAddr, user: &str, slot: OwnedSemaphorePermit) -> Login {
+        let network = network(address);
+        let mut state = self.0.state.lock();
+        let hasher = &state.hasher;
+        let (user, address, both) = (
+            hasher.hash_one(user),
+            hasher.hash_one(network),
+            hasher.hash_one((user, network)),
+        );
+        let is_guess =
+            state.users.count(user) >= FAILURES_OF_USER_MAX || state.addresses.count(address) > 0;
+        let goes_last = is_guess && !state.good.contains(&both);
+        state.users.add(user);
+        state.addresses.add(address);
+        let priority = if goes_last {
+            LoginPriority::Low
+        } else {
+            LoginPriority::High
+        };
+        Login {
+            all: self.clone(),
+            _slot: slot,
+            permit: None,
+            priority,
+            user,
+            address,
+            both,
+            has_succeeded: false,
+        }
+    }
+}
+
+impl Login {
+    pub(crate) const fn priority(&self) -> LoginPriority {
+        self.priority
+    }
+
+    /// Records that the password was correct.
+    pub(crate) fn succeed(mut self) {
+        self.has_succeeded = true;
+    }
+}
+
+impl Drop for Login {
+    fn drop(&mut self) {
+        let state = &mut *self.all.0.state.lock();
+        if !self.has_succeeded {
+            state.good.remove(&self.both);
+            state.failed.add(self.address);
+            return;
+        }
+        state.users.undo(self.user);
+        state.addresses.undo(self.address);
+        if state.good.len() >= REMEMBERED_MAX {
+            state.good.clear();
+        }
+        state.good.insert(self.both);
+    }
+}
+
+impl Failures {
+    fn count(&self, who: u64) -> u32 {
+        let counted = self
+            .0
+            .get(&who)
+            .filter(|(_, last)| last.elapsed() < REMEMBERED_FOR);
+        counted.map_or(0, |(count, _)| *count)
+    }
+
+    fn add(&mut self, who: u64) {
+        if self.0.len() >= REMEMBERED_MAX {
+            self.0
+                .retain(|_, (_, last)| last.elapsed() < REMEMBERED_FOR);
+        }
+        if self.0.len() >= REMEMBERED_MAX {
+            self.0.clear();
+        }
+        let count = self.count(who) + 1;
+        self.0.insert(who, (count, Instant::now()));
+    }
+
+    /// Undoes [`Self::add`].
+    fn undo(&mut self, who: u64) {
+        if let Some((count, _)) = self.0.get_mut(&who) {
+            *count -= 1;
+            if *count == 0 {
+                self.0.remove(&who);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn from(address: &str) -> LoginFrom {
+        LoginFrom(address.parse().expect("an address"))
+    }
+
+    #[tokio::test]
+    async fn many_logins_from_one_address_wait_for_each_other_and_leave_capacity_for_others() {
+        let logins = Logins::default();
+        let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        begin("10.0.0.1").expect("a first login").succeed();
+        let mut first: Vec<Login> = std::iter::from_fn(|| begin("10.0.0.1")).collect();
+        assert_eq!(first.len(), LOGINS_MAX);
+        begin("10.0.0.2")
+            .expect("a permit for another client")
+            .succeed();
+        first.pop().expect("a login").succeed();
+        begin("10.0.0.1")
+            .expect("the permit of the first one")
+            .succeed();
+        first.into_iter().for_each(Login::succeed);
+        let state = logins.0.state.lock();
+        assert!(state.users.0.is_empty() && state.addresses.0.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn guesses_from_many_addresses_wait_behind_the_others() {
+        let logins = Logins::default();
+        let begin = async |address: &str, user: &str| logins.begin(from(address), user).await;
+        begin("10.0.0.1", "alice").await.succeed();
+        for guesser in 0..200 {
+            let priority = begin(&format!("10.0.1.{guesser}"), "alice")
+                .await
+                .priority();
+            let is_first = guesser < FAILURES_OF_USER_MAX;
+            assert_eq!(
+                priority,
+                if is_first {
+                    LoginPriority::High
+                } else {
+                    LoginPriority::Low
+                },
+                "{guesser}"
+            );
+        }
+        let priority = async |address: &str, user: &str| begin(address, user).await.priority();
+        assert_eq!(
+            priority("10.0.0.1", "alice").await,
+            LoginPriority::High,
+            "she has logged in from there before"
+        );
+        assert_eq!(
+            priority("10.0.0.1", "alice").await,
+            LoginPriority::Low,
+            "and has failed since"
+        );
+        assert_eq!(
+            priority("10.0.0.2", "bob").await,
+            LoginPriority::High,
+            "his password has not been guessed at"
+        );
+        assert_eq!(
+            priority("10.0.1.1", "carol").await,
+            LoginPriority::Low,
+            "the guesser tries another name"
+        );
+        tokio::time::advance(REMEMBERED_FOR).await;
+        assert_eq!(
+            priority("10.0.1.1", "alice").await,
+            LoginPriority::High,
+            "that was long ago"
+        );
+    }
+
+    #[tokio::test]
+    async fn the_guesses_of_addresses_run_round_robin() {
+        let logins = Logins::default();
+        let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        for _ in 0..FAILURES_OF_USER_MAX {
+            drop(begin("10.0.0.1"));
+        }
+        let guess = begin("10.0.0.1").expect("the permit of the address");
+        assert!(
+            begin("10.0.0.1").is_none(),
+            "the next guess waits outside the queue"
+        );
+        assert_eq!(
+            begin("10.0.0.2")
+                .expect("the permit of another address")
+                .priority(),
+            LoginPriority::Low
+        );
+        drop(guess);
+        assert!(begin("10.0.0.1").is_some());
+    }
+
+    #[tokio::test]
+    async fn first_logins_of_an_address_without_failures_run_together() {
+        let logins = Logins::default();
+        let begin = |user: usize| {
+            logins
+                .begin(from("10.0.0.1"), &user.to_string())
+                .now_or_never()
+        };
+        assert_eq!((0..).map_while(begin).collect::<Vec<_>>().len(), LOGINS_MAX);
+    }
+
+    #[tokio::test]
+    async fn correct_passwords_of_one_user_from_many_addresses_leave_capacity_for_others() {
+        let logins = Logins::default();
+        let begin = |host: usize, user| {
+            logins
+                .begin(from(&format!("10.0.0.{host}")), user)
+                .now_or_never()
+        };
+        for host in 0..40 {
+            begin(host, "alice").expect("a first login").succeed();
+        }
+        let flood: Vec<Login> = (0..40).map_while(|host| begin(host, "alice")).collect();
+        assert_eq!(flood.len(), LOGINS_MAX);
+        assert_eq!(
+            begin(99, "bob")
+                .expect("a permit for another user")
+                .priority(),
+            LoginPriority::High
+        );
+    }
+
+    #[tokio::test]
+    async fn guesses_do_not_delay_a_known_user_at_the_same_address() {
+        let logins = Logins::default();
+        let begin = |user| Box::pin(logins.begin(from("10.0.0.1"), user));
+        begin("alice").await.succeed();
+        let mut guesses = Box::pin(futures::future::join_all((0..120).map(|_| begin("root"))));
+        assert!((&mut guesses).now_or_never().is_none());
+        let login = begin("alice").now_or_never().expect("no wait");
+        assert_eq!(login.priority(), LoginPriority::High);
+    }
+
+    #[test]
+    fn logins_are_identified_by_their_path() {
+        for path in [
+            "/etcdserverpb.Auth/Authenticate",
+            "/v3/auth/authenticate",
+            "/v3beta/auth/authenticate",
+            "/v3/auth/%61uthenticate",
+            "/v3/auth%2Fauthenticate",
+        ] {
+            assert!(is_login(path), "{path}");
+        }
+        assert!(!is_login("/etcdserverpb.KV/Range") && !is_login("/v3/auth/enable"));
+    }
+}

@@ -1,0 +1,207 @@
+//! Scopes of access tokens. A scope has a kind of resource and a verb; it gives rights on key
+//! ranges.
+//!
+//! ```text
+//! locks, elections, sync    read | acquire | admin          sync: all other coordination recipes
+//! config                    read | secrets | write | publish | admin
+//! kv                        read | write                    keys below /<namespace>/kv/
+//! cluster                   admin                           everything (within its key scopes)
+//! ```
+//!
+//! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows
+//! access with etcd's clients and, except for `config`, changes to sessions of others.
+
+use std::collections::BTreeSet;
+use std::slice::from_ref;
+
+use bytes::Bytes;
+use model::{Right, RightSet};
+use recipes::ResourceKind;
+use recipes::names::{Namespace, escape};
+
+use crate::auth::callers::Callers;
+
+/// The kind of resource in a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScopeKind {
+    /// Locks with one holder, read-write locks, and sets of locks.
+    Locks,
+    /// Elections.
+    Elections,
+    /// All other coordination recipes.
+    Sync,
+    /// Configuration.
+    Config,
+    /// Plain keys.
+    Kv,
+}
+
+const READ: RightSet = RightSet::from_rights(&[Right::Read]);
+const TAKE_PART: RightSet = RightSet::from_rights(&[Right::Read, Right::TakePart]);
+const ADMINISTER: RightSet = RightSet::from_rights(&[Right::Read, Right::TakePart, Right::Write]);
+const FOLLOW: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge]);
+const REVEAL: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Reveal]);
+const EDIT: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Edit]);
+const PUBLISH: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Publish]);
+const CONFIGURE: RightSet = RightSet::from_rights(&[
+    Right::Read,
+    Right::Acknowledge,
+    Right::Edit,
+    Right::Publish,
+    Right::Reveal,
+    Right::Write,
+]);
+const CHANGE: RightSet = RightSet::from_rights(&[Right::Read, Right::Write]);
+
+/// All rights.
+pub(crate) const EVERY_RIGHT: RightSet = ADMINISTER.and(CONFIGURE);
+
+/// The scope that allows everything.
+const EVERYTHING: &str = "cluster:admin";
+
+/// The default scopes of a service. They do not let it break the claims of others, change
+/// configurations or read their secrets.
+const OF_A_SERVICE: [&str; 5] = [
+    "config:read",
+    "elections:acquire",
+    "kv:write",
+    "locks:acquire",
+    "sync:acquire",
+];
+
+/// Whether the scopes include `cluster:admin`.
+#[must_use]
+pub fn allows_everything(scopes: &[String]) -> bool {
+    scopes.iter().any(|scope| scope == EVERYTHING)
+}
+
+/// Checks the scopes that an administrator gives to a service, and returns them sorted. `None` and
+/// the word `default` stand for the default scopes.
+///
+/// # Errors
+///
+/// The list is empty, or has an unknown scope. Show the text to the administrator.
+pub fn service_scopes(given: Option<&[String]>) -> Result<Vec<String>, String> {
+    let Some(given) = given else {
+        return Ok(OF_A_SERVICE.map(str::to_owned).into());
+    };
+    let mut scopes = BTreeSet::new();
+    for scope in given {
+        let grants = |kind: ScopeKind| kind.rights_of(from_ref(scope)) != RightSet::default();
+        if scope == "default" {
+            scopes.extend(OF_A_SERVICE);
+        } else if ScopeKind::ALL.into_iter().any(grants) {
+            scopes.insert(scope.as_str());
+        } else {
+            return Err(format!(
+                "unknown scope {scope:?}; use default, locks|elections|sync:read|acquire|admin, \
+                 config:read|secrets|write|publish|admin, kv:read|write or {EVERYTHING}"
+            ));
+        }
+    }
+    if scopes.is_empty() {
+        return Err("list at least one scope, or omit the list".to_owned());
+    }
+    Ok(scopes.into_iter().map(str::to_owned).collect())
+}
+
+impl ScopeKind {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Locks,
+        Self::Elections,
+        Self::Sync,
+        Self::Config,
+        Self::Kv,
+    ];
+
+    /// The name of the kind in scopes.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Locks => "locks",
+            Self::Elections => "elections",
+            Self::Sync => "sync",
+            Self::Config => "config",
+            Self::Kv => "kv",
+        }
+    }
+
+    /// The verb of the scope that an operation for `callers` needs; `None` if it needs no scope of
+    /// a kind.
+    #[must_use]
+    pub const fn verb(self, callers: Callers) -> Option<&'static str> {
+        Some(match (callers, self) {
+            (Callers::Everybody | Callers::Users | Callers::Admins, _) => return None,
+            // A client that may read a configuration may also report whether it has applied it.
+            (Callers::Readers, _) | (Callers::Owners, Self::Config) => "read",
+            (Callers::Participants | Callers::Owners, _) => "acquire",
+            (Callers::Writers, Self::Config | Self::Kv) => "write",
+            (Callers::Writers, _) => "admin",
+            (Callers::Publishers, _) => "publish",
+        })
+    }
+
+    /// The rights of a verb; `None` if this kind does not have the verb.
+    pub(crate) fn rights(self, verb: &str) -> Option<RightSet> {
+        match (self, verb) {
+            (Self::Locks | Self::Elections | Self::Sync | Self::Kv, "read") => Some(READ),
+            (Self::Locks | Self::Elections | Self::Sync, "acquire") => Some(TAKE_PART),
+            (Self::Locks | Self::Elections | Self::Sync, "admin") => Some(ADMINISTER),
+            (Self::Config, "read") => Some(FOLLOW),
+            (Self::Config, "secrets") => Some(REVEAL),
+            (Self::Config, "write") => Some(EDIT),
+            (Self::Config, "publish") => Some(PUBLISH),
+            (Self::Config, "admin") => Some(CONFIGURE),
+            (Self::Kv, "write") => Some(CHANGE),
+            _ => None,
+        }
+    }
+
+    /// The rights of scopes (`kind:verb`) for this kind. Ignores the scopes of other services.
+    pub(crate) fn rights_of(self, scopes: &[String]) -> RightSet {
+        let rights = scopes
+            .iter()
+            .filter_map(|scope| match scope.strip_prefix(self.name()) {
+                Some(verb) => self.rights(verb.strip_prefix(':')?),
+                None if scope == EVERYTHING => self.rights("admin").or(self.rights("write")),
+                None => None,
+            });
+        rights.fold(RightSet::default(), RightSet::and)
+    }
+
+    /// The kind of a resource.
+    #[must_use]
+    pub const fn from_resource_kind(kind: ResourceKind) -> Self {
+        match kind {
+            ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::LockSets => Self::Locks,
+            ResourceKind::Elections => Self::Elections,
+            _ => Self::Sync,
+        }
+    }
+
+    /// The key prefixes of resources of this kind whose names begin with `name`.
+    pub(crate) fn keys(self, namespace: &Namespace, name: &str) -> Vec<Bytes> {
+        let folders: Vec<&str> = match self {
+            Self::Config => vec!["config"],
+            Self::Kv => vec!["kv"],
+            _ => ResourceKind::ALL
+                .into_iter()
+                .filter(|kind| Self::from_resource_kind(*kind) == self)
+                .map(ResourceKind::folder)
+                .collect(),
+        };
+        let ns = namespace.as_str();
+        // Keys are not escaped; other names are.
+        let escaped = if self == Self::Kv {
+            name.to_owned()
+        } else {
+            escape(name)
+        };
+        let mut keys = Vec::new();
+        for folder in folders {
+            keys.push(format!("/{ns}/{folder}/{escaped}"));
+            keys.push(format!("/{ns}/_meta/{folder}/{escaped}"));
+        }
+        keys.into_iter().map(Bytes::from).collect()
+    }
+}

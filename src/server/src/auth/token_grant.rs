@@ -1,0 +1,248 @@
+//! The permissions of an access token. Its scopes limit the operations, and its key scopes limit
+//! the resources; both have to allow a request.
+//!
+//! ```text
+//! scope   "locks:acquire config:read"
+//! coord   [{"ns": "payments", "kinds": ["locks"], "prefix": "orders.", "verbs": ["acquire"]},
+//!          {"keys": "/my/app/"}]
+//! ```
+//!
+//! A token is compiled once to rights on key ranges, which travel with each of its commands. The
+//! store checks them, so gRPC, JSON and REST all allow the same.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings};
+use model::{Grant, Identity, Right, RightSet, ServiceToken};
+use recipes::names::Namespace;
+use tokio::time::Instant;
+
+use super::scope::{EVERY_RIGHT, ScopeKind, allows_everything, service_scopes};
+
+/// The permissions of an access token.
+#[derive(Debug)]
+pub struct TokenGrant {
+    /// The subject and its rights.
+    pub identity: Identity,
+    /// The namespace for paths that do not name one.
+    pub home: Namespace,
+    /// The scopes in the token.
+    pub scopes: Vec<String>,
+    /// Expiry of the token. `None`: it never expires.
+    pub expires_at: Option<Instant>,
+}
+
+impl TokenGrant {
+    /// Converts a verified token of the issuer with these settings.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Subject`]: the settings list other subjects. [`Refusal::Claims`]: the token has
+    /// an invalid namespace, or so many key scopes that they would slow down every command.
+    pub(crate) fn new(mut token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
+        if let Some(subjects) = &settings.subjects {
+            let rights = subjects.get(&token.subject).ok_or(Refusal::Subject)?;
+            token.scopes = service_scopes(rights.scopes.as_deref()).map_err(|_| Refusal::Claims)?;
+            token.key_scopes = Some(vec![all_of(&rights.namespace)]);
+        }
+        let issuer = Issuer {
+            name: &token.issuer,
+            namespaces: &settings.namespaces,
+            raw_keys: settings.raw_keys,
+        };
+        let (grant, home) = compile(issuer, &token.scopes, token.key_scopes.as_deref())?;
+        let since = |start| token.expires_at.duration_since(start).unwrap_or_default();
+        let expires_at_ms = u64::try_from(since(UNIX_EPOCH).as_millis()).unwrap_or(u64::MAX);
+        let grant = grant.until(expires_at_ms, token.withdrawal.flag());
+        Ok(Self {
+            identity: issuer.identity(&token.subject, grant),
+            home,
+            scopes: token.scopes,
+            expires_at: Some(Instant::now() + since(SystemTime::now())),
+        })
+    }
+
+    /// Converts the record of a service token that was created at `auth_revision`.
+    pub(crate) fn from_service(
+        auth_revision: u64,
+        record: &ServiceToken,
+        now_ms: u64,
+    ) -> Result<Self, Refusal> {
+        let key_scopes = record.namespace.as_deref().map(|name| vec![all_of(name)]);
+        let (mut grant, home) = compile(CLUSTER, &record.scopes, key_scopes.as_deref())?;
+        let mut expires_at = None;
+        if let Some(end) = record.expires_at_ms {
+            grant = grant.until(end, Arc::default());
+            let left = Duration::from_millis(end.saturating_sub(now_ms));
+            expires_at = Instant::now().checked_add(left);
+        }
+        Ok(Self {
+            identity: Identity {
+                auth_revision,
+                ..CLUSTER.identity(&record.name, grant)
+            },
+            home,
+            scopes: record.scopes.clone(),
+            expires_at,
+        })
+    }
+}
+
+/// An issuer, and the limits of its tokens as in [`Settings`].
+#[derive(Clone, Copy)]
+struct Issuer<'a> {
+    name: &'a str,
+    namespaces: &'a [String],
+    raw_keys: bool,
+}
+
+/// The issuer of service tokens.
+const CLUSTER: Issuer<'static> = Issuer {
+    name: jwt::service_token::ISSUER,
+    namespaces: &[],
+    raw_keys: false,
+};
+
+impl Issuer<'_> {
+    fn identity(self, subject: &str, grant: Grant) -> Identity {
+        Identity::from_subject(format!("{}#{subject}", self.name), Arc::new(grant))
+    }
+}
+
+/// Compiles the claims `scope` and `coord`. Returns the rights and the first namespace.
+fn compile(
+    issuer: Issuer<'_>,
+    scopes: &[String],
+    key_scopes: Option<&[KeyScope]>,
+) -> Result<(Grant, Namespace), Refusal> {
+    let is_bounded = !issuer.namespaces.is_empty();
+    let default = match issuer.namespaces.first() {
+        Some(first) => [all_of(first)],
+        None => [all_of(Namespace::default().as_str())],
+    };
+    let mut parts = Vec::new();
+    let mut home = None;
+    // The namespaces and raw prefixes with rights. Together they identify the tenant.
+    let mut reached = BTreeSet::new();
+    for key_scope in key_scopes.unwrap_or(&default) {
+        let (target, granted) = match key_scope {
+            KeyScope::Namespace { ns, prefix, .. } => {
+                let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
+                if is_bounded && !issuer.namespaces.contains(ns) {
+                    continue;
+                }
+                let granted = in_namespace(scopes, key_scope, &namespace, prefix);
+                home.get_or_insert(namespace);
+                (("ns", ns), granted)
+            }
+            // An empty prefix would allow all keys.
+            KeyScope::Keys { keys, .. } if !issuer.raw_keys || keys.is_empty() => continue,
+            KeyScope::Keys { keys, .. } => (("keys", keys), on_keys(scopes, key_scope, keys)),
+        };
+        if !granted.is_empty() {
+            reached.insert(target);
+        }
+        parts.extend(granted);
+    }
+    // An issuer that is limited to some namespaces cannot grant access to others. A token with
+    // key scopes is limited to those.
+    let is_everything = !is_bounded && key_scopes.is_none() && allows_everything(scopes);
+    let grant = if is_everything {
+        Grant::everything().with_tenant(issuer.name, "")
+    } else {
+        let grant = Grant::new(parts).ok_or(Refusal::Claims)?;
+        grant.with_tenant(issuer.name, &format!("{reached:?}"))
+    };
+    Ok((grant, home.unwrap_or_default()))
+}
+
+/// The key scope for a whole namespace.
+fn all_of(namespace: &str) -> KeyScope {
+    KeyScope::Namespace {
+        ns: namespace.to_owned(),
+        prefix: String::new(),
+        kinds: None,
+        verbs: None,
+    }
+}
+
+/// The rights that both the scopes and the key scope allow, for each kind that has any.
+fn rights_by_kind(scopes: &[String], key_scope: &KeyScope) -> Vec<(ScopeKind, RightSet)> {
+    let (KeyScope::Namespace { kinds, verbs, .. } | KeyScope::Keys { kinds, verbs, .. }) =
+        key_scope;
+    let mut allowed = Vec::new();
+    for kind in ScopeKind::ALL {
+        let is_listed = kinds
+            .as_ref()
+            .is_none_or(|names| names.iter().any(|name| name == kind.name()));
+        let mut rights = kind.rights_of(scopes);
+        if let Some(verbs) = verbs {
+            let of_verbs = verbs.iter().filter_map(|verb| kind.rights(verb));
+            rights = rights.common(of_verbs.fold(RightSet::default(), RightSet::and));
+        }
+        if is_listed && rights != RightSet::default() {
+            allowed.push((kind, rights));
+        }
+    }
+    allowed
+}
+
+/// The rights to the raw keys with a prefix. Configurations exist only in namespaces, so their
+/// scopes give none.
+fn on_keys(scopes: &[String], key_scope: &KeyScope, prefix: &str) -> Vec<(RightSet, Bytes)> {
+    rights_by_kind(scopes, key_scope)
+        .into_iter()
+        .filter(|(kind, _)| *kind != ScopeKind::Config)
+        .map(|(_, rights)| (rights, Bytes::from(prefix.to_owned())))
+        .collect()
+}
+
+/// The rights to the resources of a namespace whose names begin with `name`.
+fn in_namespace(
+    scopes: &[String],
+    key_scope: &KeyScope,
+    namespace: &Namespace,
+    name: &str,
+) -> Vec<(RightSet, Bytes)> {
+    let is_unlimited = matches!(
+        key_scope,
+        KeyScope::Namespace {
+            kinds: None,
+            verbs: None,
+            ..
+        }
+    );
+    if is_unlimited && name.is_empty() && allows_everything(scopes) {
+        return vec![(EVERY_RIGHT, namespace.keys())];
+    }
+    let mut parts = Vec::new();
+    let mut all = RightSet::default();
+    let mut is_admin = false;
+    for (kind, rights) in rights_by_kind(scopes, key_scope) {
+        let prefixes = kind.keys(namespace, name);
+        parts.extend(prefixes.into_iter().map(|prefix| (rights, prefix)));
+        all = all.and(rights);
+        is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
+    }
+    if parts.is_empty() {
+        return parts;
+    }
+    // A client with any right beyond reading may use its own sessions. Only one that may break all
+    // claims of a kind may end sessions of others. Notices need no right: recipes write them, and
+    // the streams of sessions read them.
+    let mut for_sessions = RightSet::from_rights(&[Right::Read]);
+    if all != for_sessions {
+        for_sessions = for_sessions.and(RightSet::from_rights(&[Right::TakePart]));
+    }
+    if is_admin && name.is_empty() {
+        for_sessions = for_sessions.and(RightSet::from_rights(&[Right::Write]));
+    }
+    parts.push((for_sessions, namespace.session_records()));
+    parts
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,370 @@
+//! The rights of scopes and key scopes.
+
+use jwt::issuers::Withdrawal;
+use model::Rejection;
+
+use super::*;
+
+fn issuer(namespaces: &[&str]) -> Settings {
+    Settings {
+        issuer: "https://a".to_owned(),
+        audiences: vec!["quorate".to_owned()],
+        algorithms: Vec::new(),
+        jwks_file: None,
+        jwks_url: None,
+        ca_file: None,
+        plain_jwt: false,
+        raw_keys: true,
+        subjects: None,
+        namespaces: namespaces.iter().map(ToString::to_string).collect(),
+    }
+}
+
+fn token(scope: &str, coord: Option<&str>) -> AccessToken {
+    AccessToken {
+        issuer: "https://a".to_owned(),
+        subject: "billing".to_owned(),
+        scopes: scope.split(' ').map(str::to_owned).collect(),
+        key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("key scopes")),
+        expires_at: SystemTime::now() + Duration::from_secs(60),
+        withdrawal: Withdrawal::default(),
+    }
+}
+
+fn token_grant(scope: &str, coord: &str) -> TokenGrant {
+    TokenGrant::new(token(scope, Some(coord)), &issuer(&[])).expect("a grant")
+}
+
+fn may(token_grant: &TokenGrant, right: Right, key: &str) -> bool {
+    let grant = token_grant.identity.grant.as_ref().expect("a grant");
+    match grant.rights().may_with_key(right, key.as_bytes()) {
+        Ok(()) => true,
+        Err(rejection) => {
+            assert_eq!(rejection, Rejection::PermissionDenied);
+            false
+        }
+    }
+}
+
+#[test]
+fn scopes_say_what_and_prefixes_where() {
+    let token_grant = token_grant(
+        "locks:acquire elections:read openid",
+        r#"[{"ns": "pay", "kinds": ["locks"], "prefix": "orders/"}, {"ns": "shop", "verbs": ["read"]}]"#,
+    );
+    assert_eq!(
+        (
+            token_grant.identity.user.as_str(),
+            token_grant.home.as_str()
+        ),
+        ("https://a#billing", "pay")
+    );
+    for key in [
+        "/pay/locks/orders%2F7/1f",
+        "/pay/rw-locks/orders%2F7/read/1f",
+        "/pay/_sessions/1f",
+    ] {
+        assert!(
+            may(&token_grant, Right::TakePart, key) && may(&token_grant, Right::Read, key),
+            "{key}"
+        );
+        assert!(!may(&token_grant, Right::Write, key), "{key}");
+    }
+    for key in [
+        "/shop/locks/a/1f",
+        "/shop/elections/a/1f",
+        "/shop/_sessions/1f",
+    ] {
+        assert!(
+            may(&token_grant, Right::Read, key) && !may(&token_grant, Right::TakePart, key),
+            "{key}"
+        );
+    }
+    for key in [
+        "/pay/locks/other/1f",
+        "/pay/elections/orders%2F/1f",
+        "/pay/kv/a",
+        "/shop/kv/a",
+        "/default/locks/a/1f",
+        "a",
+    ] {
+        assert!(!may(&token_grant, Right::Read, key), "{key}");
+    }
+}
+
+#[test]
+fn each_verb_has_its_rights() {
+    let all = [
+        Right::Read,
+        Right::Write,
+        Right::TakePart,
+        Right::Acknowledge,
+        Right::Edit,
+        Right::Publish,
+    ];
+    for (scope, key, rights) in [
+        (
+            "sync:acquire",
+            "/a/queues/x/1",
+            &[Right::Read, Right::TakePart][..],
+        ),
+        (
+            "sync:acquire",
+            "/a/_meta/queues/x/holds/1",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "sync:acquire",
+            "/a/semaphores/x/claims/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "locks:admin",
+            "/a/locks/x/1f",
+            &[Right::Read, Right::Write, Right::TakePart],
+        ),
+        (
+            "locks:admin",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::Write, Right::TakePart],
+        ),
+        (
+            "config:read",
+            "/a/config/x/y/latest",
+            &[Right::Read, Right::Acknowledge],
+        ),
+        (
+            "config:read",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        (
+            "config:write",
+            "/a/config/x/y/items/z",
+            &[Right::Read, Right::Acknowledge, Right::Edit],
+        ),
+        (
+            "config:publish",
+            "/a/config/x/y/items/z",
+            &[Right::Read, Right::Acknowledge, Right::Publish],
+        ),
+        (
+            "config:admin",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        ("locks:admin", "/a/_notices/1f", &[]),
+        ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
+        (
+            "kv:write",
+            "/a/_sessions/1f",
+            &[Right::Read, Right::TakePart],
+        ),
+        ("kv:write", "/a/_notices/1f", &[]),
+        ("kv:read", "/a/kv/x", &[Right::Read]),
+        (
+            "kv:acquire locks:write cluster:read LOCKS:read",
+            "/a/locks/x/1f",
+            &[],
+        ),
+    ] {
+        let token_grant = token_grant(scope, r#"[{"ns": "a"}]"#);
+        let found: Vec<Right> = all
+            .into_iter()
+            .filter(|right| may(&token_grant, *right, key))
+            .collect();
+        assert_eq!(found, rights, "{scope} {key}");
+    }
+}
+
+#[test]
+fn the_scope_for_everything_ends_where_the_prefixes_end() {
+    let unbounded = TokenGrant::new(token("cluster:admin", None), &issuer(&[])).expect("a grant");
+    assert!(unbounded.identity.grant.expect("a grant").rights().is_all());
+    let token_grant = token_grant(
+        "cluster:admin",
+        r#"[{"ns": "pay"}, {"ns": "shop", "kinds": ["locks", "kv"]}]"#,
+    );
+    for right in [Right::Read, Right::Write, Right::TakePart, Right::Publish] {
+        assert!(
+            may(&token_grant, right, "/pay/anything")
+                && may(&token_grant, right, "/pay/_sessions/1f")
+        );
+        assert!(
+            !may(&token_grant, right, "/secret/x")
+                && !may(&token_grant, right, "/shop/config/a/b/latest")
+        );
+    }
+    assert!(
+        may(&token_grant, Right::Write, "/shop/locks/a/1f")
+            && may(&token_grant, Right::Write, "/shop/kv/a")
+    );
+    assert!(
+        !token_grant
+            .identity
+            .grant
+            .expect("a grant")
+            .rights()
+            .is_all()
+    );
+}
+
+#[test]
+fn an_issuer_gives_away_what_is_its_own() {
+    let of = |scope, coord, namespaces: &[&str]| {
+        TokenGrant::new(token(scope, coord), &issuer(namespaces)).expect("a grant")
+    };
+    let plain = of("locks:acquire", None, &[]);
+    assert!(
+        plain.home == Namespace::default() && may(&plain, Right::TakePart, "/default/locks/a/1f")
+    );
+    let bounded = of("locks:acquire cluster:admin", None, &["pay", "shop"]);
+    assert_eq!(bounded.home.as_str(), "pay");
+    assert!(
+        may(&bounded, Right::TakePart, "/pay/locks/a/1f")
+            && !may(&bounded, Right::Read, "/shop/locks/a/1f")
+    );
+    let other = of(
+        "locks:acquire",
+        Some(r#"[{"ns": "bank"}, {"ns": "shop"}]"#),
+        &["pay", "shop"],
+    );
+    assert_eq!(other.home.as_str(), "shop");
+    assert!(
+        !may(&other, Right::Read, "/bank/locks/a/1f")
+            && may(&other, Right::Read, "/shop/locks/a/1f")
+    );
+}
+
+#[test]
+fn a_raw_prefix_allows_its_keys_unless_it_is_empty() {
+    let raw = token_grant("locks:acquire kv:write", r#"[{"keys": "/my/app/"}]"#);
+    assert!(may(&raw, Right::TakePart, "/my/app/lock/1f") && may(&raw, Right::Write, "/my/app/x"));
+    assert!(!may(&raw, Right::Read, "/my/"));
+    assert!(!may(
+        &token_grant("kv:write", r#"[{"keys": ""}]"#),
+        Right::Read,
+        "/my/app/x"
+    ));
+}
+
+#[test]
+fn a_raw_prefix_counts_only_if_the_issuer_has_raw_keys() {
+    for namespaces in [&[][..], &["pay"]] {
+        for raw_keys in [false, true] {
+            let issuer = Settings {
+                raw_keys,
+                ..issuer(namespaces)
+            };
+            let token = token(
+                "cluster:admin",
+                Some(r#"[{"keys": "/shop"}, {"ns": "pay"}]"#),
+            );
+            let grant = TokenGrant::new(token, &issuer).expect("a grant");
+            assert_eq!(may(&grant, Right::Write, "/shop/kv/a"), raw_keys);
+            assert!(!may(&grant, Right::Read, "/bank/kv/a"));
+            assert_eq!(grant.home.as_str(), "pay");
+        }
+    }
+}
+
+#[test]
+fn scopes_kinds_and_verbs_narrow_a_raw_prefix() {
+    for (scope, coord) in [
+        ("locks:read config:admin", r#"[{"keys": "a"}]"#),
+        (
+            "locks:read kv:write",
+            r#"[{"keys": "a", "kinds": ["locks"]}]"#,
+        ),
+        ("locks:admin", r#"[{"keys": "a", "verbs": ["read"]}]"#),
+    ] {
+        let grant = token_grant(scope, coord);
+        assert!(may(&grant, Right::Read, "a/1"), "{coord}");
+        for right in [Right::Write, Right::TakePart, Right::Edit] {
+            assert!(!may(&grant, right, "a/1"), "{coord} {right:?}");
+        }
+    }
+}
+
+#[test]
+fn a_dash_is_no_namespace() {
+    let token = token("kv:read", Some(r#"[{"ns": "-", "prefix": "a"}]"#));
+    assert_eq!(
+        TokenGrant::new(token, &issuer(&[])).err(),
+        Some(Refusal::Claims)
+    );
+}
+
+#[test]
+fn a_raw_prefix_gives_no_right_to_sessions_and_notices() {
+    let raw = token_grant("locks:admin", r#"[{"keys": "/my/app/"}]"#);
+    for right in [Right::Read, Right::Write, Right::TakePart] {
+        assert!(
+            !may(&raw, right, "/default/_sessions/1f") && !may(&raw, right, "/default/_notices/1f"),
+            "{right:?}"
+        );
+    }
+}
+
+#[test]
+fn what_cannot_be_carried_is_refused() {
+    assert!(TokenGrant::new(token("kv:read", Some(r#"[{"ns": "a/b"}]"#)), &issuer(&[])).is_err());
+    let key_scopes: Vec<String> = (0..200)
+        .map(|key_scope| {
+            format!("{{\"ns\": \"{key_scope:060}\", \"prefix\": \"{key_scope:0100}\"}}")
+        })
+        .collect();
+    assert!(
+        TokenGrant::new(
+            token("sync:read", Some(&format!("[{}]", key_scopes.join(",")))),
+            &issuer(&[])
+        )
+        .is_err()
+    );
+}
+
+#[test]
+fn the_subjects_of_one_issuer_with_the_same_namespaces_are_one_tenant() {
+    let tenant = |issued_by: &str, subject: &str, coord: &str| {
+        let token = AccessToken {
+            issuer: issued_by.into(),
+            subject: subject.into(),
+            ..token("kv:read", Some(coord))
+        };
+        TokenGrant::new(token, &issuer(&[]))
+            .expect("a grant")
+            .identity
+            .tenant()
+            .to_owned()
+    };
+    let shop = tenant("a", "one", r#"[{"ns": "shop"}]"#);
+    assert_eq!(
+        shop,
+        tenant(
+            "a",
+            "two",
+            r#"[{"ns": "shop", "prefix": "x"}, {"ns": "shop", "prefix": "y"}]"#
+        )
+    );
+    let both = |first, second| {
+        tenant(
+            "a",
+            "one",
+            &format!(r#"[{{"ns": "{first}"}}, {{"ns": "{second}"}}]"#),
+        )
+    };
+    assert_ne!(both("shared", "shop"), both("shared", "other"));
+    assert_eq!(both("shared", "shop"), both("shop", "shared"));
+    assert_ne!(shop, tenant("b", "one", r#"[{"ns": "shop"}]"#));
+    assert_ne!(shop, tenant("a", "one", r#"[{"ns": "other"}]"#));
+    assert_eq!(
+        shop,
+        tenant(
+            "a",
+            "one",
+            r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#
+        )
+    );
+    let raw = [r#"[{"keys": "x"}]"#, r#"[{"keys": "y"}]"#];
+    assert_ne!(tenant("a", "one", raw[0]), tenant("a", "one", raw[1]));
+}

@@ -1,0 +1,136 @@
+//! Repair of frames that arrive in parts.
+
+use testkit::Edits;
+
+use super::*;
+
+/// A headers frame with `:method: POST`, an authority and `:path: /`. `is_coded`: the authority is
+/// Huffman-coded.
+fn headers(authority: &[u8], is_coded: bool) -> Vec<u8> {
+    let mut value = authority.to_vec();
+    let mut head = string_head(value.len());
+    if is_coded {
+        value.clear();
+        httlib_huffman::encode(authority, &mut value).expect("every byte has a code");
+        head = string_head(value.len());
+        head[0] |= 0x80;
+    }
+    frame(
+        HEADERS,
+        &[&[0x83, 0x41], &head[..], &value, &[0x84]].concat(),
+    )
+}
+
+fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
+    let [.., high, middle, low] = payload.len().to_be_bytes();
+    [&[high, middle, low, kind, 4, 0, 0, 0, 1], payload].concat()
+}
+
+/// The bytes for the library when `sent` arrives in parts of `size` bytes.
+fn read(sent: &[u8], size: usize) -> Vec<u8> {
+    let mut repair = Repair::default();
+    let mut buffer = vec![0; 2 * sent.len() + 64];
+    let mut buf = ReadBuf::new(&mut buffer);
+    for part in sent.chunks(size).chain([&[][..]]) {
+        repair.receive(part);
+        while repair.read(&mut buf) {}
+    }
+    assert!(repair.is_done());
+    buf.filled().to_vec()
+}
+
+#[test]
+fn authorities_of_go_become_names_of_the_same_length() {
+    for (authority, name) in [
+        ("#initially=[127.0.0.1:2379]", "-initially--127.0.0.1-2379-"),
+        ("http://127.0.0.1:2379", "http---127.0.0.1-2379"),
+        ("/run/etcd.sock", "-run-etcd.sock"),
+        ("%2Frun%2Fetcd.sock", "-2Frun-2Fetcd.sock"),
+        ("my etcd", "my-etcd"),
+        ("fe80::1", "fe80--1"),
+        ("a:1,b:1", "a-1-b-1"),
+        ("müller", "m--ller"),
+    ] {
+        for is_coded in [false, true] {
+            // The second request refers to the authority of the first; the third has its own.
+            let [settings, again] = [frame(4, &[]), frame(HEADERS, &[0x83, 0xbe, 0x84])];
+            let all = |authority: &[u8], is_coded| {
+                let request = headers(authority, is_coded);
+                [
+                    &settings[..],
+                    &request,
+                    &frame(0, b"body"),
+                    &again,
+                    &request,
+                ]
+                .concat()
+            };
+            let sent = all(authority.as_bytes(), is_coded);
+            for size in [1, 7, sent.len()] {
+                assert_eq!(
+                    read(&sent, size),
+                    all(name.as_bytes(), false),
+                    "{authority} in parts of {size}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn all_else_stays_as_it_is() {
+    let long = "a".repeat(300);
+    for authority in ["127.0.0.1:2379", "[::1]:2379", "etcd.example", "", &long] {
+        // After a valid authority, the rest is not inspected.
+        let sent = [
+            headers(authority.as_bytes(), true),
+            headers(b"not allowed", true),
+            b"rest".to_vec(),
+        ]
+        .concat();
+        for size in [1, 10, sent.len()] {
+            assert_eq!(read(&sent, size), sent, "{authority}");
+        }
+    }
+    let padded = frame(HEADERS, &[0x83, 0x41, 200]);
+    assert_eq!(read(&padded, 5), padded, "a string that is cut off");
+}
+
+#[test]
+fn padding_and_priority_are_passed_over() {
+    let plain = headers(b"my etcd", false);
+    let mut sent = frame(
+        HEADERS,
+        &[&[2, 0, 0, 0, 0, 9], &plain[FRAME_HEAD_BYTES..], &[0, 0]].concat(),
+    );
+    sent[4] |= PADDED | PRIORITY;
+    let mut expected = sent.clone();
+    let space = sent
+        .windows(7)
+        .position(|part| part == b"my etcd")
+        .expect("the authority")
+        + 2;
+    expected[space] = b'-';
+    assert_eq!(read(&sent, 3), expected);
+}
+
+/// Any input is passed on, and only little of it is buffered.
+#[test]
+fn frames_fuzzed() {
+    let good = [
+        frame(4, &[]),
+        headers(b"my etcd", true),
+        frame(0, b"body"),
+        headers(b"a b", false),
+    ]
+    .concat();
+    bolero::check!()
+        .with_generator(Edits::new([good]))
+        .for_each(|input| {
+            let mut repair = Repair::default();
+            for part in input.chunks(16) {
+                repair.receive(part);
+                assert!(repair.received.len() <= FRAME_BYTES_MAX + FRAME_HEAD_BYTES + part.len());
+            }
+        });
+}

@@ -1,0 +1,159 @@
+//! Compression of messages, as in grpc-go and so in etcd: a client that sends gzip gets gzip, even
+//! if it accepts other encodings.
+//!
+//! tonic would inflate and compress on a thread of the runtime, which can take seconds. So the
+//! encoding limiter does it for all but small messages.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use admission::Limit;
+use admission::Share;
+use bytes::{BufMut, Bytes};
+use flate2::write::GzDecoder;
+use futures::FutureExt;
+use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http_body_util::BodyExt;
+use parking_lot::Mutex;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
+use tonic::metadata::MetadataMap;
+
+use crate::connection::request_memory::MemoryShare;
+use crate::large_messages::LargeResponse;
+
+/// Length of a message's prefix: one byte for compression, four for the length.
+pub(crate) const PREFIX_BYTES: usize = 5;
+
+/// The encoding of the client's messages.
+const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+
+/// The encodings that the client accepts. tonic chooses among them.
+const ACCEPTED: HeaderName = HeaderName::from_static("grpc-accept-encoding");
+
+const GZIP: HeaderValue = HeaderValue::from_static("gzip");
+
+/// Largest message in bytes, compressed and plain, that is inflated without a permit. Keepalives
+/// and releases are that small. Crafted data take about a microsecond for each byte.
+const SMALL_BYTES_MAX: usize = 512;
+
+/// Inflates the requests of one call. The largest one counts in the client's memory until the call
+/// ends.
+#[derive(Clone, Debug)]
+pub(crate) struct Inflater {
+    memory: Arc<Mutex<MemoryShare>>,
+    encoding: Share,
+}
+
+impl Inflater {
+    pub(crate) fn new(memory: MemoryShare, encoding: Share) -> Self {
+        Self {
+            memory: Arc::new(Mutex::new(memory)),
+            encoding,
+        }
+    }
+
+    /// Converts a compressed message to a plain one, both with their prefix.
+    ///
+    /// # Errors
+    ///
+    /// The message is invalid, or inflates to more than `bytes_max` bytes. The client has reached
+    /// its memory limit.
+    pub(crate) async fn inflate(&self, message: Bytes, bytes_max: usize) -> Result<Bytes, Status> {
+        if message.len() <= SMALL_BYTES_MAX
+            && let Ok(plain) = inflate(&message, bytes_max.min(SMALL_BYTES_MAX))
+        {
+            return Ok(plain);
+        }
+        let memory = Arc::clone(&self.memory);
+        let job = move || {
+            let plain = inflate(&message, bytes_max)?;
+            if !memory.lock().grow_to(plain.len()) {
+                return Err(memory.lock().account().refuse(Limit::ClientMemory));
+            }
+            Ok(plain)
+        };
+        self.encoding.run(job).await
+    }
+}
+
+fn inflate(message: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
+    let mut decoder = GzDecoder::new(vec![0_u8; PREFIX_BYTES].limit(bytes_max).writer());
+    let written = decoder
+        .write_all(&message[PREFIX_BYTES..])
+        .and_then(|()| decoder.try_finish());
+    let output = decoder.get_mut().get_mut();
+    written.map_err(|error| refusal(&error, output.remaining_mut() == 0, bytes_max))?;
+    let mut plain = std::mem::take(output.get_mut());
+    let length = u32::try_from(plain.len() - PREFIX_BYTES).map_err(|_| too_large(bytes_max))?;
+    plain[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(plain.into())
+}
+
+/// Compresses a [`LargeResponse`] with a permit. tonic compresses when its body is polled.
+pub(crate) async fn compress(mut response: Response<Body>, share: &Share) -> Response<Body> {
+    if response
+        .extensions_mut()
+        .remove::<LargeResponse>()
+        .is_none()
+    {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let job = || {
+        let collected = body.collect().now_or_never();
+        collected.unwrap_or_else(|| Err(Status::internal("the response was not encoded")))
+    };
+    match share.run(job).await {
+        Ok(compressed) => Response::from_parts(head, Body::new(compressed)),
+        Err(status) => status.into_http(),
+    }
+}
+
+/// The status for an error of the decoder, in the words of grpc-go.
+fn refusal(error: &io::Error, is_full: bool, bytes_max: usize) -> Status {
+    if is_full {
+        return too_large(bytes_max);
+    }
+    Status::internal(format!(
+        "grpc: failed to decompress the received message: {error}"
+    ))
+}
+
+fn too_large(bytes_max: usize) -> Status {
+    Status::resource_exhausted(format!(
+        "grpc: received message after decompression larger than max {bytes_max}"
+    ))
+}
+
+/// Sets the encoding of the response in the headers of a request. Returns whether the call needs an
+/// [`Inflater`].
+///
+/// # Errors
+///
+/// The encoding of the client's messages is unsupported.
+pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
+    headers.remove(ACCEPTED);
+    match headers.get(ENCODING).map(HeaderValue::as_bytes) {
+        None | Some(b"" | b"identity") => Ok(false),
+        Some(b"gzip") => {
+            headers.remove(ENCODING);
+            headers.insert(ACCEPTED, GZIP);
+            Ok(true)
+        }
+        Some(other) => {
+            let other = String::from_utf8_lossy(other);
+            Err(Status::unimplemented(format!(
+                "grpc: Decompressor is not installed for grpc-encoding {other:?}"
+            )))
+        }
+    }
+}
+
+/// The encoding that [`settle`] has set in a request.
+pub(crate) fn response_encoding(metadata: &MetadataMap) -> Option<CompressionEncoding> {
+    AsRef::<HeaderMap>::as_ref(metadata)
+        .contains_key(ACCEPTED)
+        .then_some(CompressionEncoding::Gzip)
+}

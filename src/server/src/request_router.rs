@@ -1,0 +1,735 @@
+//! Routes requests: gRPC directly to its service, everything else to the HTTP router.
+//!
+//! gRPC bypasses the HTTP router, because each layer measurably slows down a put or a get.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::response::IntoResponse;
+use bytes::{Buf, Bytes};
+use futures::future::{self, BoxFuture};
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{Method, Request, Response, StatusCode, Uri, Version};
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use hyper::service::Service;
+use model::Identity;
+use node::{Handle, Limit};
+use prometheus_client::metrics::counter::Counter;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::Status;
+use tower::Service as _;
+
+use crate::access::GuardedRouter;
+use crate::auth::caller::Caller;
+use crate::auth::{AccessTokens, Credentials};
+use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
+use crate::connection::activity::{ActiveRequest, Activity};
+use crate::connection::admission::exceeds_call_limit;
+use crate::connection::backpressure::{self, AdmittedBody, Framing};
+use crate::connection::purpose::purpose_of;
+use crate::connection::read_ahead::{ReadAhead, RequestBody};
+use crate::connection::receive_windows::IncomingBody;
+use crate::connection::response_memory::Sending;
+use crate::connection::unread_body;
+use crate::encoding_limiter::share_of;
+use crate::error::status;
+use crate::frame::{Inbound, Outbound, STREAMS};
+use crate::grpc::{Inflater, Services, compress, settle_encoding, with_reason};
+use crate::ops;
+use crate::options::Options;
+use crate::refusals::Refusal;
+use crate::served_apis::ServedApis;
+use crate::traces::{Protocol, RequestSpan, Traces};
+use crate::traffic::Traffic;
+use crate::wake_queue::WakeQueue;
+
+/// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes
+/// until the response has ended.
+const HEADERS_MAX: usize = 100;
+
+/// A pending response. The box is for a request that waits before its handler runs.
+pub(crate) type Routed =
+    future::Either<ResponseFuture, BoxFuture<'static, <ResponseFuture as Future>::Output>>;
+
+/// Routes the requests of one connection. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct RequestRouter {
+    routes: Arc<Routes>,
+    apis: ServedApis,
+    caller: Caller,
+}
+
+struct Routes {
+    accounts: Arc<Accounts>,
+    handle: Handle,
+    grpc: Arc<Services>,
+    http: GuardedRouter,
+    /// The part of `http` for sockets that only serve metrics and health.
+    monitoring: axum::Router,
+    traffic: Traffic,
+    traces: Option<Traces>,
+    access_tokens: AccessTokens,
+    message_bytes_max: usize,
+}
+
+impl RequestRouter {
+    /// Builds the routes. Adds the bytes of gRPC bodies to `traffic`.
+    pub(crate) fn new(
+        handle: Handle,
+        grpc: Arc<Services>,
+        http: GuardedRouter,
+        monitoring: axum::Router,
+        traffic: Traffic,
+        accounts: Arc<Accounts>,
+        options: &Options,
+    ) -> Self {
+        let traces = options.traces.clone();
+        let message_bytes_max = options.message_bytes_max;
+        let access_tokens = options.access_tokens.clone();
+        let routes = Arc::new(Routes {
+            accounts,
+            handle,
+            grpc,
+            http,
+            monitoring,
+            traffic,
+            traces,
+            access_tokens,
+            message_bytes_max,
+        });
+        Self {
+            routes,
+            apis: ServedApis::default(),
+            caller: Caller::default(),
+        }
+    }
+
+    /// Limits the router to `apis`.
+    pub(crate) fn serving(self, apis: ServedApis) -> Self {
+        Self { apis, ..self }
+    }
+
+    /// Whether authentication is on.
+    pub(crate) fn needs_authentication(&self) -> bool {
+        self.routes.handle.auth().is_enabled()
+    }
+
+    /// Sets the caller of the requests.
+    pub(crate) fn to(self, caller: Caller) -> Self {
+        Self { caller, ..self }
+    }
+
+    /// The accounts for a new connection.
+    pub(crate) fn accounts_of(
+        &self,
+        address: IpAddr,
+        activity: &Activity,
+    ) -> Arc<ConnectionAccounts> {
+        Arc::new(ConnectionAccounts::new(
+            Arc::clone(&self.routes.accounts),
+            address,
+            activity.clone(),
+        ))
+    }
+
+    /// Responds to a request.
+    pub(crate) fn route(&self, request: Request<IncomingBody>) -> Routed {
+        let needs_authentication = self.needs_authentication();
+        let identity = if needs_authentication {
+            Credentials::cached_user(
+                request.headers(),
+                self.caller.certificate.as_ref(),
+                &self.routes.handle,
+                &self.routes.access_tokens,
+            )
+        } else {
+            Some(Identity::default())
+        };
+        if identity.is_none()
+            && let Some(credentials) = Credentials::from_signed_token(request.headers())
+            && let Some(permit) = self.caller.activity.early_check()
+        {
+            return future::Either::Right(Box::pin(self.clone().respond_after_check(
+                request,
+                credentials,
+                permit,
+            )));
+        }
+        self.admit(request, needs_authentication, identity.as_ref())
+    }
+
+    /// Checks the unknown JSON Web Token of a request, and then responds to the request. So the
+    /// request of a user does not depend on the anonymous account, which other clients can fill.
+    /// The request counts in no account meanwhile, so it needs the `permit` of its connection.
+    async fn respond_after_check(
+        self,
+        request: Request<IncomingBody>,
+        credentials: Credentials,
+        permit: OwnedSemaphorePermit,
+    ) -> <ResponseFuture as Future>::Output {
+        let checking = (permit, self.caller.activity.begin());
+        let identity = credentials
+            .checked_user(&self.routes.handle, &self.routes.access_tokens)
+            .await;
+        if identity.is_none() {
+            // A forged signature costs up to milliseconds, so other tasks run before the next
+            // check.
+            tokio::task::yield_now().await;
+        }
+        let response = self.admit(request, true, identity.as_ref());
+        drop(checking);
+        response.await
+    }
+
+    /// Responds to a request when it has its memory.
+    fn admit(
+        &self,
+        mut request: Request<IncomingBody>,
+        needs_authentication: bool,
+        identity: Option<&Identity>,
+    ) -> Routed {
+        if !needs_authentication && !self.caller.activity.is_known() {
+            self.caller.activity.mark_trusted();
+        }
+        let active_request = self.caller.activity.begin();
+        let account = self.caller.accounts.open(identity, purpose_of(&request));
+        if account.is_admitted() || !account.may_wait() || ops::is_probe(request.uri().path()) {
+            return future::Either::Left(self.respond(request, account, active_request));
+        }
+        let router = self.clone();
+        future::Either::Right(Box::pin(async move {
+            backpressure::admit(&account, &mut request).await;
+            router.respond(request, account, active_request).await
+        }))
+    }
+
+    fn respond(
+        &self,
+        mut request: Request<IncomingBody>,
+        account: Account,
+        active_request: ActiveRequest,
+    ) -> ResponseFuture {
+        let routes = &*self.routes;
+        let speaks_grpc =
+            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
+        self.caller.mark(&mut request, speaks_grpc);
+        let protocol = if speaks_grpc {
+            Protocol::Grpc
+        } else {
+            Protocol::Http
+        };
+        let span = routes
+            .traces
+            .as_ref()
+            .and_then(|traces| traces.begin(&request, protocol));
+        let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
+            account.scope(|| routes.refuse(request.uri().path(), speaks_grpc))
+        } else if request.headers().len() > HEADERS_MAX {
+            Pending::Http(Box::pin(std::future::ready(Ok(
+                StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
+            ))))
+        } else if speaks_grpc {
+            routes.call_grpc(routes.with_body(request, Framing::GRPC, &account), &account)
+        } else {
+            let request = routes.with_body(request, Framing::Http, &account);
+            routes.call_http(request, self.apis, &account)
+        };
+        ResponseFuture {
+            response,
+            span,
+            active_request: Some(active_request),
+            account,
+        }
+    }
+}
+
+impl std::fmt::Debug for RequestRouter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RequestRouter").finish_non_exhaustive()
+    }
+}
+
+impl Service<Request<Incoming>> for RequestRouter {
+    type Response = Response<ResponseBody>;
+    type Error = Infallible;
+    type Future = Routed;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        self.route(request.map(IncomingBody::Left))
+    }
+}
+
+impl Routes {
+    /// Responds to a gRPC call.
+    fn call_grpc(&self, mut request: Request<RequestBody>, account: &Account) -> Pending {
+        let Traffic { received, sent } = &self.traffic;
+        let path = request.uri().path().to_owned();
+        let admitted = if exceeds_call_limit(&path, request.extensions_mut()) {
+            Err(account.refuse(Limit::AddressRate))
+        } else {
+            settle_encoding(request.headers_mut())
+        };
+        let inbound = |body| {
+            Inbound::new(
+                Either::Left(body),
+                &path,
+                self.message_bytes_max,
+                received.clone(),
+                Some(account.share()),
+            )
+            .limited_by(share_of(&self.handle, account))
+        };
+        let response = match admitted {
+            Ok(false) => self.grpc.call(request.map(inbound)),
+            Ok(true) => {
+                let encoding = share_of(&self.handle, account);
+                let inflater = Inflater::new(account.share(), encoding.clone());
+                let response = self
+                    .grpc
+                    .call(request.map(|body| inbound(body).inflating(inflater)));
+                Box::pin(async move {
+                    let Ok(response) = response.await;
+                    Ok(compress(response, &encoding).await)
+                })
+            }
+            Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
+        };
+        Pending::Grpc {
+            path,
+            response,
+            sent: sent.clone(),
+        }
+    }
+
+    /// Refuses a request, because its account is full.
+    fn refuse(&self, path: &str, speaks_grpc: bool) -> Pending {
+        if !speaks_grpc {
+            return Pending::Http(Box::pin(std::future::ready(Ok(no_memory()))));
+        }
+        let response = Box::pin(std::future::ready(Ok(
+            status(Limit::ClientMemory).into_http()
+        )));
+        Pending::Grpc {
+            path: path.to_owned(),
+            response,
+            sent: self.traffic.sent.clone(),
+        }
+    }
+
+    fn call_http(
+        &self,
+        mut request: Request<RequestBody>,
+        apis: ServedApis,
+        account: &Account,
+    ) -> Pending {
+        if let Some(uri) = with_one_slash(request.uri()) {
+            *request.uri_mut() = uri;
+        }
+        Pending::Http(match apis {
+            ServedApis::Everything | ServedApis::Http => {
+                if http_body::Body::is_end_stream(request.body()) {
+                    Box::pin(self.http.call(request.map(|_| axum::body::Body::empty())))
+                } else {
+                    let (request, rest) = unread_body::watched(request);
+                    let request = request.map(|body| axum::body::Body::new(account.counted(body)));
+                    let response = self.http.call(request);
+                    Box::pin(async move {
+                        let mut response = response.await?;
+                        rest.read(response.headers_mut()).await;
+                        Ok(response)
+                    })
+                }
+            }
+            ServedApis::Monitoring => Box::pin(self.monitoring.clone().call(request)),
+            ServedApis::Grpc => Box::pin(std::future::ready(Ok(only_grpc()))),
+        })
+    }
+
+    /// Wraps the body of a request. A stream of requests over HTTP/2 is [read ahead](ReadAhead).
+    fn with_body(
+        &self,
+        request: Request<IncomingBody>,
+        framing: Framing,
+        account: &Account,
+    ) -> Request<RequestBody> {
+        let path = request.uri().path();
+        let of_gateway = || {
+            !path.starts_with("/v1/")
+                && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"))
+        };
+        let is_stream =
+            request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
+        request.map(|body| {
+            if is_stream {
+                Either::Right(ReadAhead::new(body, account.share()))
+            } else {
+                let bytes_max = self.message_bytes_max;
+                Either::Left(AdmittedBody::new(body, account.clone(), framing, bytes_max))
+            }
+        })
+    }
+}
+
+/// The URI with a single slash at the start of its path. Clients whose endpoint ends with a slash
+/// request `//v3/kv/range`.
+fn with_one_slash(uri: &Uri) -> Option<Uri> {
+    let path = uri.path_and_query()?.as_str();
+    let rest = path.strip_prefix("//")?.trim_start_matches('/');
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(format!("/{rest}").parse().ok()?);
+    Uri::from_parts(parts).ok()
+}
+
+/// The response to HTTP requests on a socket for gRPC only.
+fn only_grpc() -> Response<axum::body::Body> {
+    let text =
+        "This address only serves gRPC. HTTP has its own address (--listen-client-http-urls).\n";
+    (StatusCode::NOT_FOUND, text).into_response()
+}
+
+/// Refuses an HTTP request, because its account is full.
+fn no_memory() -> Response<axum::body::Body> {
+    let refusal = report_refusal(Limit::ClientMemory);
+    let text = format!("{}\n", refusal.detail);
+    (
+        StatusCode::TOO_MANY_REQUESTS,
+        refusal.headers(),
+        [(RETRY_AFTER, "1")],
+        text,
+    )
+        .into_response()
+}
+
+/// Whether a request is gRPC: HTTP/2, a POST, and Protocol Buffers.
+fn is_grpc<B>(request: &Request<B>) -> bool {
+    let of_grpc = |content_type: &[u8]| {
+        content_type
+            .strip_prefix(b"application/grpc")
+            .is_some_and(|rest| {
+                let rest = rest.strip_prefix(b"+proto").unwrap_or(rest);
+                rest.is_empty() || rest.starts_with(b";")
+            })
+    };
+    request.version() == Version::HTTP_2
+        && request.method() == Method::POST
+        && request
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|value| of_grpc(value.as_bytes()))
+}
+
+/// A pending response.
+pub(crate) struct ResponseFuture {
+    response: Pending,
+    span: Option<RequestSpan>,
+    active_request: Option<ActiveRequest>,
+    account: Account,
+}
+
+enum Pending {
+    Grpc {
+        path: String,
+        response: BoxFuture<'static, Result<Response<tonic::body::Body>, Infallible>>,
+        sent: Counter,
+    },
+    Http(BoxFuture<'static, Result<Response<axum::body::Body>, Infallible>>),
+}
+
+impl Future for ResponseFuture {
+    type Output = Result<Response<ResponseBody>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let Self {
+            response, account, ..
+        } = &mut *self;
+        let response = account.scope(|| match response {
+            Pending::Grpc {
+                path,
+                response,
+                sent,
+            } => response.as_mut().poll(cx).map_ok(|response| {
+                Outbound::wrap(with_reason(path, response), sent.clone()).map(Content::Left)
+            }),
+            Pending::Http(response) => response
+                .as_mut()
+                .poll(cx)
+                .map_ok(|response| response.map(Content::Right)),
+        });
+        let response = ready!(response)?;
+        let mut span = self.span.take();
+        let active_request = self.active_request.take();
+        if let Some(span) = &mut span {
+            match response.body() {
+                Content::Left(_) => span.ended(response.headers()),
+                Content::Right(_) => span.record_status(response.status()),
+            }
+        }
+        let account = self.account.clone();
+        let response = response.map(|content| ResponseBody {
+            content,
+            next: None,
+            is_over: false,
+            span,
+            _active_request: active_request,
+            account,
+        });
+        Poll::Ready(Ok(begun(response, cx)))
+    }
+}
+
+/// Adds the first frame of the body to the response, if it is ready. Then the connection can
+/// compute the length of a short response. Later frames are only made when the client reads.
+fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response<ResponseBody> {
+    let body = response.body_mut();
+    if body.is_end_stream() {
+        return response;
+    }
+    let Poll::Ready(next) = body.poll_content(cx) else {
+        return response;
+    };
+    let refusal = match &next {
+        Some(Err(error)) => error.downcast_ref::<Refusal>().cloned(),
+        _ => None,
+    };
+    body.is_over |= next.is_none();
+    body.next = next;
+    if let Some(refusal) = refusal {
+        let text = Sending::new(&body.account, refusal.to_string().into(), None);
+        body.next = Some(Ok(Frame::data(text)));
+        // Not 429, which would say that nothing was written.
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        *response.headers_mut() = refusal.headers();
+    }
+    response
+}
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The body of a gRPC or HTTP response.
+pub(crate) struct ResponseBody {
+    content: Content,
+    /// The next frame, if it is ready.
+    next: Option<Result<Frame<Sending>, Error>>,
+    is_over: bool,
+    /// The span ends with the response.
+    span: Option<RequestSpan>,
+    /// The request is in progress until the response ends.
+    _active_request: Option<ActiveRequest>,
+    account: Account,
+}
+
+/// The content of a gRPC or HTTP response.
+type Content = Either<Outbound<tonic::body::Body>, axum::body::Body>;
+
+impl ResponseBody {
+    pub(crate) const fn is_grpc(&self) -> bool {
+        matches!(self.content, Content::Left(_))
+    }
+
+    /// The data of an empty frame.
+    pub(crate) fn no_data(&self) -> Sending {
+        Sending::new(&self.account, Bytes::new(), None)
+    }
+
+    fn poll_content(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
+        let frame = self
+            .account
+            .scope(|| Pin::new(&mut self.content).poll_frame(cx));
+        let Some(frame) = ready!(frame) else {
+            return Poll::Ready(None);
+        };
+        let counted = frame.map(|frame| {
+            frame.map_data(|bytes| {
+                self.account.sending(bytes).unwrap_or_else(|| {
+                    self.is_over = true;
+                    self.no_data()
+                })
+            })
+        });
+        Poll::Ready(Some(if self.is_over {
+            self.account.scope(|| refusal(&self.content))
+        } else {
+            counted
+        }))
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        // The task of an HTTP/1 connection can serve another user next.
+        WakeQueue::leave();
+    }
+}
+
+/// Ends a response whose account is full. A write has happened by now, and a watch can resume. So
+/// the code is `Unavailable`.
+fn refusal(content: &Content) -> Result<Frame<Sending>, Error> {
+    let refusal = report_refusal(Limit::ClientMemory);
+    match content {
+        Content::Left(_) => {
+            let mut trailers = refusal.headers();
+            Status::unavailable(refusal.detail).add_header(&mut trailers)?;
+            Ok(Frame::trailers(trailers))
+        }
+        Content::Right(_) => Err(refusal.into()),
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Sending;
+    type Error = Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Sending>, Error>>> {
+        let frame = match self.next.take() {
+            Some(next) => Some(next),
+            None if self.is_over => None,
+            None => ready!(self.poll_content(cx)),
+        };
+        if let Some(span) = &mut self.span
+            && let Some(Ok(frame)) = &frame
+            && let Some(trailers) = frame.trailers_ref()
+        {
+            span.ended(trailers);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.next.is_none() && (self.is_over || self.content.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let rest = self.content.size_hint();
+        let next = self
+            .next
+            .as_ref()
+            .and_then(|next| next.as_ref().ok()?.data_ref());
+        let Some(next) = next.map(|next| next.remaining() as u64) else {
+            return rest;
+        };
+        let mut all = SizeHint::new();
+        if let Some(upper) = rest.upper() {
+            all.set_upper(upper + next);
+        }
+        all.set_lower(rest.lower() + next);
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use http_body_util::BodyExt;
+
+    use super::*;
+    use crate::connection::account::tests as accounts;
+
+    fn request(version: Version, method: Method, content_type: &'static str) -> Request<()> {
+        let request = Request::builder()
+            .version(version)
+            .method(method)
+            .header(CONTENT_TYPE, content_type);
+        request.body(()).expect("a request")
+    }
+
+    #[tokio::test]
+    async fn responses_that_nobody_reads_are_bounded() {
+        let server = accounts::server();
+        let response = |bytes: usize| {
+            let content = Content::Right(vec![7; bytes].into());
+            let account = accounts::request(&server, admission::Purpose::Requests);
+            let body = ResponseBody {
+                content,
+                next: None,
+                is_over: false,
+                span: None,
+                _active_request: None,
+                account,
+            };
+            begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
+        };
+        let read = async |response: Response<ResponseBody>| {
+            let length = response.body().size_hint().exact();
+            let status = response.status();
+            let body = response
+                .into_body()
+                .collect()
+                .await
+                .expect("a body")
+                .to_bytes();
+            assert_eq!(length, Some(body.len() as u64));
+            status
+        };
+        let [first, _second] = [2 << 20; 2].map(response);
+        assert_eq!(
+            read(response(20_000)).await,
+            StatusCode::SERVICE_UNAVAILABLE
+        );
+        assert_eq!(read(response(10_000)).await, StatusCode::OK);
+        assert_eq!(read(first).await, StatusCode::OK);
+        assert_eq!(read(response(20_000)).await, StatusCode::OK);
+        assert!(response(0).body().is_end_stream());
+    }
+
+    #[test]
+    fn paths_begin_with_one_slash() {
+        let cleaned =
+            |uri: &str| with_one_slash(&uri.parse().expect("a URI")).map(|uri| uri.to_string());
+        assert_eq!(
+            cleaned("//v3/kv/range?a=//b").as_deref(),
+            Some("/v3/kv/range?a=//b")
+        );
+        assert_eq!(
+            cleaned("http://host:1///v3//x").as_deref(),
+            Some("http://host:1/v3//x")
+        );
+        assert_eq!(cleaned("/v1/keys//x"), None);
+    }
+
+    #[test]
+    fn grpc_is_identified_by_version_method_and_content_type() {
+        for content_type in [
+            "application/grpc",
+            "application/grpc+proto",
+            "application/grpc; charset=utf-8",
+        ] {
+            assert!(
+                is_grpc(&request(Version::HTTP_2, Method::POST, content_type)),
+                "{content_type}"
+            );
+        }
+        for content_type in [
+            "application/grpc-web",
+            "application/grpc-web+proto",
+            "application/grpc+json",
+            "text/plain",
+        ] {
+            assert!(
+                !is_grpc(&request(Version::HTTP_2, Method::POST, content_type)),
+                "{content_type}"
+            );
+        }
+        assert!(!is_grpc(&request(
+            Version::HTTP_11,
+            Method::POST,
+            "application/grpc"
+        )));
+        assert!(!is_grpc(&request(
+            Version::HTTP_2,
+            Method::GET,
+            "application/grpc"
+        )));
+    }
+}
