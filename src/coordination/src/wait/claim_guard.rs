@@ -3,15 +3,15 @@
 //!
 //! A client that hangs up drops its request. Without this guard its claim would block the queue
 //! until the session ends. The claim stays if the same session has requested it again meanwhile,
-//! here or at another member; the log decides that (`recipes::GiveUpExtent`). A claim that existed
+//! here or at another member; the log decides that (`recipes::lock::GiveUpExtent`). A claim that existed
 //! before the request stays. So does the claim of a request that may arrive again.
 
 use bytes::Bytes;
 use consensus::uncancelled;
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
-use recipes::sync::{ArriveOutcome, EnterOutcome};
-use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, TakeBack, contender_key};
+use recipes::barrier::{ArriveOutcome, EnterOutcome};
+use recipes::lock::{ClaimOutcome, GiveUp, GiveUpExtent, CancelClaim, contender_key};
 
 use crate::error::Error;
 use crate::handle::Handle;
@@ -32,7 +32,7 @@ impl ClaimingOutcome for ClaimOutcome {
             } => Some((claim.lease, claim.token)),
             Self::Claimed { is_new: false, .. }
             | Self::Busy { .. }
-            | Self::QueueFull { .. }
+            | Self::WaitQueueFull { .. }
             | Self::SessionExpired
             | Self::SessionConflict
             | Self::OtherClaim
@@ -103,7 +103,7 @@ pub(crate) struct ClaimGuard {
 
 impl ClaimGuard {
     /// Guards the new claim in `outcome`, if `withdraws` is set.
-    fn of(
+    fn new(
         handle: &Handle,
         withdraws: Option<ClaimCleanup>,
         outcome: &impl ClaimingOutcome,
@@ -119,7 +119,7 @@ impl ClaimGuard {
             )| {
                 let record = contender_key(&records, lease);
                 Box::new((
-                    handle.plain(),
+                    handle.detached(),
                     identity,
                     lease,
                     GiveUp {
@@ -173,10 +173,10 @@ impl Handle {
                 .is_some_and(|info| info.is_of_another(client))
         };
         let may_end_lease = self.is_root(client) || !is_of_another();
-        self.plain()
+        self.detached()
             .run(
                 Identity::cluster(),
-                TakeBack {
+                CancelClaim {
                     give_up,
                     lease,
                     may_end_lease,
@@ -214,7 +214,7 @@ impl Locks<'_> {
         let handle = self.handle.clone();
         uncancelled(async move {
             let (revision, outcome) = proposed.await?;
-            let guard = ClaimGuard::of(&handle, withdraws, &outcome);
+            let guard = ClaimGuard::new(&handle, withdraws, &outcome);
             Ok((revision, outcome, guard))
         })
         .await

@@ -6,7 +6,8 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{ClaimTarget, Contender, Contenders, Queue, SemaphoreLimit, readers, sharers};
+use recipes::{Contender, WaitQueue};
+use recipes::lock::{ClaimTarget, Contenders, SemaphoreLimit, readers, sharers};
 
 use crate::error::Error;
 use crate::handle::KEYS_AT_ONCE;
@@ -16,7 +17,7 @@ use crate::sub_handles::Locks;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClaimCounts {
     /// Number of all claims, and of those that hold.
-    pub counts: recipes::ClaimCounts,
+    pub counts: recipes::lock::ClaimCounts,
     /// Create revision of the last claim that holds; zero if none does.
     pub last_holder: Revision,
     /// Weight of the claims that hold; for a semaphore, the permits in use.
@@ -27,15 +28,15 @@ pub struct ClaimCounts {
 
 /// Wait queues of claims at one revision.
 struct WaitQueuesAtRevision {
-    wait_queues: BTreeMap<Bytes, Queue>,
+    wait_queues: BTreeMap<Bytes, WaitQueue>,
     limit: Option<SemaphoreLimit>,
-    nobody: Queue,
+    nobody: WaitQueue,
 }
 
 impl Contenders for WaitQueuesAtRevision {
     type Fault = Infallible;
 
-    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&WaitQueue, Infallible> {
         Ok(self.wait_queues.get(prefix).unwrap_or(&self.nobody))
     }
 
@@ -90,7 +91,7 @@ impl Locks<'_> {
             limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
         }
         if wait_queues.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
-            return Ok(ClaimCounts::of(target, wait_queues, limit));
+            return Ok(ClaimCounts::new(target, wait_queues, limit));
         }
         let _permit = self
             .handle
@@ -99,7 +100,7 @@ impl Locks<'_> {
             .acquire_permit(identity.tenant())
             .await;
         Ok(block_in_place(|| {
-            ClaimCounts::of(target, wait_queues, limit)
+            ClaimCounts::new(target, wait_queues, limit)
         }))
     }
 }
@@ -107,13 +108,13 @@ impl Locks<'_> {
 impl ClaimCounts {
     /// Counts the claims among the keys of each wait queue of a target. Also frees the keys, which
     /// takes long if they are many.
-    fn of(
+    fn new(
         target: &ClaimTarget,
         wait_queues: Vec<(Bytes, Vec<KeyValue>)>,
         limit: Option<SemaphoreLimit>,
     ) -> Self {
         let queue =
-            |kvs: Vec<KeyValue>| Queue::from(kvs.iter().map(Contender::of).collect::<Vec<_>>());
+            |kvs: Vec<KeyValue>| WaitQueue::from(kvs.iter().map(Contender::from_kv).collect::<Vec<_>>());
         let wait_queues = wait_queues
             .into_iter()
             .map(|(prefix, kvs)| (prefix, queue(kvs)))
@@ -121,7 +122,7 @@ impl ClaimCounts {
         let mut contenders = WaitQueuesAtRevision {
             wait_queues,
             limit,
-            nobody: Queue::default(),
+            nobody: WaitQueue::default(),
         };
         let Ok(counts) = target.claim_counts(&mut contenders);
         let Ok(wait_queue) = contenders.wait_queue(target.wait_queue());

@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) fn leases_of_minute(now_ms: u64) -> impl Iterator<Item = LeaseId> {
     let minute = u32::try_from(now_ms / MINUTE_MS % MINUTES).expect("few bits");
     (0..=u32::MAX >> MINUTE_BITS)
-        .map(move |number| LeaseId::of_the_cluster(number << MINUTE_BITS | minute))
+        .map(move |number| LeaseId::from_internal_number(number << MINUTE_BITS | minute))
 }
 
 /// The task that ends leases early.
@@ -84,7 +84,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use model::Identity;
-    use recipes::sync::Increment;
+    use recipes::counter::Increment;
 
     use super::*;
     use crate::{RequestKey, testing};

@@ -32,7 +32,7 @@ use bytes::Bytes;
 use consensus::{block_in_place, in_own_task, send_to_shared};
 use futures::FutureExt;
 use model::{AppliedBatch, Event, EventKind, KeyRange, LeaseId, Revision};
-use recipes::{ClaimStatus, ClaimTarget};
+use recipes::lock::{ClaimStatus, ClaimTarget};
 use state::{PrefixSearch, Reader};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch as latest};
 use tokio::task::yield_now;
@@ -54,7 +54,7 @@ const REQUESTS_MAX: usize = 4096;
 
 /// Maximum weight of the wait queues in the queued requests of one user, with authentication. One
 /// request always fits.
-const QUEUED_WEIGHT_MAX: u32 = if cfg!(test) { 1_000 } else { 20_000 };
+const QUEUED_WEIGHT_MAX: u32 = 20_000;
 
 /// Weight of each of these wait queues in addition to its estimate, which lacks the edges.
 const WAIT_QUEUE_WEIGHT: i64 = 100;
@@ -139,7 +139,7 @@ impl WaitersHandle {
         if claim.claim.user.is_empty() {
             return self.send_request(claim, None).await;
         }
-        let permits = self.permits.of(claim.claim.user.as_bytes());
+        let permits = self.permits.get(claim.claim.user.as_bytes());
         let weight = self.queued_weight(&claim.claim);
         if let Ok(permit) = Arc::clone(&permits).try_acquire_many_owned(weight) {
             return self.send_request(claim, Some(permit)).await;
@@ -690,7 +690,7 @@ impl Waiters {
 
 /// Whether an event ends the claim whose key it is about.
 fn is_end(event: &Event) -> bool {
-    event.kind == EventKind::Delete || recipes::is_ended(&event.kv.value)
+    event.kind == EventKind::Delete || recipes::lock::is_ended(&event.kv.value)
 }
 
 /// State of a claim: that of its target with most contenders ahead.

@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::Identity;
-use recipes::{
-    ClaimStatus, ClaimTarget, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, Recipe,
-    contender_key,
-};
+use recipes::Recipe;
+use recipes::lock::{ClaimStatus, ClaimTarget, Claimed, Enqueue, GiveUp, GiveUpExtent, GiveUpOutcome, contender_key};
 use tokio::time::Instant;
 
 use crate::claims::claim_guard::{ClaimCleanup, ClaimGuard};
@@ -66,7 +64,7 @@ impl Locks<'_> {
 
     /// Makes a claim with `recipe` on the mutex below `prefix`, and waits for it. If the client
     /// hangs up, the claim is given up under the condition `extent`.
-    pub(crate) async fn claim_mutex<R: Recipe<Outcome = recipes::ClaimOutcome> + Send + 'static>(
+    pub(crate) async fn claim_mutex<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
         self,
         identity: Identity,
         prefix: Bytes,
@@ -85,7 +83,7 @@ impl Locks<'_> {
         self.claim_and_wait(identity, proposal, options).await
     }
 
-    async fn claim_and_wait<R: Recipe<Outcome = recipes::ClaimOutcome> + Send + 'static>(
+    async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
         self,
         identity: Identity,
         proposal: ClaimProposal<R>,
@@ -166,7 +164,7 @@ impl Locks<'_> {
                     was_held: false,
                 })),
                 Err(rejection) => {
-                    self.take_back(&identity, could_end_session, &claim).await;
+                    self.cancel_claim(&identity, could_end_session, &claim).await;
                     Err(rejection.into())
                 }
             },
@@ -178,8 +176,8 @@ impl Locks<'_> {
         }
     }
 
-    fn proposal(self, request: ClaimRequest) -> Result<ClaimProposal<recipes::Claim>, Error> {
-        let session = self.handle.sessions().of_request(request.session)?;
+    fn proposal(self, request: ClaimRequest) -> Result<ClaimProposal<recipes::lock::Claim>, Error> {
+        let session = self.handle.sessions().resolve(request.session)?;
         let only_tries = request.wait.is_zero() && !request.keep_position;
         let waiting_max = request.waiting_max;
         let enqueue = if only_tries {
@@ -188,7 +186,7 @@ impl Locks<'_> {
             Enqueue::Enqueue { waiting_max }
         };
         // A client that named its session can come back for the position.
-        let comes_back = request.keep_position && matches!(session, recipes::Session::Existing(_));
+        let comes_back = request.keep_position && matches!(session, recipes::session::Session::Existing(_));
         let record = request
             .records
             .as_ref()
@@ -205,7 +203,7 @@ impl Locks<'_> {
         };
         let records = request.records.unwrap_or_else(wait_queue);
         let is_dated = request.is_dated;
-        let claim = recipes::Claim {
+        let claim = recipes::lock::Claim {
             session,
             targets: targets.clone(),
             record,
@@ -224,7 +222,7 @@ impl Locks<'_> {
     }
 
     /// Makes the claim. From then on, the guard owns it.
-    async fn decide<R: Recipe<Outcome = recipes::ClaimOutcome> + Send + 'static>(
+    async fn decide<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
         self,
         identity: Identity,
         proposal: ClaimProposal<R>,
@@ -258,8 +256,8 @@ enum Decision {
 }
 
 impl Decision {
-    fn new(outcome: recipes::ClaimOutcome, claim: impl FnOnce(Claimed) -> Claim) -> Self {
-        use recipes::ClaimOutcome as Decided;
+    fn new(outcome: recipes::lock::ClaimOutcome, claim: impl FnOnce(Claimed) -> Claim) -> Self {
+        use recipes::lock::ClaimOutcome as Decided;
         Self::Final(match outcome {
             Decided::Claimed {
                 claim: claimed,
@@ -272,7 +270,7 @@ impl Decision {
                 claim => return Self::Queued { claim, is_new },
             },
             Decided::Busy { holder } => ClaimOutcome::Busy { holder },
-            Decided::QueueFull { holder } => ClaimOutcome::QueueFull { holder },
+            Decided::WaitQueueFull { holder } => ClaimOutcome::WaitQueueFull { holder },
             // A conflict means that the id, which this member has chosen for a new session, is in
             // use. No session was opened then.
             Decided::SessionExpired | Decided::SessionConflict => ClaimOutcome::SessionNotFound,
@@ -288,7 +286,7 @@ impl Decision {
 #[cfg(test)]
 mod tests {
     use model::LeaseId;
-    use recipes::Session;
+    use recipes::session::Session;
 
     use super::*;
     use crate::testing;
@@ -317,7 +315,7 @@ mod tests {
             }];
             let enqueue = Enqueue::Enqueue { waiting_max: None };
             let meta = Default::default();
-            let recipe = recipes::Claim {
+            let recipe = recipes::lock::Claim {
                 session,
                 targets,
                 record: None,

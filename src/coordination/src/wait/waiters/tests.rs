@@ -3,7 +3,7 @@
 use model::{
     Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Term, TxnRequest,
 };
-use recipes::{TARGETS_MAX, contender_key};
+use recipes::lock::{TARGETS_MAX, contender_key};
 use state::{Machine, MemoryLocation, Payload};
 
 use super::*;
@@ -253,7 +253,7 @@ async fn a_claim_on_too_many_contenders_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn requests_for_a_long_wait_queue_do_not_queue_up_before_those_of_another_user() {
     let (mut harness, handle, mut waiters) = prepare();
-    for number in 0..4 * QUEUED_WEIGHT_MAX {
+    for number in 0..QUEUED_WEIGHT_MAX {
         harness.put(format!("/long/{number}"), 0);
     }
     let request = |user: &str, prefix: &'static str| {

@@ -6,7 +6,8 @@
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
-use recipes::{Command, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Outcome};
+use recipes::lock::{GiveUp, GiveUpExtent};
+use recipes::{Command, Idempotent, IdempotentOutcome, Outcome};
 use sha2::{Digest, Sha256};
 
 use crate::coordination::response_leases::leases_of_minute;
@@ -15,14 +16,6 @@ use crate::handle::Handle;
 
 /// TTL in seconds of a lease: a day from the end of its minute.
 const LEASE_TTL: i64 = 24 * 3600 + 60;
-
-/// [Weight](state::DataSize::weight) of the responses on a lease at which the member uses the next
-/// lease. One log entry deletes all responses of a lease, and other writes wait for it.
-const LEASE_WEIGHT_MAX: i64 = if cfg!(test) {
-    2
-} else {
-    state::DataSize::USER_LEASE_KEYS_MAX
-};
 
 /// Name of a request that may arrive several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,8 +99,9 @@ impl Handle {
     pub(crate) fn lease_for_response(&self) -> LeaseId {
         let now_ms = self.wall_clock_ms();
         let reader = &self.context().reader;
+        let weight_max = self.config().tuning.response_lease_weight_max;
         let with_space = leases_of_minute(now_ms)
-            .filter(|lease| reader.size_on_lease(*lease).weight() < LEASE_WEIGHT_MAX);
+            .filter(|lease| reader.size_on_lease(*lease).weight() < weight_max);
         with_space
             .chain(leases_of_minute(now_ms))
             .next()
@@ -158,7 +152,7 @@ impl Handle {
             token: None,
             extent,
         };
-        self.plain()
+        self.detached()
             .run(Identity::cluster(), give_up)
             .await
             .map(drop)
@@ -185,7 +179,7 @@ mod tests {
     use crate::coordination::response_leases::MINUTE_MS;
 
     fn once(user: &str, name: &str, now_ms: u64) -> Idempotent {
-        let identity = Identity::of_user(user.to_owned(), 1);
+        let identity = Identity::from_user(user.to_owned(), 1);
         let lease = leases_of_minute(now_ms).next().unwrap();
         match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16])
             .once(&identity, lease, None)
@@ -199,7 +193,8 @@ mod tests {
     async fn the_responses_of_a_minute_do_not_all_end_together() {
         let directory = tempfile::tempdir().unwrap();
         let node = crate::testing::start(directory.path().join("a")).await;
-        for name in 0..3 * LEASE_WEIGHT_MAX {
+        let weight_max = node.handle().config().tuning.response_lease_weight_max;
+        for name in 0..3 * weight_max {
             let handle = node.handle().for_request(RequestKey::new(
                 "/ns/_requests/".into(),
                 name.to_string(),
@@ -228,7 +223,7 @@ mod tests {
             .collect();
         assert_eq!(
             (responses.iter().max(), responses.iter().sum()),
-            (Some(&LEASE_WEIGHT_MAX), 3 * LEASE_WEIGHT_MAX)
+            (Some(&weight_max), 3 * weight_max)
         );
         node.stop().await.unwrap();
     }

@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Rights};
-use recipes::sync::{Arrive, ArriveOutcome, Enter, EnterOutcome, Leave, LeaveOutcome, Round};
-use recipes::{GiveUpExtent, Recipe};
+use recipes::barrier::{Arrive, ArriveOutcome, Enter, EnterOutcome, Leave, LeaveOutcome, Round};
+use recipes::Recipe;
+use recipes::lock::GiveUpExtent;
 
 use crate::claims::claim_guard::{ClaimCleanup, ClaimGuard, ClaimingOutcome};
 use crate::coordination::key_follower::Keys;
@@ -55,7 +56,7 @@ struct Parties {
 
 impl Parties {
     /// Summarises the barrier with `prefix`, whose parties are in `folder`.
-    fn of(prefix: &[u8], folder: &[u8], keys: &Keys) -> Self {
+    fn new(prefix: &[u8], folder: &[u8], keys: &Keys) -> Self {
         let parties = keys.iter().filter(|kv| kv.key.starts_with(folder));
         let parties: Vec<_> = parties
             .map(|kv| (kv.key.clone(), kv.create_revision))
@@ -95,7 +96,7 @@ impl Barriers<'_> {
         }
         let barrier = prefix.clone();
         let folder = folder.clone();
-        let summarise = move |keys: &Keys| Parties::of(&barrier, &folder, keys);
+        let summarise = move |keys: &Keys| Parties::new(&barrier, &folder, keys);
         match Box::pin(
             self.handle
                 .wait_together(identity, prefix, since, wait, summarise, is_met),
@@ -333,7 +334,7 @@ impl Barriers<'_> {
             Some((revision, now)) if !now.has(&party) => {
                 let record = Bytes::from([&prefix[..], b"generation"].concat());
                 let is_open = |record: &[u8]| {
-                    recipes::sync::cycle(record).is_some_and(|(now, _)| now > generation)
+                    recipes::barrier::cycle(record).is_some_and(|(now, _)| now > generation)
                 };
                 let has_passed =
                     Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;

@@ -49,7 +49,7 @@ impl Sessions<'_> {
             .session_streams
             .opened((lease, owner.clone()), identity.clone());
         DisconnectGrace {
-            handle: self.handle.plain(),
+            handle: self.handle.detached(),
             identity,
             lease,
             owner,
@@ -172,7 +172,7 @@ impl Drop for DisconnectGrace {
         let identity = self.identity.clone();
         let lease = self.lease;
         let seconds = self.seconds;
-        let ending = EndingLease::of(&handle.context().reader, lease);
+        let ending = EndingLease::new(&handle.context().reader, lease);
         tokio::spawn(async move {
             let client = &identity;
             let end = |job: Handle| async move {

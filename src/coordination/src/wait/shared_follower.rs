@@ -127,7 +127,7 @@ impl Handle {
             .follow_keys(caller, KeyRange::prefix(id.0.clone()))
             .await?
             .for_member()?;
-        let member = self.plain();
+        let member = self.detached();
         let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
         let mut task = SharedFollower {
             follower,

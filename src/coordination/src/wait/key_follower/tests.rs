@@ -265,9 +265,9 @@ async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_l
     let handle = node.handle();
     let mut followers = Vec::new();
     for prefix in ["a-", "b-"] {
-        let grant = Grant::new(vec![(RightSet::of(&[Right::Read]), prefix.into())]).unwrap();
+        let grant = Grant::new(vec![(RightSet::from_rights(&[Right::Read]), prefix.into())]).unwrap();
         let tenant =
-            Identity::of_subject(prefix.to_owned(), grant.of_tenant("issuer", prefix).into());
+            Identity::from_subject(prefix.to_owned(), grant.with_tenant("issuer", prefix).into());
         for number in 0..22 {
             let key = format!("{prefix}{number}").into();
             let value = vec![0; 50_000].into();

@@ -40,7 +40,7 @@ impl GiveUps {
         payer: Payer,
         give_up: impl FnOnce(Arc<Job>) -> F,
     ) -> Result<F::Output, Unavailable> {
-        let waiting = self.waiting.of(payer.key()).try_acquire_owned();
+        let waiting = self.waiting.get(payer.key()).try_acquire_owned();
         let _waiting = waiting.map_err(|_full| Unavailable::TooManyRequests)?;
         let job = self.source.begin(payer).await;
         // On the heap, so that waiting jobs stay small.

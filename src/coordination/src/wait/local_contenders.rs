@@ -17,7 +17,8 @@ use admission::{MemoryAccount, MemoryReservation};
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
-use recipes::{ClaimTarget, Queue, SemaphoreLimit, sharers};
+use recipes::WaitQueue;
+use recipes::lock::{ClaimTarget, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
 use crate::claims::contender_limit::check_wait_queues;
@@ -49,7 +50,7 @@ pub(crate) struct FollowedClaim {
 /// The contenders below one prefix.
 #[derive(Debug, Default)]
 pub(crate) struct Contenders {
-    pub(crate) queue: Queue,
+    pub(crate) queue: WaitQueue,
     /// Keys of the claims that stay after their sessions have ended: they block the queue, and no
     /// session holds them.
     ended: BTreeSet<Bytes>,
@@ -91,13 +92,13 @@ pub(crate) struct LocalContenders {
     pub(crate) memory: MemoryAccount,
     pub(crate) excess: Excess,
     /// Empty queue, for prefixes that are not followed.
-    nobody: Queue,
+    nobody: WaitQueue,
 }
 
-impl recipes::Contenders for LocalContenders {
+impl recipes::lock::Contenders for LocalContenders {
     type Fault = Infallible;
 
-    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&WaitQueue, Infallible> {
         Ok(self
             .by_prefix
             .get(prefix)
@@ -238,11 +239,11 @@ impl LocalContenders {
         let is_short = has_few_keys(reader, &all.range);
         let mut replace = || -> Result<(), ReadError> {
             let read = reader.range(&all)?;
-            let mut queue = Queue::default();
+            let mut queue = WaitQueue::default();
             for kv in &read.kvs {
                 queue.join(kv);
             }
-            let ended = read.kvs.iter().filter(|kv| recipes::is_ended(&kv.value));
+            let ended = read.kvs.iter().filter(|kv| recipes::lock::is_ended(&kv.value));
             let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
             let wait_queue = self
                 .by_prefix
@@ -254,7 +255,7 @@ impl LocalContenders {
                 wait_queue.as_of,
                 wait_queue.moved,
             ) = (queue, ended, read.revision, true);
-            wait_queue.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
+            wait_queue.weight = read.kvs.iter().map(DataSize::from_kv).sum::<DataSize>().weight();
             wait_queue.count_memory(prefix, &mut self.excess);
             Ok(())
         };
@@ -346,7 +347,7 @@ impl Contenders {
         match event.kind {
             EventKind::Put => {
                 self.queue.join(&event.kv);
-                if recipes::is_ended(&event.kv.value) {
+                if recipes::lock::is_ended(&event.kv.value) {
                     self.ended.insert(Bytes::copy_from_slice(&event.kv.key));
                 }
                 !event.is_create()

@@ -335,13 +335,13 @@ impl KeyFollower {
         memory.grow(bytes_of_range(&self.range) + self.keys.bytes)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(
-                ReaderId::of_user(&account),
+                ReaderId::from_user(&account),
                 self.handle.memory().tenant(&account),
             );
         }
         let permission = self.handle.auth().watch_permission(&Identity::cluster());
         Ok(Self {
-            handle: self.handle.plain(),
+            handle: self.handle.detached(),
             permission,
             memory,
             ..self

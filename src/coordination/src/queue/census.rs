@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::Revision;
-use recipes::sync::DEAD_SUFFIX;
+use recipes::queue::DEAD_SUFFIX;
 use state::{ReadError, Reader};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};

@@ -1,4 +1,4 @@
-//! Schedules and timed releases at members whose clocks jump.
+//! Schedules at members whose clocks jump.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +9,7 @@ use consensus::LogLocation;
 use futures::future::join_all;
 use model::{Identity, KeyRange, RangeRequest};
 use recipes::Recipe;
-use recipes::config::{Content, OnFailure, Plan, Publish, Target};
-use recipes::sync::{Schedule, ScheduleSpec, SetSchedule};
+use recipes::schedule::{Schedule, ScheduleSpec, SetSchedule};
 use state::MemoryLocation;
 use testkit::Poller;
 use transport::Network;
@@ -20,6 +19,7 @@ use crate::lifecycle::peer_port::PeerPort;
 use crate::{Environment, Handle, Node, PeerListen, testing};
 
 const DAY_MS: u64 = 86_400_000;
+const LATER: &str = "/ns/schedules/later";
 const SCHEDULE: &str = "/ns/schedules/s";
 
 fn clock(ahead_ms: &'static AtomicU64) -> WallClock {
@@ -80,7 +80,7 @@ async fn a_schedule_continues_when_the_only_clock_is_right_again() {
 }
 
 #[tokio::test]
-async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_publishes_nothing_early() {
+async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_runs_none_early() {
     static AHEAD_MS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
     let directory = tempfile::tempdir().unwrap();
     let urls = [(); 3].map(|()| vec![format!("http://127.0.0.1:{}", testkit::free_port())]);
@@ -108,27 +108,13 @@ async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_publishes_nothing
     let members = join_all([start(0), start(1), start(2)]).await;
     let handle = members[0].0.handle();
     let tomorrow = Some(wall_clock_ms() + DAY_MS);
-    let plan = Plan {
-        steps: Vec::new(),
-        on_failure: OnFailure::Halt,
-    };
-    let release = Publish {
-        set: "/ns/config/a/b/".into(),
-        content: Content::default().write(),
-        about: Bytes::new(),
-        base: None,
-        writes: Vec::new(),
-        rollback_to: None,
-        draft: None,
-        expect: None,
-        aborts: None,
-        target: Target::Rollout {
-            label: "live".into(),
-            plan,
-            begins_at_ms: tomorrow,
-        },
-    };
-    run(&handle, release).await;
+    let mut later = every_second();
+    later.key = LATER.into();
+    let spec = later.spec.as_mut().unwrap();
+    spec.queue = "later".to_owned();
+    spec.next_at_ms = wall_clock_ms() + DAY_MS;
+    run(&handle, later).await;
+    let waiting = value(&handle, LATER);
 
     let poller = Poller::start();
     let leader = loop {
@@ -150,11 +136,10 @@ async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_publishes_nothing
     run(&handle, every_second()).await;
     let schedule = until(&handle, |schedule| schedule.skipped > 0).await;
     assert!(schedule.next_at_ms < tomorrow, "{schedule:?}");
-    let live = || value(&handle, "/ns/config/a/b/labels/live");
-    assert_eq!(live(), None);
+    assert_eq!(value(&handle, LATER), waiting);
 
     AHEAD_MS[(leader + 1) % 3].store(2 * DAY_MS, Ordering::Relaxed);
-    until(&handle, |_| live().is_some()).await;
+    until(&handle, |_| value(&handle, LATER) != waiting).await;
     drop(handle);
     join_all(members.into_iter().map(async |(node, port)| {
         node.stop().await.unwrap();

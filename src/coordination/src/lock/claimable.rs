@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::LeaseId;
-use recipes::{ClaimRecord, ClaimTarget, contender_key, readers};
+use recipes::lock::{ClaimRecord, ClaimTarget, contender_key, readers};
 
 /// A resource that sessions claim.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision};
-use recipes::{ClaimStatus, ClaimTarget, Claimed};
+use recipes::lock::{ClaimStatus, ClaimTarget, Claimed};
 
 use crate::coordination::large_values::LargeValues;
 
@@ -50,7 +50,7 @@ pub enum ClaimOutcome {
         holder: Option<KeyValue>,
     },
     /// The wait queue has the maximum length that the request accepts. Nothing was written.
-    QueueFull {
+    WaitQueueFull {
         /// First claim of the queue.
         holder: Option<KeyValue>,
     },

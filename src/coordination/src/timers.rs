@@ -25,8 +25,8 @@ use model::{
     AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Term,
     namespace_of,
 };
-use recipes::config::{EndWait, TIMERS, Timer, Wait};
-use recipes::sync::{Schedule, ScheduleTimer, Tick};
+use recipes::config::{EndWait, TIMERS, Timer};
+use recipes::schedule::{Schedule, ScheduleTimer, Tick};
 use recipes::{Command, Outcome};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, yield_now};
@@ -193,7 +193,7 @@ impl TimerEnds {
     }
 
     async fn end(&self, term: Term, due: &Due, now_ms: u64) -> Result<(), Stuck> {
-        let payer = Payer::of_namespace(namespace(&due.timer_key()));
+        let payer = Payer::from_namespace(namespace(&due.timer_key()));
         let job = self.source.begin(payer).await;
         let Some(command) = self.command(due, now_ms).await? else {
             return Ok(());
@@ -290,11 +290,11 @@ impl Due {
     }
 
     fn is_of(&self, timer: &KeyValue) -> bool {
-        Self::of(timer).is_some_and(|(due, _)| due == *self)
+        Self::parse(timer).is_some_and(|(due, _)| due == *self)
     }
 
     /// Purpose and duration of a timer; `None` for a key that another client wrote there.
-    fn of(timer: &KeyValue) -> Option<(Self, Wait)> {
+    fn parse(timer: &KeyValue) -> Option<(Self, Wait)> {
         let key = timer.key.slice(TIMERS.len()..);
         if let Some(timer) = ScheduleTimer::read(&timer.value) {
             let due_ms = timer.until_ms;
@@ -321,11 +321,19 @@ impl Due {
             set: key,
             written: timer.mod_revision,
         };
-        let wait = Timer::parse(&timer.value)
+        let for_ms = Timer::parse(&timer.value)
             .filter(|_| Command::EndWait(end.clone()).check().is_ok())?
-            .wait;
-        Some((Self::Rollout(end), wait))
+            .for_ms;
+        Some((Self::Rollout(end), Wait::ForMs(for_ms)))
     }
+}
+
+/// The time for which a timer waits.
+enum Wait {
+    /// A time of day, in milliseconds since 1970.
+    UntilMs(u64),
+    /// A duration in milliseconds.
+    ForMs(u32),
 }
 
 /// The time at which a timer ends.
@@ -381,7 +389,7 @@ impl Timers {
             key: Bytes::copy_from_slice(&timer.key),
             ..timer.clone()
         };
-        let Some((due, wait)) = Due::of(&timer) else {
+        let Some((due, wait)) = Due::parse(&timer) else {
             return;
         };
         let end = match wait {
@@ -555,12 +563,12 @@ mod tests {
         let mut timers = Timers::default();
         let now = Instant::now();
         for timer in [
-            timer("/a/", 5, r#"{"version":2,"step":0,"until_ms":50000}"#),
-            timer("/b/", 6, r#"{"version":2,"step":0,"until_ms":70000}"#),
+            timer("/ns/schedules/a", 5, r#"{"until_ms":50000,"queue":"q"}"#),
+            timer("/ns/schedules/b", 6, r#"{"until_ms":70000,"queue":"q"}"#),
             timer("/c/", 7, "noon"),
             timer("/ns/schedules/e", 8, r#"{"until_ms":50001,"queue":"q"}"#),
             timer("/ns/locks/e", 8, r#"{"until_ms":1,"queue":"q"}"#),
-            timer("/d", 7, r#"{"version":2,"step":0,"until_ms":1}"#),
+            timer("/d", 7, r#"{"version":2,"step":0,"for_ms":1}"#),
         ] {
             timers.set(&timer, now);
         }
@@ -572,7 +580,7 @@ mod tests {
         assert_eq!(check(&mut timers, now, 49_999), (vec![], Some(1)));
         assert_eq!(
             check(&mut timers, now, 50_000),
-            (vec!["/a/".to_owned()], Some(1))
+            (vec!["/ns/schedules/a".to_owned()], Some(1))
         );
         assert_eq!(
             check(&mut timers, now, 50_001),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{EventKind, Identity, KeyRange, KeyValue, Revision, Right, Rights};
-use recipes::sync::{Settle, Take, TakeOutcome, Verdict};
+use recipes::queue::{Settle, Take, TakeOutcome, Verdict};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use watch::{WatchEvents, WatchMessage, WatchRequest};
@@ -67,7 +67,7 @@ impl Queues<'_> {
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_take =
             |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
-        let take_permits = self.handle.inner().take_permits.of(&take.messages);
+        let take_permits = self.handle.inner().take_permits.get(&take.messages);
         let permit = wait_for_clients(
             deadline,
             permission.during(may_take, take_permits.acquire()),
@@ -204,7 +204,7 @@ fn frees_something(events: &WatchEvents, take: &Take) -> bool {
 #[cfg(test)]
 mod tests {
     use model::{LeaseId, PutRequest, RangeRequest};
-    use recipes::Session;
+    use recipes::session::Session;
 
     use super::*;
     use crate::testing;
@@ -228,7 +228,7 @@ mod tests {
                 unhandled: "u/".into(),
                 attempts_max: "max".into(),
                 consumer_attempts_max: None,
-                session: Session::New(handle.leases().plain(600).unwrap()),
+                session: Session::New(handle.leases().new_lease(600).unwrap()),
             };
             handle
                 .queues()
@@ -275,7 +275,7 @@ mod tests {
             while handle
                 .inner()
                 .take_permits
-                .of(&messages)
+                .get(&messages)
                 .available_permits()
                 > 0
             {

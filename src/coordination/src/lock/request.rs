@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::LeaseId;
-use recipes::ClaimTarget;
+use recipes::lock::ClaimTarget;
 
 /// Session that owns a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{Campaign, ClaimTarget, GiveUpExtent, Release, ValueMetadata, contender_key};
+use recipes::election::{Campaign, ValueMetadata};
+use recipes::lock::{ClaimTarget, GiveUpExtent, Unlock, contender_key};
 
 use crate::claims::acquire::WaitOptions;
 use crate::claims::claim_outcome::ClaimOutcome;
@@ -67,7 +68,7 @@ impl Elections<'_> {
         };
         let campaign = Campaign {
             prefix: prefix.clone(),
-            session: self.handle.sessions().of_request(session)?,
+            session: self.handle.sessions().resolve(session)?,
             value,
             about,
         };
@@ -100,7 +101,7 @@ impl Elections<'_> {
         self.handle
             .run(
                 identity,
-                Release {
+                Unlock {
                     key,
                     token: Some(token),
                 },
@@ -147,8 +148,8 @@ mod tests {
     use crate::{Claimable, testing};
 
     fn subject(rights: &[Right]) -> Identity {
-        let grant = Grant::new(vec![(RightSet::of(rights), "/a/".into())]).unwrap();
-        Identity::of_subject("issuer#subject".to_owned(), Arc::new(grant))
+        let grant = Grant::new(vec![(RightSet::from_rights(rights), "/a/".into())]).unwrap();
+        Identity::from_subject("issuer#subject".to_owned(), Arc::new(grant))
     }
 
     #[tokio::test]
@@ -187,9 +188,9 @@ mod tests {
         for command in [add, grant, guest, role, allow, join, AuthCommand::Enable] {
             handle.auth().change(root(), command).await.unwrap();
         }
-        let guest = Identity::of_user("guest".to_owned(), handle.auth().current().revision());
+        let guest = Identity::from_user("guest".to_owned(), handle.auth().current().revision());
         let reader = subject(&[Right::Read]);
-        let participant = subject(&[Right::Read, Right::TakePart]);
+        let participant = subject(&[Right::Read, Right::Participate]);
         let mut revisions = Vec::new();
         for (key, lease) in [("/a/e/1", 0), ("/a/e/2", 2)] {
             let id = LeaseId::new(revisions.len() as i64 + 1);

@@ -3,9 +3,8 @@
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection};
-use recipes::{
-    OpenChosenSession, OpenSession, SESSION_BOUND, SessionOutcome, SessionRecord, contender_key,
-};
+use recipes::lock::contender_key;
+use recipes::session::{OpenChosenSession, OpenSession, SESSION_BOUND, SessionOutcome, SessionRecord};
 use state::LeaseInfo;
 
 use crate::claims::claim_outcome::Session;
@@ -223,14 +222,14 @@ impl Sessions<'_> {
     /// # Errors
     ///
     /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL.
-    pub fn of_request(self, session: SessionRequest) -> Result<recipes::Session, Error> {
+    pub fn resolve(self, session: SessionRequest) -> Result<recipes::session::Session, Error> {
         Ok(match session {
-            SessionRequest::Existing(lease) => recipes::Session::Existing(lease),
+            SessionRequest::Existing(lease) => recipes::session::Session::Existing(lease),
             SessionRequest::New {
                 ttl,
                 record_prefix,
                 record,
-            } => recipes::Session::New(self.to_open(
+            } => recipes::session::Session::New(self.to_open(
                 self.handle.leases().new_id(),
                 ttl,
                 &record_prefix,

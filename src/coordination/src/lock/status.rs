@@ -26,7 +26,7 @@ use bytes::Bytes;
 use model::{
     Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights,
 };
-use recipes::{ClaimRecord, ClaimStatus, ClaimTarget, Claimed, GiveUp, GiveUpExtent};
+use recipes::lock::{ClaimRecord, ClaimStatus, ClaimTarget, Claimed, GiveUp, GiveUpExtent};
 use tokio::time::Instant;
 
 use crate::claims::claim_outcome::Claim;
@@ -240,7 +240,7 @@ impl Locks<'_> {
 
     /// Waits for a change of the client's own claim, and renews its session. If the client loses
     /// the right to the claim meanwhile, the request is refused and the claim is [taken
-    /// back](Self::take_back), even if it holds by then.
+    /// back](Self::cancel_claim), even if it holds by then.
     async fn wait_in_queue(
         self,
         permission: &mut PermissionWatch,
@@ -255,7 +255,7 @@ impl Locks<'_> {
             .while_renewing(&identity, claim.lease, update);
         let waited = permission.during(rights_to(claim), wait).await;
         if waited.is_err() {
-            self.take_back(&identity, could_end_session, claim).await;
+            self.cancel_claim(&identity, could_end_session, claim).await;
         }
         waited
     }
@@ -263,7 +263,7 @@ impl Locks<'_> {
     /// Gives up a claim whose client has lost the right to it. The member acts with all rights, and
     /// a session can end with its claim. So the client must have had the right to the claim, which
     /// recipes check, and the right to end the session. The claim of an expired token stays.
-    async fn take_back(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
+    async fn cancel_claim(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
         if !could_end_session || self.handle.auth().has_only_expired(identity) {
             return;
         }
@@ -363,7 +363,7 @@ impl Locks<'_> {
             .kvs
             .into_iter()
             .next()
-            .filter(|record| !recipes::is_ended(&record.value));
+            .filter(|record| !recipes::lock::is_ended(&record.value));
         let Some(record) = record else {
             return Ok(None);
         };
@@ -375,7 +375,7 @@ impl Locks<'_> {
             .try_for_each(|target| self.permit_wait_queue(identity, target.wait_queue()))?;
         // Only a client writes a separate record without a lease. It could write thousands of them
         // for the same keys.
-        if record.lease == LeaseId::NONE && recipes::lists_keys(&record.key) {
+        if record.lease == LeaseId::NONE && recipes::lock::lists_keys(&record.key) {
             return Ok(None);
         }
         let Some(key) = targets.first().map(|target| target.key(lease)) else {

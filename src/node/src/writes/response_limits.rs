@@ -64,7 +64,7 @@ impl Handle {
         let rights = auth.present_rights(identity)?;
         rights
             .may_with_some(Right::Read, &namespace)
-            .or_else(|_| rights.may_with_some(Right::TakePart, &namespace))
+            .or_else(|_| rights.may_with_some(Right::Participate, &namespace))
     }
 
     /// Half as much again as the leader keeps in total. So a namespace reaches it only with
@@ -76,10 +76,10 @@ impl Handle {
 
     /// Trims a folder as its client, unless this member is already doing that.
     fn start_trim(&self, identity: &Identity, folder: Bytes) {
-        let Ok(permit) = self.inner().response_trims.of(&folder).try_acquire_owned() else {
+        let Ok(permit) = self.inner().response_trims.get(&folder).try_acquire_owned() else {
             return;
         };
-        let handle = self.plain();
+        let handle = self.detached();
         let identity = identity.clone();
         let trim = recipes::Command::from(TrimResponses { folder, keep: KEPT });
         tokio::spawn(async move {
@@ -92,7 +92,7 @@ impl Handle {
     }
 
     async fn wait_for_trim(&self, folder: &[u8]) -> Result<(), Unavailable> {
-        let ended = self.inner().response_trims.of(folder).acquire_owned();
+        let ended = self.inner().response_trims.get(folder).acquire_owned();
         timeout(self.config().request_timeout(), ended)
             .await
             .map(drop)
@@ -103,7 +103,7 @@ impl Handle {
 #[cfg(test)]
 mod tests {
     use model::{Op, PutRequest, RangeRequest, TxnRequest};
-    use recipes::sync::Increment;
+    use recipes::counter::Increment;
 
     use super::*;
     use crate::{Node, testing};
@@ -164,7 +164,7 @@ mod tests {
             .await
             .unwrap();
         let oldest = RangeRequest::new(KeyRange::prefix(folder)).with_limit(1);
-        let trims = handle.inner().response_trims.of(oldest.range.start());
+        let trims = handle.inner().response_trims.get(oldest.range.start());
         drop(trims.acquire().await.unwrap());
         let left = handle.context().reader.range(&oldest).unwrap();
         assert_eq!(left.count, 68_000 - 2048);
