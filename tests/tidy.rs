@@ -49,7 +49,19 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "api",
+        "coordination",
+        &[
+            "admission",
+            "configuration",
+            "model",
+            "recipes",
+            "state",
+            "consensus",
+            "node",
+        ],
+    ),
+    (
+        "server",
         &[
             "admission",
             "proto",
@@ -62,6 +74,20 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "etcd-api",
+        &[
+            "admission",
+            "proto",
+            "model",
+            "net",
+            "jwt",
+            "recipes",
+            "node",
+            "coordination",
+            "server",
+        ],
+    ),
+    (
         "rest",
         &[
             "admission",
@@ -70,7 +96,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "model",
             "recipes",
             "node",
-            "api",
+            "server",
         ],
     ),
     ("backup", &["disk", "model", "tls", "net", "node"]),
@@ -87,7 +113,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "configuration",
             "wal",
             "node",
-            "api",
+            "server",
+            "etcd-api",
             "rest",
             "backup",
             "etcd-client",
@@ -98,7 +125,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("testkit", &[]),
     (
         "testkit-member",
-        &["testkit", "model", "proto", "tls", "node", "api", "rest"],
+        &[
+            "testkit", "model", "proto", "tls", "node", "server", "etcd-api", "rest",
+        ],
     ),
     ("sim", &[]),
     ("age", &["model", "recipes", "state"]),
@@ -110,14 +139,15 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("openraft", &["consensus"]),
     ("fjall", &["state"]),
     ("lsm-tree", &["state"]),
-    ("axum", &["api", "rest"]),
-    ("opentelemetry", &["api", "client"]),
+    ("axum", &["server", "etcd-api", "rest"]),
+    ("opentelemetry", &["server", "client"]),
     (
         "tonic",
         &[
             "proto",
             "transport",
-            "api",
+            "server",
+            "etcd-api",
             "etcd-client",
             "bench",
             "testkit-member",
@@ -127,11 +157,14 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("rcgen", &["tls", "testkit"]),
     ("simple-dns", &["net"]),
     ("jsonwebtoken", &["jwt"]),
-    ("jiff", &["node"]),
+    ("jiff", &["node", "coordination"]),
     ("jsonschema", &["configuration"]),
     ("object_store", &["backup"]),
     ("reqwest", &["jwt"]),
 ];
+
+/// Libraries of the APIs, by the start of their names.
+const HTTP_LIBRARIES: &[&str] = &["axum", "http", "hyper", "tonic", "tower", "utoipa"];
 
 /// Crates without clocks, threads or tasks of their own.
 const WITHOUT_TOKIO: &[&str] = &["proto", "model", "wal", "recipes", "state"];
@@ -228,6 +261,9 @@ fn libraries_are_named_where_they_belong() {
                 wrong.push(format!("{from} names {to}, which only {paths:?} may"));
             }
         }
+        if from == "coordination" && HTTP_LIBRARIES.iter().any(|name| to.starts_with(name)) {
+            wrong.push(format!("{from} names {to}, but lies below HTTP"));
+        }
         if to == "tokio" && WITHOUT_TOKIO.contains(&from.as_str()) {
             wrong.push(format!(
                 "{from} names tokio, but has no clock, thread or task of its own"
@@ -265,7 +301,7 @@ fn crates_have_no_large_import_cycles() {
             .into_iter()
             .filter(|path| !is_test(path))
             .collect();
-        for cycle in Imports::of(&root, &files)
+        for cycle in Imports::read(&root, &files)
             .cycles()
             .iter()
             .filter(|cycle| cycle.len() > CYCLE_MAX)
@@ -333,6 +369,54 @@ fn files_introduce_themselves() {
         }
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// Otherwise no unit test could use the shipped value of a size, and no other test a small one.
+#[test]
+fn code_behaves_the_same_in_unit_tests() {
+    let mut wrong = Vec::new();
+    for folder in ["src", "recipes", "proto", "bench", "sdk/rust"] {
+        for path in rust_files(&root().join(folder)) {
+            let text = std::fs::read_to_string(&path).expect("a readable source file");
+            let is_switch = |line: &&str| {
+                line.contains("not(test)")
+                    || (line.contains("cfg!(")
+                        && line.split(['(', ')', ',', ' ']).any(|word| word == "test"))
+            };
+            for line in text.lines().filter(is_switch) {
+                wrong.push(format!(
+                    "{}: pass an option instead of {line}",
+                    path.display()
+                ));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+}
+
+/// A task that tokio spawns directly would keep running while the simulation pauses its member.
+#[test]
+fn tasks_stay_in_their_simulated_process() {
+    let crates = ["consensus", "node", "coordination", "rest"];
+    let files = crates
+        .iter()
+        .flat_map(|name| rust_files(&root().join("src").join(name)));
+    let escapes = |path: &PathBuf| {
+        let text = std::fs::read_to_string(path).expect("a readable source file");
+        let code = text.split("\nmod tests {").next().unwrap_or_default();
+        ["tokio::spawn", "task::spawn(", "task::spawn;"]
+            .iter()
+            .any(|call| code.contains(call))
+            || (code.contains("JoinSet") && !code.contains("in_sim_process"))
+    };
+    let wrong: Vec<PathBuf> = files
+        .filter(|path| !is_test(path) && !path.ends_with("consensus/src/runtime.rs"))
+        .filter(escapes)
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "use `consensus::spawn` or `in_sim_process` in {wrong:?}"
+    );
 }
 
 /// With a clock or random numbers, members would compute different states from the same log. Clippy

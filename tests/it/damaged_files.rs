@@ -1,8 +1,6 @@
 //! K22: damaged files in a data directory. No response is wrong. A member with peers heals, and a
 //! sole member names the file and the remedy.
 
-#![allow(clippy::unwrap_used, reason = "the functions are parts of tests")]
-
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Read;
@@ -43,10 +41,17 @@ enum Damage {
 impl Damage {
     /// Returns false if the file has no content to damage.
     fn apply(self, path: &Path) -> bool {
-        let file = File::options().read(true).write(true).open(path).unwrap();
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .open(path)
+            .expect("a writable file");
         // Most of a segment of the log is unused.
         let mut content = Vec::new();
-        (&file).take(1 << 20).read_to_end(&mut content).unwrap();
+        (&file)
+            .take(1 << 20)
+            .read_to_end(&mut content)
+            .expect("a readable file");
         let last = content.iter().rposition(|byte| *byte != 0);
         let flip = |at: usize| file.write_all_at(&[content[at] ^ 1], at as u64);
         let done = match (self, last) {
@@ -56,7 +61,7 @@ impl Damage {
             (Self::MiddleBit, Some(last)) => flip(last / 2),
             (Self::Truncation, Some(last)) => file.set_len(last as u64 / 2),
         };
-        done.unwrap();
+        done.expect("the file is changed");
         true
     }
 
@@ -69,24 +74,31 @@ impl Damage {
 
 /// The keyspace of events in a stopped member's newest store. Each snapshot begins a new store.
 fn events_of(data: &Path) -> PathBuf {
-    let stores = fs::read_dir(data.join("state")).unwrap();
+    let stores = fs::read_dir(data.join("state")).expect("the folder of the stores");
     let numbers = stores.filter_map(|store| store.ok()?.file_name().to_str()?.parse::<u64>().ok());
-    data.join(format!("state/{}/keyspaces/3", numbers.max().unwrap()))
+    data.join(format!(
+        "state/{}/keyspaces/3",
+        numbers.max().expect("a store")
+    ))
 }
 
 fn files_below(path: &Path) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path.to_owned()];
     }
-    let entries = fs::read_dir(path).unwrap();
+    let entries = fs::read_dir(path).expect("a folder");
     entries
-        .flat_map(|entry| files_below(&entry.unwrap().path()))
+        .flat_map(|entry| files_below(&entry.expect("a directory entry").path()))
         .collect()
 }
 
 /// The path of a file in its data directory, without numbers.
 fn kind_of(file: &Path, data: &Path) -> String {
-    let name = file.strip_prefix(data).unwrap().to_str().unwrap();
+    let name = file
+        .strip_prefix(data)
+        .expect("a file of the data directory")
+        .to_str()
+        .expect("a name in UTF-8");
     if file.extension().is_some_and(|extension| extension == "wal") {
         return name.replace(|c: char| c.is_ascii_hexdigit(), "");
     }
@@ -100,8 +112,11 @@ async fn fill(client: &Client) -> i64 {
         let value = format!("{round:0300}");
         let keys = (0..10).map(|key| format!("k/{}/{key}", round % 10));
         let puts = keys.map(|key| then_put(put(key, value.clone())));
-        let response = client.txn(txn([], Vec::from_iter(puts), [])).await.unwrap();
-        revision = response.header.unwrap().revision;
+        let response = client
+            .txn(txn([], Vec::from_iter(puts), []))
+            .await
+            .expect("a transaction");
+        revision = response.header.expect("a header").revision;
     }
     revision
 }

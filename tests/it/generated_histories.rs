@@ -2,8 +2,6 @@
 //! the origin, also after further writes, a compaction and a restart. `state/tests/programs.rs`
 //! checks the snapshots between members in the same way.
 
-#![allow(clippy::unwrap_used, reason = "the functions are parts of tests")]
-
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -85,20 +83,20 @@ async fn write(client: &Client, seed: u64, writes: Writes) -> i64 {
     for _ in 0..STEPS {
         if rng.once_in(15) {
             let lease = rng.pick(&LEASES);
-            client.lease_revoke(lease).await.unwrap();
-            client.lease_grant(3600, lease).await.unwrap();
+            client.lease_revoke(lease).await.expect("a revoke");
+            client.lease_grant(3600, lease).await.expect("a grant");
         }
         let request = txn([], any_ops(&mut rng, writes), []);
-        client.txn(request).await.unwrap();
+        client.txn(request).await.expect("a transaction");
     }
-    let last = client.put(put("last", "")).await.unwrap();
-    last.header.unwrap().revision
+    let last = client.put(put("last", "")).await.expect("a put");
+    last.header.expect("a header").revision
 }
 
 /// Writes a history with a compaction. Returns its readable revisions.
 async fn generate(client: &Client, seed: u64, writes: Writes) -> RangeInclusive<i64> {
     for lease in LEASES {
-        client.lease_grant(3600, lease).await.unwrap();
+        client.lease_grant(3600, lease).await.expect("a grant");
     }
     let first = write(client, seed, writes).await;
     compact(client, first).await;
@@ -110,7 +108,7 @@ async fn compact(client: &Client, revision: i64) {
         revision,
         physical: true,
     };
-    client.compact(request).await.unwrap();
+    client.compact(request).await.expect("a compaction");
 }
 
 async fn page(client: &Client, revision: i64, limit: i64) -> (Vec<KeyValue>, i64) {
@@ -119,7 +117,7 @@ async fn page(client: &Client, revision: i64, limit: i64) -> (Vec<KeyValue>, i64
         limit,
         ..get_prefix("")
     };
-    let response = client.range(request).await.unwrap();
+    let response = client.range(request).await.expect("a range");
     (response.kvs, response.count)
 }
 
@@ -130,12 +128,12 @@ async fn events(client: &Client, revisions: &RangeInclusive<i64>) -> Vec<Event> 
         prev_kv: true,
         ..watch_prefix("")
     };
-    let mut watcher = client.watch(request).await.unwrap();
+    let mut watcher = client.watch(request).await.expect("a watch");
     let mut events = Vec::new();
-    let revision_of = |event: &Event| event.kv.as_ref().unwrap().mod_revision;
+    let revision_of = |event: &Event| event.kv.as_ref().expect("a key").mod_revision;
     while events.last().map(revision_of) < Some(*revisions.end()) {
         let response = tokio::time::timeout(TIMEOUT, watcher.next()).await;
-        events.extend(response.unwrap().unwrap().events);
+        events.extend(response.expect("a response").expect("an open watch").events);
     }
     events
 }
@@ -156,7 +154,11 @@ async fn compare(copy: &Client, origin: &Client, revisions: RangeInclusive<i64>)
     for id in LEASES {
         let attached = async |client: &Client| {
             let request = LeaseTimeToLiveRequest { id, keys: true };
-            let mut keys = client.lease_time_to_live(request).await.unwrap().keys;
+            let mut keys = client
+                .lease_time_to_live(request)
+                .await
+                .expect("a lease")
+                .keys;
             keys.sort();
             keys
         };

@@ -14,6 +14,9 @@ use crate::{Error, MemberInfo, Reconfiguration};
 /// one (etcd's figure).
 pub const CATCH_UP_ENTRIES: u64 = 5_000;
 
+/// Default for the maximum size of these entries in bytes.
+pub const CATCH_UP_BYTES: u64 = 128 << 20;
+
 /// Number of purgeable entries at which the log is purged again.
 const PURGE_BATCH: u64 = 1_000;
 
@@ -61,7 +64,7 @@ pub struct Config {
     pub snapshot_apply_time: Duration,
     /// Log entries kept behind a snapshot; default [`CATCH_UP_ENTRIES`].
     pub catch_up_entries: u64,
-    /// Maximum size of these entries in bytes; default 128 MiB.
+    /// Maximum size of these entries in bytes; default [`CATCH_UP_BYTES`].
     pub catch_up_bytes: u64,
     /// Maximum number of proposals in progress, from admission until applied; default 5,000 (etcd's
     /// distance between committed and applied). Proposals that release a lease or a claim may use a
@@ -106,7 +109,7 @@ impl Config {
             disk_stall_timeout: None,
             snapshot_count: 10_000,
             catch_up_entries: CATCH_UP_ENTRIES,
-            catch_up_bytes: 128 << 20,
+            catch_up_bytes: CATCH_UP_BYTES,
             snapshot_bytes: 64 << 20,
             snapshot_apply_time: Duration::from_secs(5),
             proposals_max: 5_000,

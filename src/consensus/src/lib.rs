@@ -43,7 +43,7 @@ mod stall;
 mod tests;
 
 pub use apply::machine::{ApplySink, block_in_place};
-pub use config::{CATCH_UP_ENTRIES, Config, JoinPolicy};
+pub use config::{CATCH_UP_BYTES, CATCH_UP_ENTRIES, Config, JoinPolicy};
 pub use error::{Error, MembersError, ProposeError, ReadIndexError};
 pub use execution::{Execution, SyncDelay};
 pub use fault::OnFault;
@@ -68,8 +68,8 @@ pub use proto::quoratepb::{
 };
 pub use recovery::forced::LostMajority;
 pub use recovery::restored::{RestorePlan, found_restored};
-pub use recovery::rivals::yield_to_rivals;
-pub use runtime::{SimProcess, by_clock, in_sim_process, secret};
+pub use recovery::starting_member::StartingMember;
+pub use runtime::{SimProcess, by_clock, in_sim_process, secret, spawn};
 pub use snapshot::recover::{OtherVoters, RecoveredState};
 pub use snapshot::refetch::open_state;
 pub use snapshot::restore_backup::Restoration;

@@ -37,6 +37,8 @@ pub struct Config {
     pub client_urls: Vec<String>,
     /// Whether other machines can connect to a client port without a certificate.
     pub is_client_port_open: bool,
+    /// Folder or `s3://` URL of its scheduled backups. Only the cluster's health uses it.
+    pub backup_target: Option<String>,
     /// Interval of the leader's heartbeats.
     pub heartbeat_interval: Duration,
     /// etcd's election timeout; also the grace that a new leader gives every lease.
@@ -77,6 +79,41 @@ pub struct Config {
     pub maintenance: MaintenanceConfig,
     /// Authentication of users.
     pub auth: AuthConfig,
+    /// Sizes without a flag.
+    pub tuning: Tuning,
+}
+
+/// Sizes that only tests change, so that they reach rare paths with little data. No size affects
+/// the result of a log entry, so members may differ.
+#[derive(Clone, Copy, Debug)]
+pub struct Tuning {
+    /// Sizes of the state machine.
+    pub state: state::Options,
+    /// Sizes of the watch hub.
+    pub watch: watch::Options,
+    /// Limits of [`AutoCompaction::BySize`]. With `None`, they follow from the quota.
+    pub history: Option<state::HistoryBounds>,
+    /// Maximum size in bytes of the log entries that are kept behind a snapshot.
+    pub catch_up_bytes: u64,
+    /// [Weight](state::DataSize::weight) of garbage from which the store removes it. A scan passes
+    /// the default in 0.3 s on a slow machine.
+    pub garbage_max: i64,
+    /// Weight of the stored responses on a lease at which the member uses the next lease. One log
+    /// entry deletes all responses of a lease, and other writes wait for it.
+    pub response_lease_weight_max: i64,
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self {
+            state: state::Options::default(),
+            watch: watch::Options::default(),
+            history: None,
+            catch_up_bytes: consensus::CATCH_UP_BYTES,
+            garbage_max: 200_000,
+            response_lease_weight_max: state::DataSize::USER_LEASE_KEYS_MAX,
+        }
+    }
 }
 
 /// Settings of the maintenance that a member does without requests.
@@ -132,6 +169,8 @@ pub enum ClusterState {
     New,
     /// The cluster exists. This member can only join it.
     Existing,
+    /// This member has set its data aside by itself. It can only join a cluster.
+    Left,
     /// The cluster has lost its majority permanently. This member continues alone with all its
     /// data. Without data, it creates the cluster.
     Lost,

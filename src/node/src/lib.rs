@@ -5,18 +5,18 @@
 //! decision that depends on a clock becomes a proposal; applying it repeats the decision without a
 //! clock.
 //!
+//! It executes a command, and never waits for another client: `coordination` does that.
+//!
 //! Leaves to others: agreement (`consensus`), the meaning of commands (`state`, `recipes`), wire
-//! formats and HTTP (`api`).
+//! formats and HTTP (`server`).
 
 mod apply_fanout;
 mod auth;
 mod backup;
-mod claims;
 mod cluster;
 mod cluster_health;
 mod config;
 mod context;
-mod coordination;
 mod error;
 mod folders;
 mod followed_keys;
@@ -25,6 +25,7 @@ mod history;
 mod ids;
 mod inbox;
 mod keyed_semaphore;
+mod large_values;
 mod leases;
 mod lifecycle;
 mod limiters;
@@ -32,6 +33,7 @@ mod maintenance;
 mod metrics;
 mod peer_checks;
 mod permission_watch;
+pub mod privileged;
 mod proposer;
 mod range_stream;
 mod replica;
@@ -39,8 +41,8 @@ mod request_size;
 mod slow_requests;
 mod sub_handles;
 mod tasks;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod traffic;
 mod writes;
 
@@ -57,36 +59,22 @@ pub use backup::restore::{
 };
 pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
 pub use backup::{Backup, BackupPart};
-pub use claims::candidacies::CampaignRequest;
-pub use claims::claim_counts::ClaimCounts;
-pub use claims::claim_outcome::{Claim, ClaimOutcome, Session};
-pub use claims::claim_request::{ClaimRequest, SessionRequest};
-pub use claims::claimable::Claimable;
-pub use claims::contender_limit::WAIT_QUEUE_KEYS_MAX;
-pub use claims::session_feed::{SessionChange, SessionEvent, SessionFeed};
 pub use cluster_health::{ClusterHealth, MemberHealth};
 pub use config::{
     AutoCompaction, ClusterState, Config, HASH_CHECK_INTERVAL, InitialCluster, MaintenanceConfig,
-    PeerListen, PeerTls, QUOTA_BYTES,
+    PeerListen, PeerTls, QUOTA_BYTES, Tuning,
 };
 pub use consensus::{
     CATCH_UP_ENTRIES, DiskSpace, LeaseLifetime, Member, MemberChange, MembersError, PeerMetrics,
     RaftMetrics, Report, Serve, Stage, Stall, TransferError, TransferMetrics, VotingRole,
-    WaitingMember, block_in_place, in_own_task, output_of,
+    WaitingMember, block_in_place, in_own_task, output_of, secret, spawn,
 };
-pub use coordination::client_wait::{recording_waits, wait_for_clients, waited};
-pub use coordination::cron::{Cron, CronError};
-pub use coordination::idempotency::RequestKey;
-pub use coordination::key_follower::{KeyFollower, Keys, KeysUpdate};
-pub use coordination::queues::MESSAGES_MAX;
-pub use coordination::synchronisers::{LeaveStatus, WaitOutcome};
 pub use error::{Error, Unavailable};
 pub use folders::{Entry, Folder, FolderRequest};
 pub use followed_keys::namespace_or_folder;
 pub use handle::{Handle, Header, Status};
 pub use ids::WallClock;
 pub use keyed_semaphore::KeyedSemaphore;
-pub use leases::disconnect_grace::DisconnectGrace;
 pub use lifecycle::discovery::Discovery;
 pub use lifecycle::failure::BootstrapError;
 pub use lifecycle::failure::Failure;
@@ -95,19 +83,18 @@ pub use lifecycle::start::Environment;
 pub use limiters::Limiters;
 pub use maintenance::namespaces::NamePage;
 pub use maintenance::store_quota::StoreUsage;
-pub use metrics::{BackupHealth, Metrics, QueueCensus, QueueCounts};
+pub use metrics::{BackupHealth, Metrics};
 pub use peer_checks::clocks::CLOCK_OFFSET_MS_MAX;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
 pub use state::price::DEFAULT_WORK_MAX;
-pub use state::{DataSize, LeaseInfo, Outcome, RevisionBump, Tenant};
-pub use sub_handles::{
-    AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues,
-    Sessions,
-};
+pub use state::{DataSize, LeaseInfo, Outcome, QuotaAccount, RevisionBump};
+pub use sub_handles::{AccessControl, Cluster, Leases, Maintenance, Namespaces};
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
 pub use transport::unix_path;
 pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage,
     WatchRequest, WatchStream,
 };
+pub use writes::idempotency::RequestKey;
+pub use writes::wait_queues::WAIT_QUEUE_KEYS_MAX;

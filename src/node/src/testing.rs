@@ -1,4 +1,6 @@
-//! A member alone, for tests of this crate that need a whole one.
+//! A member alone, for tests that need a whole one.
+
+#![allow(clippy::unwrap_used, reason = "only tests use this module")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,12 +14,16 @@ use tokio::time::Instant;
 use transport::Network;
 
 use crate::ids::WallClock;
+use crate::lifecycle::peer_port::PeerPort;
 use crate::{
     AutoCompaction, ClusterState, Config, Environment, InitialCluster, MaintenanceConfig, Node,
     PeerListen,
 };
 
 pub(crate) const URL: &str = "http://127.0.0.1:1";
+
+/// Longest wait for the first election, on a busy machine.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn alone(name: &str, token: &str) -> InitialCluster {
     let members = BTreeMap::from([(name.to_owned(), vec![URL.to_owned()])]);
@@ -28,7 +34,8 @@ pub(crate) fn alone(name: &str, token: &str) -> InitialCluster {
     }
 }
 
-pub(crate) fn config(data_dir: PathBuf) -> Config {
+/// The settings of a member alone.
+pub fn config(data_dir: PathBuf) -> Config {
     Config {
         name: "a".to_owned(),
         data_dir,
@@ -36,6 +43,7 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         initial_cluster: alone("a", "before"),
         listens_for_cluster: false,
         is_client_port_open: false,
+        backup_target: None,
         discovery: None,
         peer_urls: vec![URL.to_owned()],
         peer_listen: PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
@@ -48,6 +56,11 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
         request_bytes_max: 1 << 20,
         write_work_max: crate::DEFAULT_WORK_MAX,
         first_budget_max: u32::MAX,
+        tuning: crate::Tuning {
+            garbage_max: 5,
+            response_lease_weight_max: 2,
+            ..crate::Tuning::default()
+        },
         client_memory_max: 8 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,
@@ -65,12 +78,12 @@ pub(crate) fn config(data_dir: PathBuf) -> Config {
 }
 
 /// Starts a member, and waits until it leads.
-pub(crate) async fn start(data_dir: PathBuf) -> Node {
+pub async fn start(data_dir: PathBuf) -> Node {
     leading(Node::start(config(data_dir)).await.unwrap()).await
 }
 
 /// Does the same with a wall clock of the test, and with the log in an existing directory.
-pub(crate) async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
+pub async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
     let environment = environment(wall_clock, directory);
     leading(
         Node::start_in(config(directory.to_owned()), environment)
@@ -78,6 +91,18 @@ pub(crate) async fn start_by(wall_clock: WallClock, directory: &Path) -> Node {
             .unwrap(),
     )
     .await
+}
+
+/// Starts a member of a cluster with a wall clock of the test. Its data directory must exist.
+pub async fn start_with_peers(wall_clock: WallClock, config: Config) -> Node {
+    let port = PeerPort::open(&config).await.unwrap().unwrap();
+    let environment = Environment {
+        serve: port.serve(),
+        ..environment(wall_clock, &config.data_dir)
+    };
+    let mut node = Node::start_in(config, environment).await.unwrap();
+    node.peer_port = Some(port);
+    node
 }
 
 /// An environment with the log in an existing directory, and the store in memory.
@@ -97,14 +122,14 @@ pub(crate) async fn leading(node: Node) -> Node {
     node.announced().await;
     node.handle()
         .cluster()
-        .wait_for_leader(Instant::now() + testkit::TIMEOUT)
+        .wait_for_leader(Instant::now() + LEADER_TIMEOUT)
         .await
         .unwrap();
     node
 }
 
 /// Enables authentication. Returns a user who may read and write below `/eve/`.
-pub(crate) async fn enable_auth(handle: &crate::Handle) -> model::Identity {
+pub async fn enable_auth(handle: &crate::Handle) -> model::Identity {
     use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
     let root = || ROOT.to_owned();
     let eve = || "eve".to_owned();
@@ -142,5 +167,5 @@ pub(crate) async fn enable_auth(handle: &crate::Handle) -> model::Identity {
             .await
             .unwrap();
     }
-    Identity::of_user(eve(), handle.auth().current().revision())
+    Identity::from_user(eve(), handle.auth().current().revision())
 }

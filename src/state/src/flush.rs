@@ -96,11 +96,19 @@ impl FlushJob {
                 *key != format::HEAD_KEY || !model::seeded_bug("applied index outside the group")
             });
             self.shared.storage.ingest(&mut group)?;
-            let garbage = Garbage::of(by_key(&versions).filter_map(garbage));
+            let garbage = Garbage::new(
+                by_key(&versions).filter_map(garbage),
+                self.shared.options.garbage_sample_weight,
+            );
             self.shared.garbage.write().add(garbage);
             // The layers cannot change meanwhile: the machine freezes no second memtable before
             // this one is flushed.
             let active = Arc::clone(&self.shared.layers.load().active);
+            assert_eq!(
+                active.base(),
+                metadata.head.revision,
+                "the memtable begins where the store ends"
+            );
             self.shared.layers.store(Arc::new(Layers {
                 active,
                 frozen: None,

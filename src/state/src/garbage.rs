@@ -12,9 +12,6 @@ use model::{KeyRange, KeyValue};
 
 use crate::DataSize;
 
-/// [Weight](DataSize::weight) of neighbouring garbage that is recorded under one key.
-const SAMPLE_WEIGHT: i64 = if cfg!(test) { 2 } else { 256 };
-
 /// Number of bytes of a deleted key that add 1 to its weight. A scan compares each deleted key with
 /// those of the other tables.
 const KEY_BYTES_OF_WEIGHT: usize = 64;
@@ -23,8 +20,8 @@ const KEY_BYTES_OF_WEIGHT: usize = 64;
 /// `None` after a delete.
 pub(crate) fn weight_left_by(before: &KeyValue, now: Option<&KeyValue>) -> i64 {
     let of_deleted_key = (before.key.len() / KEY_BYTES_OF_WEIGHT) as i64;
-    let lost = DataSize::of(before).weight()
-        - now.map_or(-of_deleted_key, |now| DataSize::of(now).weight());
+    let lost = DataSize::from_kv(before).weight()
+        - now.map_or(-of_deleted_key, |now| DataSize::from_kv(now).weight());
     lost.max(0)
 }
 
@@ -47,13 +44,16 @@ impl Garbage {
     }
 
     /// Samples the garbage of one flush: weights by ascending key.
-    pub(crate) fn of<'k>(weights: impl Iterator<Item = (&'k Bytes, i64)>) -> Self {
+    pub(crate) fn new<'k>(
+        weights: impl Iterator<Item = (&'k Bytes, i64)>,
+        sample_weight: i64,
+    ) -> Self {
         let mut garbage = Self::default();
         let mut open = 0;
         for (key, weight) in weights {
             garbage.total += weight;
             open += weight;
-            if open >= SAMPLE_WEIGHT {
+            if open >= sample_weight {
                 garbage
                     .samples
                     .insert(Bytes::copy_from_slice(key), std::mem::take(&mut open));

@@ -39,7 +39,7 @@ use bytes::Bytes;
 use model::{ClusterVersion, KeyRange, KeyValue, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
-use crate::apply::queue_summaries::QueueSummaries;
+use crate::apply::wait_queue_summaries::WaitQueueSummaries;
 use crate::format::{Cursor, HISTORY_PARTITION, Head, LIVE_PARTITION, LOG_PARTITION};
 use crate::garbage::Garbage;
 use crate::history_bytes::HistoryBytes;
@@ -47,10 +47,10 @@ use crate::memtable::{EventRef, Memtable};
 use crate::metadata::Metadata;
 use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseTable;
-use crate::metadata::tenants::Tenants;
+use crate::metadata::quota_accounts::QuotaAccounts;
 use crate::read::key_counts::KeyCounts;
 use crate::storage::{Storage, View};
-use crate::{Fault, stored};
+use crate::{Fault, Options, stored};
 
 /// The memtables, newest first.
 #[derive(Debug)]
@@ -81,6 +81,7 @@ impl Layers {
 /// State shared by the machine, its readers and its jobs.
 pub(crate) struct Shared {
     pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) options: Options,
     pub(crate) layers: ArcSwap<Layers>,
     cluster_version: AtomicU32,
     revision: AtomicI64,
@@ -96,10 +97,10 @@ pub(crate) struct Shared {
     pub(crate) metadata: ArcSwap<Metadata>,
     /// Users and roles, decoded from the metadata.
     pub(crate) auth: ArcSwap<Auth>,
-    pub(crate) tenants: RwLock<Tenants>,
+    pub(crate) quota_accounts: RwLock<QuotaAccounts>,
     pub(crate) key_counts: RwLock<KeyCounts>,
     pub(crate) garbage: RwLock<Garbage>,
-    pub(crate) queue_summaries: Arc<QueueSummaries>,
+    pub(crate) wait_queue_summaries: Arc<WaitQueueSummaries>,
     /// Progress of the cleanup. Jobs hold the lock while they write to the store, so flushes and
     /// cleanups never overlap.
     pub(crate) cursor: Mutex<Cursor>,
@@ -119,18 +120,19 @@ impl Shared {
         cursor: Cursor,
         leases: LeaseTable,
         (metadata, auth): (Arc<Metadata>, Arc<Auth>),
-        tenants: Tenants,
-        key_counts: KeyCounts,
+        (quota_accounts, key_counts): (QuotaAccounts, KeyCounts),
+        options: Options,
     ) -> Self {
         // Cleaned-up data had been flushed, so the head's own revision is always readable.
         let floor = cursor.floor.min(head.revision);
         let layers = Layers {
-            active: Arc::new(Memtable::new(head.revision)),
+            active: Arc::new(Memtable::new(head.revision, options.run_events_min)),
             frozen: None,
         };
         let garbage = Garbage::anywhere(i64::try_from(storage.tombstones()).unwrap_or_default());
         Self {
             storage,
+            options,
             layers: ArcSwap::from_pointee(layers),
             cluster_version: AtomicU32::new(head.cluster_version.get()),
             revision: AtomicI64::new(head.revision.get()),
@@ -143,10 +145,10 @@ impl Shared {
             leases: RwLock::new(leases),
             metadata: ArcSwap::new(metadata),
             auth: ArcSwap::new(auth),
-            tenants: RwLock::new(tenants),
-            key_counts: RwLock::new(key_counts.at(head.revision)),
+            quota_accounts: RwLock::new(quota_accounts),
+            key_counts: RwLock::new(key_counts.at(head.revision, &options)),
             garbage: RwLock::new(garbage),
-            queue_summaries: Arc::default(),
+            wait_queue_summaries: Arc::default(),
             cursor: Mutex::new(cursor),
             cleaned: AtomicI64::new(cursor.next.revision.get()),
             reclaimed: AtomicU64::default(),
@@ -220,16 +222,20 @@ impl Shared {
 
     /// Makes a group visible, its revision first: see the header of this file.
     pub(crate) fn publish(&self, head: &Head) {
+        assert!(head.revision >= self.revision(), "the revision never falls");
+        let compact_revision = head.compact_revision.max(self.floor);
+        assert!(
+            compact_revision >= self.compact_revision(),
+            "compacted history never returns"
+        );
         self.cluster_version
             .store(head.cluster_version.get(), Ordering::Relaxed);
         self.live_bytes.store(head.live_bytes, Ordering::Relaxed);
         self.history_bytes
             .store(self.history.lock().get(), Ordering::Relaxed);
         self.revision.store(head.revision.get(), Ordering::Release);
-        self.compact_revision.store(
-            head.compact_revision.max(self.floor).get(),
-            Ordering::Release,
-        );
+        self.compact_revision
+            .store(compact_revision.get(), Ordering::Release);
         *self.applied.write() = head.applied;
     }
 
@@ -240,6 +246,10 @@ impl Shared {
 
     /// Announces that the store will soon hold revisions up to this one.
     pub(crate) fn raise_ceiling(&self, revision: Revision) {
+        assert!(
+            revision >= self.ceiling(),
+            "flushes reach the store in order"
+        );
         self.ceiling.store(revision.get(), Ordering::Release);
     }
 

@@ -83,9 +83,6 @@ impl Deref for EventRef {
     }
 }
 
-/// Number of neighbouring events with ascending keys that become a [`Run`].
-const RUN_EVENTS_MIN: usize = if cfg!(test) { 3 } else { 4096 };
-
 /// Events of one revision with ascending keys.
 #[derive(Debug)]
 pub(crate) struct Run {
@@ -147,7 +144,7 @@ impl Run {
     }
 }
 
-/// The positions of events in groups with ascending keys. Each one with at least [`RUN_EVENTS_MIN`]
+/// The positions of events in groups with ascending keys. Each one with at least `run_events_min`
 /// events is a run.
 fn ascending(events: &[Event]) -> impl Iterator<Item = Range<usize>> {
     let mut end = 0;
@@ -192,7 +189,7 @@ pub(crate) struct FlushMetadata {
     /// Changed metadata by stored key.
     pub(crate) metadata: BTreeMap<Bytes, Option<Bytes>>,
     /// Changed records of namespaces with quotas by stored key.
-    pub(crate) tenants: BTreeMap<Bytes, Option<Bytes>>,
+    pub(crate) quota_accounts: BTreeMap<Bytes, Option<Bytes>>,
     /// Changed numbers of keys by stored key.
     pub(crate) key_counts: BTreeMap<Bytes, Option<Bytes>>,
 }
@@ -203,7 +200,7 @@ impl FlushMetadata {
         [
             self.leases.get(),
             &self.metadata,
-            &self.tenants,
+            &self.quota_accounts,
             &self.key_counts,
         ]
         .into_iter()
@@ -216,9 +213,10 @@ impl FlushMetadata {
 pub(crate) struct Memtable {
     /// The last revision that is completely in the layers below.
     base: Revision,
-    /// The events of each revision after `base`.
-    log: boxcar::Vec<Arc<[Event]>>,
+    /// The changes after `base`. Their revisions rise, with a gap only at a revision floor.
+    log: boxcar::Vec<Change>,
     runs: boxcar::Vec<Run>,
+    run_events_min: usize,
     /// The last event of each key, except those in `runs`. Written after `log`, so that every event
     /// here is also there.
     newest: DashMap<Bytes, EventRef>,
@@ -239,11 +237,12 @@ pub(crate) struct Memtable {
 
 impl Memtable {
     /// An empty memtable for the revisions after `base`.
-    pub(crate) fn new(base: Revision) -> Self {
+    pub(crate) fn new(base: Revision, run_events_min: usize) -> Self {
         Self {
             base,
             log: boxcar::Vec::new(),
             runs: boxcar::Vec::new(),
+            run_events_min,
             newest: DashMap::new(),
             versions: SkipMap::new(),
             sorted: AtomicI64::new(base.get()),
@@ -262,7 +261,7 @@ impl Memtable {
             expects_readers: self.has_readers.load(Ordering::Relaxed),
             // A map that grows reads and hashes all its keys again.
             newest: DashMap::with_capacity(self.newest.len().min(RESERVED_KEYS_MAX)),
-            ..Self::new(base)
+            ..Self::new(base, self.run_events_min)
         }
     }
 
@@ -277,16 +276,12 @@ impl Memtable {
 
     /// Adds the next revision. Only the machine calls this.
     pub(crate) fn add(&self, change: &Change) {
-        let at = self.log.push(Arc::clone(&change.events));
-        assert_eq!(
-            self.revision(at),
-            change.revision,
-            "revisions follow each other"
-        );
+        let at = self.log.push(change.clone());
+        assert!(self.last_revision(at) < change.revision, "revisions rise");
         let mut bytes = REVISION_BYTES;
         let mut batch_len = self.batch_len.load(Ordering::Relaxed);
         for indexes in ascending(&change.events) {
-            let is_run = indexes.len() >= RUN_EVENTS_MIN;
+            let is_run = indexes.len() >= self.run_events_min;
             for at in indexes.clone() {
                 let event = &change.events[at];
                 bytes += memory_of_event(event);
@@ -357,7 +352,7 @@ impl Memtable {
     /// Versions by key, the newest first, for reads of ranges, except those in [runs](Self::runs).
     /// All up to `at` are included, which must have been added, and some later ones.
     pub(crate) fn versions(&self, at: Revision) -> &SkipMap<VersionKey, EventRef> {
-        let until = at.min(self.revision(self.log.count()).previous());
+        let until = at.min(self.last_revision(self.log.count()));
         if self.sorted.load(Ordering::Acquire) < until.get() {
             self.has_readers.store(true, Ordering::Relaxed);
             self.sort(until);
@@ -368,7 +363,7 @@ impl Memtable {
     fn sort(&self, until: Revision) {
         let _sorting = self.sorting.lock();
         let sorted = Revision::new(self.sorted.load(Ordering::Acquire));
-        let is_single = |indexes: &Range<usize>| indexes.len() < RUN_EVENTS_MIN;
+        let is_single = |indexes: &Range<usize>| indexes.len() < self.run_events_min;
         for (index, event) in self.sort_groups(sorted.next(), until, is_single) {
             self.versions.insert(index, event);
         }
@@ -408,19 +403,32 @@ impl Memtable {
         &self,
         from: Revision,
     ) -> impl Iterator<Item = (Revision, &Arc<[Event]>)> {
-        let first = usize::try_from(from.get() - self.base.get() - 1).unwrap_or(0);
-        (first..).map_while(|at| Some((self.revision(at), self.log.get(at)?)))
+        let count = self.log.count();
+        // Exact without a gap, and too many with one.
+        let wanted = self
+            .last_revision(count)
+            .next()
+            .get()
+            .saturating_sub(from.get());
+        let first = count.saturating_sub(usize::try_from(wanted).unwrap_or(0));
+        (first..)
+            .map_while(|at| self.log.get(at))
+            .skip_while(move |change| change.revision < from)
+            .map(|change| (change.revision, &change.events))
     }
 
-    /// The revision at a position in the log.
-    fn revision(&self, at: usize) -> Revision {
-        Revision::new(
-            self.base.get() + 1 + i64::try_from(at).expect("fewer revisions than fit in memory"),
-        )
+    /// The revision after the first `count` changes.
+    fn last_revision(&self, count: usize) -> Revision {
+        let last = count.checked_sub(1).and_then(|at| self.log.get(at));
+        last.map_or(self.base, |change| change.revision)
     }
 
     /// Ends the growth of this memtable. Must be called only once.
     pub(crate) fn freeze(&self, metadata: FlushMetadata) {
+        assert!(
+            self.last_revision(self.log.count()) <= metadata.head.revision,
+            "the head of a flush covers all its changes"
+        );
         assert!(
             self.metadata.set(metadata).is_ok(),
             "a memtable is frozen once"
@@ -467,7 +475,7 @@ mod tests {
 
     #[test]
     fn versions_are_sorted_for_readers_and_in_batches_while_there_are_some() {
-        let memtable = Memtable::new(Revision::new(7));
+        let memtable = Memtable::new(Revision::new(7), crate::Options::SMALL.run_events_min);
         let mut revision = memtable.base();
         // Each key twice, in descending order.
         let mut keys = (0..SORT_BATCH).rev().flat_map(|key| [key, key]);

@@ -32,6 +32,7 @@ use crate::interval::IntervalIndex;
 use crate::keys::{StreamKey, WatcherKey};
 use crate::matches::{Matches, selections};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
+use crate::options::Options;
 use crate::queue::StreamQueue;
 use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
 use crate::scan_queue::ScanQueue;
@@ -41,19 +42,8 @@ use crate::watcher::{Position, Stream, Watcher};
 /// Maximum number of streams that one round visits before the next batch.
 const VISITS_PER_ROUND: usize = 64;
 
-/// Size of ranges in bytes from which on one round, or one scan, takes no further ones. The index
-/// compares each of them with dozens of others.
-const RANGE_BYTES_MAX: usize = if cfg!(test) { 10_000 } else { 1 << 20 };
-
 /// Maximum number of missed revisions that the hub reads for all live watchers together.
 const MISSED_MAX: i64 = 64 * 1024;
-
-/// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it,
-/// the watchers read the change later, in rounds.
-const VISITS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
-
-/// Number of looks after which the hub lets other tasks run before the next change.
-const VISITS_PER_PAUSE: usize = if cfg!(test) { 64 } else { 1 << 16 };
 
 /// Number of bytes of a key whose comparison with a range costs as much as a look.
 pub(crate) const BYTES_PER_VISIT: usize = 128;
@@ -66,6 +56,7 @@ pub(crate) struct Engine {
     history: Arc<dyn History>,
     counters: Arc<Counters>,
     waker: Arc<HubWaker>,
+    options: Options,
     streams: SlotMap<StreamKey, Stream>,
     watchers: SlotMap<WatcherKey, Watcher>,
     index: IntervalIndex<WatcherKey>,
@@ -95,12 +86,14 @@ impl Engine {
         history: Arc<dyn History>,
         counters: Arc<Counters>,
         waker: Arc<HubWaker>,
+        options: Options,
     ) -> Self {
         let known = history.revision();
         Self {
             history,
             counters,
             waker,
+            options,
             streams: SlotMap::with_key(),
             watchers: SlotMap::with_key(),
             index: IntervalIndex::new(),
@@ -127,7 +120,7 @@ impl Engine {
         self.known = self.known.max(batch.revision);
         for change in &batch.changes {
             if change.revision == self.recent.next() {
-                if self.visits >= VISITS_PER_PAUSE {
+                if self.visits >= self.options.visits_per_pause {
                     self.visits = 0;
                     return false;
                 }
@@ -142,7 +135,7 @@ impl Engine {
         matches.clear();
         let mut visits = 0;
         for (index, event) in (0u32..).zip(change.events.iter()) {
-            if visits > VISITS_MAX {
+            if visits > self.options.visits_max {
                 self.visits += visits;
                 self.postpone(change);
                 return;
@@ -246,7 +239,7 @@ impl Engine {
                 break;
             };
             self.visit(&queue);
-            if self.indexed_bytes >= RANGE_BYTES_MAX {
+            if self.indexed_bytes >= self.options.range_bytes_max {
                 break;
             }
         }

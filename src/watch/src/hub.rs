@@ -16,6 +16,7 @@ use crate::engine::Engine;
 use crate::handle::HubHandle;
 use crate::history::{History, HistoryError};
 use crate::hub_waker::HubWaker;
+use crate::options::Options;
 use crate::scan::{MissedChanges, Scan, Scanned};
 
 /// Maximum number of batches that wait for the hub. The hub reads later ones from the history.
@@ -68,6 +69,7 @@ impl Hub {
         history: impl History,
         progress_interval: Duration,
         reads: Reads,
+        options: Options,
     ) -> (HubHandle, Self) {
         let history: Arc<dyn History> = Arc::new(history);
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
@@ -77,6 +79,7 @@ impl Hub {
             Arc::clone(&history),
             Arc::clone(&counters),
             Arc::clone(&waker),
+            options,
         );
         let handle = HubHandle {
             batches: sender,

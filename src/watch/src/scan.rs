@@ -21,16 +21,14 @@ const BYTES_MAX: usize = 1 << 20;
 /// changes.
 const WITH_PREVIOUS_BYTES_MAX: usize = 4 * BYTES_MAX;
 
-/// Maximum number of times that a scan looks at a target for one change. Beyond it, the scan serves
-/// fewer targets.
-const VISITS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
-
 /// One read from the history for many watchers that are about equally far behind.
 #[derive(Debug)]
 pub(crate) struct Scan {
     /// The reader that is being served.
     pub(crate) reader: Option<ReaderId>,
     pub(crate) targets: Vec<ScanTarget>,
+    /// See [`crate::Options::scan_visits_max`].
+    pub(crate) visits_max: usize,
 }
 
 #[derive(Debug)]
@@ -172,7 +170,11 @@ impl Scan {
         let mut served = self.targets.len();
         let (matches, wanted) = loop {
             // The first target always stays, so each scan makes progress.
-            let looks_max = if served > 1 { VISITS_MAX } else { usize::MAX };
+            let looks_max = if served > 1 {
+                self.visits_max
+            } else {
+                usize::MAX
+            };
             if let Some(found) = self.matches(index, change, looks_max) {
                 break found;
             }

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use crate::counters::Counters;
 use crate::engine::Engine;
 use crate::hub_waker::HubWaker;
+use crate::options::Options;
 use crate::recent_changes::size_of_change;
 use crate::scan::MissedChanges;
 use crate::{History, HistoryError, HubHandle, WatchMessage, WatchRequest, WatchStream};
@@ -237,6 +238,7 @@ impl Harness {
             Arc::new(Arc::clone(store)),
             Arc::clone(&counters),
             Arc::clone(&waker),
+            Options::SMALL,
         );
         let handle = HubHandle {
             batches: sender,

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use api::{Options, Port, ServedApis, Server};
+use coordination::Coordinator;
 use model::{Identity, Limits};
 use node::{AuthConfig, AutoCompaction, Config, MaintenanceConfig, Node, RestoreConfig};
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -13,6 +13,7 @@ use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::watch_client::WatchClient;
+use server::{Options, Port, ServedApis, Server};
 use tempfile::TempDir;
 use testkit::TIMEOUT;
 use tls::Acceptor;
@@ -39,6 +40,7 @@ pub struct Member {
     /// Address of the client port.
     pub address: SocketAddr,
     node: Node,
+    coordinator: Coordinator,
     stop: latest::Sender<bool>,
     server: Server,
     serving: JoinHandle<()>,
@@ -146,15 +148,17 @@ impl Member {
         Self::serve(node, options, data).await
     }
 
-    async fn serve(node: Node, options: Options, data: TempDir) -> Self {
+    async fn serve(mut node: Node, options: Options, data: TempDir) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (stop, stopping) = latest::channel(false);
-        let server = Server::new(node.handle(), options, rest::router);
+        let coordinator = Coordinator::start(&mut node);
+        let server = Server::new(coordinator.clone(), options, etcd_api::api, rest::api);
         let serving = tokio::spawn(server.clone().run(listener, stopping));
         Self {
             address,
             node,
+            coordinator,
             stop,
             server,
             serving,
@@ -191,6 +195,11 @@ impl Member {
     /// Tells the server to stop, and does not wait for it.
     pub fn begin_shutdown(&self) {
         self.stop.send_replace(true);
+    }
+
+    /// Returns direct access to the recipes, without the network.
+    pub fn coordinator(&self) -> Coordinator {
+        self.coordinator.clone()
     }
 
     /// Returns direct access to the member, without the network.
@@ -268,6 +277,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         },
         listens_for_cluster: false,
         is_client_port_open: false,
+        backup_target: None,
         discovery: None,
         peer_urls: vec![PEER_URL.to_owned()],
         peer_listen: node::PeerListen::At(vec!["http://127.0.0.1:0".to_owned()]),
@@ -280,6 +290,7 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
         request_bytes_max: 1_572_864,
         write_work_max: node::DEFAULT_WORK_MAX,
         first_budget_max: u32::MAX,
+        tuning: node::Tuning::default(),
         client_memory_max: 2 << 30,
         limits: Limits::default(),
         auto_compaction: AutoCompaction::Off,

@@ -31,6 +31,7 @@ mod seeds;
 mod store;
 mod tenants;
 mod trace;
+mod tuning;
 mod uplinks;
 mod watchdog;
 

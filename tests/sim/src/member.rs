@@ -16,6 +16,7 @@ use crate::connection::{SimDialer, url};
 use crate::disk::Disk;
 use crate::network::{Network, NodeIndex, Server};
 use crate::store::Store;
+use crate::tuning;
 
 /// Cluster token. As in a real cluster, it separates the ids of clusters.
 const TOKEN: &str = "simulated";
@@ -60,6 +61,7 @@ pub(crate) struct MemberSetup {
     pub(crate) snapshot_count: u64,
     /// Largest first budget of a write. A tiny one forces retries.
     pub(crate) first_budget_max: u32,
+    pub(crate) tuning: node::Tuning,
     /// The first members of the cluster, or the members that exist when this one joins.
     pub(crate) members: Vec<NodeIndex>,
     /// Whether it may begin the cluster, or can only join it.
@@ -90,7 +92,7 @@ pub(crate) fn has_priorities(seed: u64) -> bool {
 /// Selects the largest first budget of a member. Each retry costs a commit, so where commits are
 /// slow, members have the program's value. Otherwise the checks of progress would measure retries.
 fn first_budget_max(seed: u64, node: NodeIndex) -> u32 {
-    match Condition::of(seed) {
+    match Condition::from_seed(seed) {
         Condition::RoundTrips(_) | Condition::Syncs(_) => u32::MAX,
         _ => Rng::for_part(seed, &format!("budget {node}")).pick(&[1, 20, u32::MAX]),
     }
@@ -115,13 +117,14 @@ impl MemberSetup {
             address: node,
             disk: Disk::new(
                 Rng::for_part(seed, &format!("disk {node}")),
-                Condition::of(seed),
+                Condition::from_seed(seed),
             ),
             store: Store::default(),
             clock: 1000,
             late: 0,
             snapshot_count: 100,
             first_budget_max: first_budget_max(seed, node),
+            tuning: tuning::choose(seed, node),
             members,
             cluster,
             has_left: false,
@@ -143,7 +146,7 @@ impl MemberSetup {
             .iter()
             .map(|node| (name(*node), vec![url(*node)]));
         let state = if self.has_left {
-            ClusterState::Existing
+            ClusterState::Left
         } else {
             self.cluster
         };
@@ -159,6 +162,7 @@ impl MemberSetup {
             initial_cluster,
             listens_for_cluster: true,
             is_client_port_open: false,
+            backup_target: None,
             discovery: None,
             peer_urls: vec![url(self.address)],
             peer_listen: PeerListen::At(Vec::new()),
@@ -174,7 +178,8 @@ impl MemberSetup {
             first_budget_max: self.first_budget_max,
             client_memory_max: 8 << 30,
             limits: Limits::default(),
-            auto_compaction: AutoCompaction::Off,
+            auto_compaction: AutoCompaction::BySize,
+            tuning: self.tuning,
             watch_progress_interval: Duration::from_secs(2),
             slow_request_threshold: Duration::MAX,
             strict_reconfig_check: true,
@@ -216,7 +221,7 @@ pub(crate) async fn confirm_loss(
     let Environment {
         log, dialer, serve, ..
     } = environment(setup, network, incarnation);
-    let claim = log.open().and_then(|log| LostMajority::of(&log));
+    let claim = log.open().and_then(|log| LostMajority::from_log(&log));
     let Some(claim) = claim.expect("a healthy disk") else {
         return false;
     };

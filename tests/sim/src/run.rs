@@ -23,6 +23,7 @@ use crate::recording::Recording;
 use crate::recovery;
 use crate::scenario::Scenario;
 use crate::trace::{Trace, trace, violation};
+use crate::tuning;
 use crate::watchdog;
 
 /// Index of the first read replica. The members that an operator adds have lower ones.
@@ -133,6 +134,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         violation!(trace, "history", "{found}");
     }
     if trace.violations().is_empty() {
+        tuning::check_compaction(seed, &cluster, &history);
         drop((watchers, invariants));
         divergence::check(seed, &cluster).await;
         disaster_recovery::check(seed, &cluster).await;
@@ -165,12 +167,12 @@ fn failure_time(condition: Condition) -> Duration {
 
 fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
     let mut rng = Rng::for_part(seed, "plan");
-    let condition = Condition::of(seed);
+    let condition = Condition::from_seed(seed);
     let size = match condition {
         Condition::Fast => rng.pick(&[1, 3, 3, 3, 3, 5]),
         _ => rng.pick(&[3, 3, 3, 5]),
     };
-    let scenario = Scenario::of(seed, size);
+    let scenario = Scenario::new(seed, size);
     let initial_members: Vec<_> = (1..=size).collect();
     let cluster = Cluster::new(seed, trace.clone());
     for node in &initial_members {

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use api::{AuditScope, AuditTarget, ServedApis, TraceOptions};
 use model::{Limits, go_duration};
 use node::{AutoCompaction, unix_path};
+use server::{AuditScope, AuditTarget, ServedApis, TraceOptions};
 use tls::{Callers, Expiry, Trust};
 
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
@@ -24,7 +24,7 @@ pub(crate) struct Settings {
     pub(crate) client_tls: Option<tls::Server>,
     /// Certificate for peers that this member issues at its start. None without a cluster secret.
     pub(crate) cluster_certificate: Option<tls::ClusterCertificate>,
-    pub(crate) api: api::Options,
+    pub(crate) api: server::Options,
     /// File with the password of root, for a cluster that has no such user.
     pub(crate) initial_root_password_file: Option<PathBuf>,
     /// Destination and scope of the audit log. None: there is no audit log.
@@ -49,18 +49,18 @@ impl Settings {
     pub(crate) fn certificate_expiries(&self) -> Result<Vec<Expiry>> {
         let mut expiries = Vec::new();
         if let Some(server) = &self.client_tls {
-            expiries.push(Expiry::of_chain(&server.cert)?);
+            expiries.push(Expiry::from_chain(&server.cert)?);
             if let Callers::Certified { trusted_ca, .. } = &server.callers {
-                expiries.push(Expiry::of_ca_bundle(trusted_ca)?);
+                expiries.push(Expiry::from_ca_bundle(trusted_ca)?);
             }
         }
         if let Some(peer) = &self.node.peer_tls {
-            expiries.push(Expiry::of_chain(&peer.cert)?);
+            expiries.push(Expiry::from_chain(&peer.cert)?);
             if let Some((cert, _)) = &peer.client_identity {
-                expiries.push(Expiry::of_chain(cert)?);
+                expiries.push(Expiry::from_chain(cert)?);
             }
             if let Trust::CaCertificates(trusted_ca) = &peer.trust {
-                expiries.push(Expiry::of_ca_bundle(trusted_ca)?);
+                expiries.push(Expiry::from_ca_bundle(trusted_ca)?);
             }
         }
         Ok(expiries)
@@ -112,6 +112,7 @@ impl ServerFlags {
         let warnings = self
             .tls
             .warnings(client_tls.is_some(), self.serves_peers_with_tls())?;
+        let backups = self.backup.schedule()?;
         Ok(Settings {
             node: node::Config {
                 name: self.name.clone(),
@@ -129,6 +130,7 @@ impl ServerFlags {
                 is_client_port_open: listen
                     .iter()
                     .any(|listen| listen.is_open(client_tls.as_ref())),
+                backup_target: backups.as_ref().map(|backups| backups.target.to_string()),
                 heartbeat_interval: Duration::from_millis(self.heartbeat_interval),
                 election_timeout: Duration::from_millis(self.election_timeout),
                 snapshot_count: match self.snapshot_count {
@@ -145,6 +147,7 @@ impl ServerFlags {
                     .unwrap_or_else(super::memory::default_for_clients),
                 write_work_max: self.max_write_work,
                 first_budget_max: u32::MAX,
+                tuning: node::Tuning::default(),
                 limits: Limits {
                     txn_ops_max: self.max_txn_ops,
                 },
@@ -163,16 +166,15 @@ impl ServerFlags {
             listen,
             client_tls,
             cluster_certificate,
-            api: api::Options {
+            api: server::Options {
                 schema_program: crate::process_setup::own_program(),
                 config_secret_key: self.secrets.key()?,
-                fencing_keys: self.secrets.fencing_keys()?,
                 access_tokens: self.auth.access_tokens()?,
                 ..self.port.options(self.max_request_bytes)?
             },
             initial_root_password_file: self.auth.initial_root_password_file.clone(),
             audit: self.audit.audit(),
-            backups: self.backup.schedule()?,
+            backups,
             traces: self.traces.traces()?,
             log_level: self.log_level.clone(),
             log_format: self.log_format,

@@ -248,6 +248,11 @@ impl StateMachine {
         let took = begun.elapsed();
         self.parts.metrics.applied(took);
         assert_eq!(applied.replies.len(), count, "one reply for each entry");
+        assert_eq!(
+            applied.batch.applied,
+            model_log_id(last),
+            "the state is at the last entry of the group"
+        );
         let revisions = applied.replies.iter().map(|reply| reply.revision);
         self.revisions
             .record(last.index + 1 - count as u64, revisions);
@@ -440,7 +445,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .machine
             .export()
             .map_err(|fault| failed(&self.parts.fault, fault))?;
-        snapshot::of_export(export, self.parts.execution.clone()).map_err(io::Error::other)
+        snapshot::from_export(export, self.parts.execution.clone()).map_err(io::Error::other)
     }
 }
 

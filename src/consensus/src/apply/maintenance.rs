@@ -205,6 +205,10 @@ impl MaintenanceTask {
             .blocking(move || job.run())
             .await?
             .map_err(Error::State)?;
+        assert!(
+            written.is_none_or(|written| written.index.get() <= durable.last.index),
+            "the store is never ahead of the synced log"
+        );
         self.metrics.flushed(begun.elapsed());
         self.flushed.send_modify(|flushed| {
             flushed.count += 1;

@@ -1,5 +1,5 @@
-//! The id of a member without a log, in the file `id` beside the log's directory: 16 hexadecimal
-//! digits and a line feed.
+//! The id of a member without a log, in the file `id` beside the log's directory: 8 bytes and
+//! their CRC-32C, both big-endian.
 //!
 //! The id belongs to this disk. A member that restarts while it waits for its cluster keeps its id.
 //! A member that loses its log gets a new one, because the file is deleted before anything is
@@ -13,24 +13,29 @@ use wal::Fs;
 use crate::Error;
 use crate::log::small_file;
 
-/// The id of the member whose log will be at `log`. An unreadable one counts as none.
+/// The id of the member whose log will be at `log`. A damaged one counts as none.
 pub(crate) fn read(fs: &dyn Fs, log: &Path) -> Result<Option<MemberId>, Error> {
     let content = small_file::read(fs, &path(log))?.unwrap_or_default();
-    let digits = content
-        .strip_suffix(b"\n")
-        .and_then(|digits| str::from_utf8(digits).ok());
-    let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    Ok(id.map(MemberId::new))
+    let id = content
+        .first_chunk()
+        .map(|id| MemberId::new(u64::from_be_bytes(*id)));
+    Ok(id.filter(|id| encode(*id) == content))
 }
 
 /// Stores an id durably.
 pub(crate) fn write(fs: &dyn Fs, log: &Path, id: MemberId) -> Result<(), Error> {
-    small_file::write(fs, &path(log), format!("{:016x}\n", id.get()).as_bytes())
+    small_file::write(fs, &path(log), &encode(id))
 }
 
 /// Deletes the id durably.
 pub(crate) fn forget(fs: &dyn Fs, log: &Path) -> Result<(), Error> {
     small_file::remove(fs, &path(log))
+}
+
+fn encode(id: MemberId) -> Vec<u8> {
+    let mut content = id.get().to_be_bytes().to_vec();
+    content.extend(crc32c::crc32c(&content).to_be_bytes());
+    content
 }
 
 fn path(log: &Path) -> PathBuf {
@@ -44,6 +49,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_flipped_bit_gives_no_other_id() {
+        let fs = SimFs::new();
+        let log = Path::new("/data/wal");
+        let id = MemberId::new(7);
+        for bit in 0..8 * encode(id).len() {
+            write(&fs, log, id).unwrap();
+            fs.edit(&path(log), |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
+            assert_eq!(read(&fs, log).unwrap(), None, "bit {bit}");
+        }
+    }
+
+    #[test]
     fn an_id_is_kept_until_it_is_forgotten() {
         let fs = SimFs::new();
         let log = Path::new("/data/wal");
@@ -53,8 +70,6 @@ mod tests {
             fs.power_cycle(SurvivingWrites::Nothing);
             assert_eq!(read(&fs, log).unwrap(), Some(id));
         }
-        fs.edit(&path(log), |bytes| bytes[0] = b'?');
-        assert_eq!(read(&fs, log).unwrap(), None);
         forget(&fs, log).unwrap();
         fs.power_cycle(SurvivingWrites::Nothing);
         assert_eq!(read(&fs, log).unwrap(), None);

@@ -13,7 +13,7 @@ use crate::{Leadership, ProposeError, ReadIndexError, TransferError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_leads_when_the_leader_is_gone_and_it_catches_up_when_it_is_back() {
-    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    let mut cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let first = cluster.leader().await;
     cluster.at(first).put("k", "1").await;
     cluster.stop(first).await;
@@ -30,7 +30,7 @@ async fn another_leads_when_the_leader_is_gone_and_it_catches_up_when_it_is_back
 /// would prefer it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k24_a_member_without_all_acknowledged_entries_never_leads() {
-    let cluster = Cluster::of(&[1, 2, 3]).await;
+    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     for round in 0..6 {
         let leader = cluster.leader().await;
         let others: Vec<u64> = [1, 2, 3]
@@ -84,7 +84,7 @@ async fn the_first_leader_of_two_votes_for_the_next_and_is_elected_again() {
 /// A follower's writes go to the next leader while the former one still owes it responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_keeps_no_writes_from_the_next() {
-    let cluster = Cluster::of(&[1, 2, 3]).await;
+    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let writer = cluster.follower().await;
     let next = 6 - old - writer;
@@ -123,6 +123,7 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
         let storage = cluster.exchange_store(full);
         cluster.options = state::Options {
             flush_bytes: 20_000,
+            ..state::Options::default()
         };
         storage.limit(0);
         cluster.start(full).await;
@@ -181,7 +182,7 @@ async fn k28_a_leader_that_cannot_apply_for_lack_of_space_hands_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k21_a_leader_without_its_quorum_serves_nothing_and_stops_calling_itself_leader() {
-    let cluster = Cluster::of(&[1, 2, 3]).await;
+    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let term = cluster.at(old).handle.term();
     until(|| cluster.at(old).handle.is_confirmed_leader_in(term)).await;
@@ -220,7 +221,7 @@ async fn k21_a_leader_without_its_quorum_serves_nothing_and_stops_calling_itself
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k05_a_leaders_own_decision_reaches_no_other_leader_and_no_other_term() {
-    let cluster = Cluster::of(&[1, 2, 3]).await;
+    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let old = cluster.leader().await;
     let term = cluster.at(old).handle.term();
     let as_leader = |member: u64, key: &str| {
@@ -420,7 +421,7 @@ async fn k25_a_leader_whose_successor_cannot_take_over_is_elected_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leadership_does_not_go_to_a_member_that_stops_as_well() {
-    let cluster = Cluster::of(&[1, 2, 3]).await;
+    let cluster = Cluster::with_voters(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
     let [stopping, staying] = [1, 2, 3]
         .into_iter()

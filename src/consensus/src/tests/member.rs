@@ -458,6 +458,7 @@ async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
     };
     let options = state::Options {
         flush_bytes: 20_000,
+        ..state::Options::default()
     };
     // A new store gets its marks at once; everything after that waits.
     open.send(()).unwrap();
@@ -508,6 +509,7 @@ async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
     open.send(()).unwrap();
     let options = state::Options {
         flush_bytes: 20_000,
+        ..state::Options::default()
     };
     let member = disks
         .try_start_with(config(), options, Box::new(Gate(None)))

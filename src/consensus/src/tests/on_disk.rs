@@ -24,6 +24,7 @@ async fn open(dir: &std::path::Path, config: Config) -> (Handle, Tasks, state::R
         location.clone(),
         Options {
             flush_bytes: 64 * 1024,
+            ..Options::default()
         },
     )
     .unwrap();

@@ -10,6 +10,7 @@ use prost::{DecodeError, Message};
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, FieldDescriptor, MessageDescriptor, SerializeOptions,
 };
+use server::frame::PREFIX_BYTES;
 use tonic::Status;
 
 use crate::gateway::messages::sum_of_depths;
@@ -26,7 +27,7 @@ const DEPTHS_MAX: usize = 1_000_000;
 const DEPTH_MAX: usize = 128;
 
 /// Size from which an encoded message is written in parts.
-const WHOLE_BYTES_MAX: usize = if cfg!(test) { 16 } else { 1024 * 1024 };
+const WHOLE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Parses the first JSON value in `text`. An empty text and `null` mean a message without fields.
 /// As in etcd, anything behind the value is ignored.
@@ -75,6 +76,14 @@ pub(crate) fn write(
     if encoded.len() <= WHOLE_BYTES_MAX {
         return write_whole(descriptor, encoded, text);
     }
+    write_in_parts(descriptor, encoded, text)
+}
+
+fn write_in_parts(
+    descriptor: &MessageDescriptor,
+    encoded: Bytes,
+    text: &mut BytesMut,
+) -> Result<(), Status> {
     if let Some(list) = descriptor
         .fields()
         .find(|field| field.is_list() && field.kind().as_message().is_some())
@@ -205,9 +214,6 @@ pub(crate) fn frame(message: &DynamicMessage) -> Result<Bytes, Status> {
     Ok(frame.freeze())
 }
 
-/// Length of the prefix of each gRPC message: compression flag and length.
-pub(crate) const PREFIX_BYTES: usize = 5;
-
 #[cfg(test)]
 mod tests {
     use prost_reflect::DescriptorPool;
@@ -256,7 +262,8 @@ mod tests {
         let operation = pool
             .get_message_by_name("etcdserverpb.ResponseOp")
             .expect("a message of etcd's");
-        let range = r#"{"response_range":{"kvs":[{"key":"bG9uZyBlbm91Z2gga2V5"},{"key":"YQ=="}],"count":"2"}}"#;
+        let range = r#"{"response_range":{"kvs":[{"key":"LONG"},{"key":"YQ=="}],"count":"2"}}"#;
+        let range = range.replace("LONG", &"YWFh".repeat(WHOLE_BYTES_MAX.div_ceil(3)));
         let json =
             format!(r#"{{"response_txn":{{"succeeded":true,"responses":[{range},{range}]}}}}"#);
         let encoded = Bytes::from(
@@ -296,7 +303,7 @@ mod tests {
                     return;
                 };
                 let mut text = BytesMut::new();
-                write(&transaction, message.encode_to_vec().into(), &mut text)
+                write_in_parts(&transaction, message.encode_to_vec().into(), &mut text)
                     .expect("a message can be written");
                 let again = parse(&transaction, &text).expect("the written JSON is valid");
                 assert_eq!(again.encode_to_vec(), message.encode_to_vec());

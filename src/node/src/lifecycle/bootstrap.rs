@@ -4,18 +4,18 @@
 //! cluster. `consensus` does the search.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Bootstrap, MemberInfo, NewMember, OpenedLog, Serve, VotingRole, find_cluster};
+use consensus::{
+    Bootstrap, MemberInfo, NewMember, OpenedLog, Serve, StartingMember, VotingRole, find_cluster,
+};
 use model::ClusterVersion;
 use state::{Machine, StoreLocation};
 use transport::Dialer;
 
 use crate::config::{ClusterState, Config, InitialCluster};
 use crate::ids::cluster_id;
-use crate::lifecycle::data_dir::DataDir;
 use crate::lifecycle::failure::{BootstrapError, Failure};
 use crate::lifecycle::peer_port::is_local;
 
@@ -28,13 +28,14 @@ pub(crate) async fn find_identity(
     dialer: &dyn Dialer,
     serve: &Serve,
 ) -> Result<(OpenedLog, Machine, Bootstrap), Failure> {
-    if let Some((identity, last)) = log.owner()?.zip(log.last()) {
+    if let Some(mut member) = StartingMember::from_log(&log)? {
         config.try_discover().await;
         let listed = config.other_urls();
-        let opened = open_store(&config.data_dir, log, location, dialer).await;
-        // A member whose state is lost can still join a successor.
-        let machine = opened.as_ref().ok().map(|(_, machine)| machine);
-        consensus::yield_to_rivals(identity, last, machine, &listed, dialer, serve).await?;
+        let opened = open_store(config, log, location, dialer).await;
+        if let Ok((log, machine)) = &opened {
+            member.read_state(log, machine)?;
+        }
+        let identity = member.yield_to_rivals(&listed, dialer, serve).await?;
         let (log, machine) = opened?;
         return Ok((
             log,
@@ -45,7 +46,7 @@ pub(crate) async fn find_identity(
             },
         ));
     }
-    let (log, machine) = open_store(&config.data_dir, log, location, dialer).await?;
+    let (log, machine) = open_store(config, log, location, dialer).await?;
     if let Some(applied) = machine.applied().0 {
         return Err(consensus::Error::StateAheadOfLog {
             applied,
@@ -73,15 +74,15 @@ async fn found(
 }
 
 async fn open_store(
-    data_dir: &Path,
+    config: &Config,
     log: OpenedLog,
     location: Arc<dyn StoreLocation>,
     dialer: &dyn Dialer,
 ) -> Result<(OpenedLog, Machine), Failure> {
-    let opened = consensus::open_state(log, location, dialer, state::Options::default()).await;
+    let opened = consensus::open_state(log, location, dialer, config.tuning.state).await;
     opened.map_err(|error| match error {
         consensus::Error::State(source) => Failure::Store {
-            path: data_dir.join("state"),
+            path: config.data_dir.join("state"),
             source,
         },
         other => other.into(),
@@ -89,13 +90,14 @@ async fn open_store(
 }
 
 fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
+    let has_left = config.initial_cluster.state == ClusterState::Left;
     let joins_only = if !check_list(&config.name, &config.peer_urls, &config.initial_cluster)? {
         Some("--initial-cluster does not name this member")
     } else if config.initial_cluster.state == ClusterState::Existing {
         Some("--initial-cluster-state is existing")
     } else if !config.may_vote {
         Some("--vote is false")
-    } else if DataDir(&config.data_dir).has_left() {
+    } else if has_left {
         Some("this member belonged to a cluster before")
     } else {
         None
@@ -117,6 +119,7 @@ fn newcomer(config: &Config) -> Result<NewMember, BootstrapError> {
             VotingRole::Replica
         },
         max_cluster_version: ClusterVersion::NEWEST,
+        has_rejoined: has_left,
     };
     let token = config.initial_cluster.token.clone();
     Ok(NewMember {

@@ -12,23 +12,18 @@ use tokio::sync::{mpsc, watch as latest};
 use transport::{Dialer, Network};
 use watch::{Hub, HubHandle};
 
-use crate::apply_fanout::{ApplyFanout, AuthChangeNotifier, Followers};
+use crate::apply_fanout::{ApplyFanout, AuthChangeNotifier};
 use crate::auth::authentication::Authentication;
-use crate::claims::give_ups::GiveUps;
-use crate::claims::waiters;
 use crate::cluster_health::{HealthCache, Reporter};
-use crate::config::Config;
+use crate::config::{ClusterState, Config};
 use crate::context::Context;
-use crate::coordination::large_values::LargeValues;
-use crate::coordination::timer_clock::TimerClock;
-use crate::coordination::{queue_census, response_leases};
-use crate::followed_keys::FollowedKeys;
 use crate::handle::{Handle, Inner};
 use crate::history::StateHistory;
 use crate::ids::{IdSource, WallClock, wall_clock_ms};
+use crate::inbox::ApplyEventReceiver;
 use crate::keyed_semaphore::KeyedSemaphore;
+use crate::large_values::LargeValues;
 use crate::leases::keeper;
-use crate::leases::session_streams::OpenStreams;
 use crate::lifecycle::bootstrap::find_identity;
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 use crate::lifecycle::failure::Failure;
@@ -43,7 +38,7 @@ use crate::peer_checks;
 use crate::proposer::Proposer;
 use crate::replica::watch_staleness;
 use crate::tasks::Tasks;
-use crate::writes::source::Source;
+use crate::writes::response_leases;
 use crate::writes::writer::Writer;
 
 /// Machine and network of a member, or their simulation.
@@ -129,7 +124,10 @@ impl Node {
     }
 
     /// Starts a member on its data directory.
-    async fn start_on(config: Config, network: Network, serve: Serve) -> Result<Self, Failure> {
+    async fn start_on(mut config: Config, network: Network, serve: Serve) -> Result<Self, Failure> {
+        if DataDir(&config.data_dir).has_left() {
+            config.initial_cluster.state = ClusterState::Left;
+        }
         let log_dir = config.data_dir.join(LOG);
         if let Some(wal_dir) = &config.wal_dir {
             let failed = |source| Failure::WalDir {
@@ -194,7 +192,12 @@ impl Node {
             return Err(Failure::Diverged);
         }
         let history = StateHistory(reader.clone());
-        let (hub, watch_hub) = Hub::new(history, config.watch_progress_interval, reads(&execution));
+        let (hub, watch_hub) = Hub::new(
+            history,
+            config.watch_progress_interval,
+            reads(&execution),
+            config.tuning.watch,
+        );
         let applied = machine.applied().0.unwrap_or_default().index;
         let (rights, changes) = AuthChangeNotifier::new(reader.clone());
         let (authentication, simple_tokens) =
@@ -254,11 +257,19 @@ impl Node {
             disks: disks.clone(),
             is_client_port_open: config.is_client_port_open,
             is_peer_port_open: is_open_to_non_members(&config),
+            backup_target: config.backup_target.clone(),
         }));
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());
         tasks.spawn_to_end("watch hub", watch_hub.run(stopping));
-        let handle = spawn_services(config, context, authentication, hub, followers, &mut tasks);
+        let handle = spawn_services(
+            config,
+            context,
+            authentication,
+            hub,
+            followers.keeper,
+            &mut tasks,
+        );
         let announced = announcement::spawn(&handle, &mut tasks);
         if !disks.is_empty() {
             let data_dir = &handle.config().data_dir;
@@ -279,6 +290,7 @@ impl Node {
             announced,
             stop,
             peer_port: None,
+            subscriptions: followers.subscriptions,
             tasks,
             diverged,
             faults,
@@ -292,23 +304,11 @@ fn spawn_services(
     context: Context,
     authentication: Authentication,
     hub: HubHandle,
-    followers: Followers,
+    lease_events: ApplyEventReceiver,
     tasks: &mut Tasks,
 ) -> Handle {
-    let memory = MemoryAccount::of_member(config.client_memory_max);
-    let waiters = waiters::spawn(&context, memory.clone(), followers.waiters, tasks);
-    let keeper = keeper::spawn(
-        &context,
-        followers.keeper,
-        config.timing().lease_grace(),
-        tasks,
-    );
-    let timer_clock = TimerClock {
-        context: context.clone(),
-        apply_events: followers.timers,
-    };
-    tasks.spawn("timers", timer_clock.run());
-    tasks.spawn("queue census", queue_census::run(context.clone()));
+    let memory = MemoryAccount::new_root(config.client_memory_max);
+    let keeper = keeper::spawn(&context, lease_events, config.timing().lease_grace(), tasks);
     if let Some(quota_bytes) = config.maintenance.quota_bytes {
         tasks.spawn(
             "stored responses",
@@ -323,16 +323,10 @@ fn spawn_services(
         health: HealthCache::default(),
         is_stale_replica: false.into(),
         keeper,
-        waiters,
-        take_permits: KeyedSemaphore::new(1),
         response_trims: KeyedSemaphore::new(1),
-        give_ups: GiveUps::default(),
-        session_streams: OpenStreams::default(),
         lifetime_calls: KeyedSemaphore::new(crate::leases::LIFETIME_CALLS_MAX),
-        woken_consumers: Source::default(),
         large_values: LargeValues::default(),
         memory,
-        followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
     })
 }
@@ -357,6 +351,7 @@ fn consensus_config(config: &Config, bootstrap: Bootstrap) -> consensus::Config 
         disk_stall_timeout: config.disk_stall_timeout,
         snapshot_count: config.snapshot_count,
         catch_up_entries: config.catch_up_entries,
+        catch_up_bytes: config.tuning.catch_up_bytes,
         reconfiguration: Reconfiguration {
             strict: config.strict_reconfig_check,
             learners_max: config.learners_max,

@@ -11,7 +11,7 @@ use model::{AlarmKind, Command, Identity, Rejection, Revision, Term};
 use state::{DefaultCompaction, HistoryBounds};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use crate::config::{AutoCompaction, QUOTA_BYTES};
+use crate::config::AutoCompaction;
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::maintenance::disk_space::kept_bytes;
@@ -67,7 +67,7 @@ impl Maintenance<'_> {
 }
 
 /// Compacts in the background while this member leads.
-pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u64>) {
+pub(crate) async fn run(context: Context, mode: AutoCompaction, bounds: HistoryBounds) {
     let every = match mode {
         AutoCompaction::Off => return,
         AutoCompaction::BySize => DefaultCompaction::INTERVAL,
@@ -77,7 +77,7 @@ pub(crate) async fn run(context: Context, mode: AutoCompaction, quota: Option<u6
     let mut schedule = Schedule::default();
     let mut ticks = interval(every.max(Duration::from_millis(1)));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut by_size = DefaultCompaction::new(HistoryBounds::of_quota(quota.unwrap_or(QUOTA_BYTES)));
+    let mut by_size = DefaultCompaction::new(bounds);
     let started = Instant::now();
     let mut leadership = context.consensus.leadership();
     let mut target = None;

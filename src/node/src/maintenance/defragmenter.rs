@@ -15,7 +15,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::context::Context;
 use crate::maintenance::disk_space::kept_bytes;
 use crate::sub_handles::Maintenance;
-use crate::writes::backpressure::GARBAGE_MAX;
 
 /// Interval of the checks for garbage.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -81,7 +80,7 @@ async fn reclaim_space(context: &Context, reclaimed: &mut Revision) -> Duration 
 
 /// Rewrites the store after each request. The end of the process aborts a rewrite in progress,
 /// which loses no data.
-pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
+pub(crate) async fn run(context: Context, wanted: Arc<Notify>, garbage_max: i64) {
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reclaimed = Revision::ZERO;
@@ -96,7 +95,7 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
                 continue;
             }
             _ = checks.tick() => {
-                if context.reader.garbage() >= GARBAGE_MAX {
+                if context.reader.garbage() >= garbage_max {
                     remove_garbage(&context).await;
                 }
                 checks.reset_after(reclaim_space(&context, &mut reclaimed).await);

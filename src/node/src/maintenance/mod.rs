@@ -13,15 +13,17 @@ pub(crate) mod defragmenter;
 pub(crate) mod disk_space;
 pub(crate) mod downgrade;
 pub(crate) mod namespaces;
+pub(crate) mod recovery;
 pub(crate) mod store_health;
 pub(crate) mod store_quota;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use state::HistoryBounds;
 use tokio::sync::watch as latest;
 
-use crate::config::AutoCompaction;
+use crate::config::{AutoCompaction, QUOTA_BYTES};
 use crate::handle::Handle;
 use crate::maintenance::disk_space::DiskSpaceWatch;
 use crate::maintenance::store_quota::QuotaWatch;
@@ -34,7 +36,10 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
     let context = handle.context();
     let config = handle.config();
     let wanted = Arc::clone(&handle.inner().defragment);
-    tasks.spawn("defragmenter", defragmenter::run(context.clone(), wanted));
+    tasks.spawn(
+        "defragmenter",
+        defragmenter::run(context.clone(), wanted, config.tuning.garbage_max),
+    );
     tasks.spawn(
         "cluster version clock",
         cluster_version_raise::run(context.clone()),
@@ -43,6 +48,7 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         "traffic",
         record_steps(Arc::clone(&context.metrics), Arc::clone(&context.proposer)),
     );
+    tasks.spawn("recovery records", recovery::run(context.clone()));
     let maintenance = config.maintenance;
     let (capacity, has_capacity) = latest::channel(true);
     if !disks.is_empty() {
@@ -66,12 +72,13 @@ pub(crate) fn spawn(handle: &Handle, disks: Vec<PathBuf>, tasks: &mut Tasks) {
         .run(),
     );
     if config.auto_compaction != AutoCompaction::Off {
+        let bounds = HistoryBounds::from_quota(maintenance.quota_bytes.unwrap_or(QUOTA_BYTES));
         tasks.spawn(
             "compactor",
             compactor::run(
                 context.clone(),
                 config.auto_compaction,
-                maintenance.quota_bytes,
+                config.tuning.history.unwrap_or(bounds),
             ),
         );
     }

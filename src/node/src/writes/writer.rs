@@ -21,10 +21,8 @@ use crate::error::{Error, Unavailable};
 use crate::limiters::{Limiters, SMALL_WRITE_MAX};
 use crate::metrics::Metrics;
 use crate::proposer::Proposer;
-use crate::writes::backpressure::{
-    SCANNED_GARBAGE_MAX, has_much_garbage, is_store_ready, wait_for_store,
-};
-use crate::writes::budget::{Budget, is_release};
+use crate::writes::backpressure::{has_much_garbage, is_store_ready, wait_for_store};
+use crate::writes::budget::Budget;
 use crate::writes::estimate::Estimate;
 use crate::writes::source::{Job, Payer};
 
@@ -47,14 +45,14 @@ pub(super) struct Write {
 /// A lease that the member has decided to end. Commands name only its id, which a new lease can
 /// get while they wait.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EndingLease {
+pub struct EndingLease {
     id: LeaseId,
     granted_at: Option<LogIndex>,
 }
 
 impl EndingLease {
     /// The lease that has this id now.
-    pub(crate) fn of(reader: &Reader, id: LeaseId) -> Self {
+    pub fn new(reader: &Reader, id: LeaseId) -> Self {
         Self {
             id,
             granted_at: reader.lease_granted_at(id),
@@ -92,6 +90,7 @@ pub(crate) struct Writer {
     pub(crate) merge_wanted: Notify,
     work_max: u32,
     first_budget_max: u32,
+    garbage_max: i64,
 }
 
 impl Writer {
@@ -109,6 +108,7 @@ impl Writer {
             merge_wanted: Notify::new(),
             work_max: config.write_work_max,
             first_budget_max: config.first_budget_max,
+            garbage_max: config.tuning.garbage_max,
         }
     }
 
@@ -149,7 +149,7 @@ impl Writer {
             _ => None,
         };
         let write = Write {
-            estimate: Estimate::of(&self.reader, &identity, false, &command, recipe.as_ref()),
+            estimate: Estimate::new(&self.reader, &identity, false, &command, recipe.as_ref()),
             identity,
             command,
             payer: job.payer().clone(),
@@ -164,7 +164,7 @@ impl Writer {
     }
 
     fn begin(&self, write: Write) -> Attempts {
-        if write.estimate.garbage >= SCANNED_GARBAGE_MAX {
+        if write.estimate.garbage >= self.garbage_max.unsigned_abs() / 4 {
             // A running merge must not start the next one.
             self.merge_wanted.notify_waiters();
         }
@@ -175,7 +175,7 @@ impl Writer {
         };
         let ending = match write.command {
             Command::LeaseExpire { id, .. } | Command::LeaseShorten { id, .. } => {
-                Some(EndingLease::of(&self.reader, id))
+                Some(EndingLease::new(&self.reader, id))
             }
             _ => None,
         };
@@ -215,7 +215,8 @@ impl Writer {
         let write = &attempts.write;
         let weight = self.weight(attempts);
         let may_wait = weight > SMALL_WRITE_MAX
-            && (write.job.is_some() || !is_store_ready(&self.reader, &write.identity));
+            && (write.job.is_some()
+                || !is_store_ready(&self.reader, &write.identity, self.garbage_max));
         if may_wait {
             return None;
         }
@@ -228,8 +229,8 @@ impl Writer {
             if weight <= SMALL_WRITE_MAX || write.payer == Payer::Trusted {
                 return;
             }
-            let ready = wait_for_store(&self.reader, &write.identity);
-            if is_release(&write.command) || write.job.is_some() {
+            let ready = wait_for_store(&self.reader, &write.identity, self.garbage_max);
+            if state::frees(&write.command) || write.job.is_some() {
                 let _late = timeout(STORE_WAIT_MAX, ready).await;
             } else {
                 ready.await;
@@ -247,7 +248,9 @@ impl Writer {
             return write.estimate.units();
         }
         // Such a write waits for the merge among the large ones, so that releases pass it.
-        if !is_release(&write.command) && has_much_garbage(&self.reader, &write.identity) {
+        if !state::frees(&write.command)
+            && has_much_garbage(&self.reader, &write.identity, self.garbage_max)
+        {
             return u32::MAX;
         }
         let of_garbage = u32::try_from(write.estimate.garbage / 2).unwrap_or(u32::MAX);

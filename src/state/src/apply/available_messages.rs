@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, KeyValue, Revision};
-use recipes::{Contender, Queue};
+use recipes::{Contender, WaitQueue};
 
-use crate::Fault;
 use crate::apply::discarded::Discarded;
 use crate::apply::prefix_map::{PrefixMap, memory_of_key};
 use crate::layers::ReadView;
 use crate::read::range::cost;
 use crate::read::scan::Merge;
+use crate::{Fault, Options};
 
 /// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not
 /// enough, all.
@@ -41,18 +41,20 @@ struct Index {
     /// Create revisions of the messages, by their names after the prefix.
     created: BTreeMap<Bytes, Revision>,
     /// Available messages in order of arrival.
-    available: Queue,
+    available: WaitQueue,
     /// Sum of the sizes of all messages and holds.
     size: u64,
+    /// The part of `size` that the holds have.
+    holds_size: u64,
     /// Estimated memory of the index in bytes.
     memory: usize,
 }
 
 impl AvailableMessages {
-    pub(crate) const fn new() -> Self {
+    pub(crate) const fn new(options: Options) -> Self {
         Self {
-            indexes: PrefixMap::new(),
-            by_holds: PrefixMap::new(),
+            indexes: PrefixMap::new(options),
+            by_holds: PrefixMap::new(options),
             discarded: Discarded::new(),
         }
     }
@@ -65,14 +67,20 @@ impl AvailableMessages {
 
     /// The keys below `messages` without a key of the same name below `holds`, if there is an index
     /// of them. Also returns the size of all keys below both.
-    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, u64)> {
+    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&WaitQueue, u64)> {
         self.indexes
             .get(messages)
             .filter(|index| index.holds == holds)
             .map(|index| (&index.available, index.size))
     }
 
-    /// Builds that index from the state of `view`, unless the keys are larger than `size_max`.
+    /// The size of the keys below `messages`, if there is an index of them.
+    pub(super) fn size(&self, messages: &[u8]) -> Option<u64> {
+        let index = self.indexes.get(messages)?;
+        Some(index.size - index.holds_size)
+    }
+
+    /// Builds the index from the state of `view`, unless the keys are larger than `size_max`.
     pub(crate) fn build(
         &mut self,
         view: &ReadView,
@@ -188,6 +196,7 @@ impl Index {
             memory += memory_of_entry(&hold);
             held.push(Bytes::copy_from_slice(&hold.key[holds.len()..]));
         }
+        let holds_size = size;
         // Both scans ascend, so no name needs a search.
         let mut next_held = held.iter().map(|name| &name[..]).peekable();
         for found in keys(messages) {
@@ -217,6 +226,7 @@ impl Index {
             created,
             available: available.into(),
             size,
+            holds_size,
             memory,
         }))
     }
@@ -264,7 +274,9 @@ impl Index {
     }
 
     fn follow_hold(&mut self, messages: &[u8], name: &[u8], event: &Event) {
+        let messages_size = self.size - self.holds_size;
         self.follow_size(event);
+        self.holds_size = self.size - messages_size;
         match event.kind {
             EventKind::Put => _ = self.held.insert(Bytes::copy_from_slice(name)),
             EventKind::Delete => _ = self.held.remove(name),
@@ -288,14 +300,13 @@ fn memory_of_entry(kv: &KeyValue) -> usize {
 mod tests {
     use super::*;
     use crate::apply::discarded::FREED_BY_PUT;
-    use crate::apply::prefix_map::MEMORY_BYTES_MAX;
 
     #[test]
     fn the_unused_index_is_dropped_when_two_outgrow_the_memory() {
-        let mut messages = AvailableMessages::new();
+        let mut messages = AvailableMessages::new(Options::SMALL);
         for queue in ["a/", "b/"] {
             messages.indexes.insert(queue.as_bytes(), Index::default());
-            for number in 0..MEMORY_BYTES_MAX / 3 / memory_of_key(b"a/00000") {
+            for number in 0..Options::SMALL.index_bytes_max / 3 / memory_of_key(b"a/00000") {
                 let kv = KeyValue {
                     key: format!("{queue}{number:05}").into(),
                     ..KeyValue::default()
@@ -324,7 +335,7 @@ mod tests {
             held: held.iter().cloned().collect(),
             ..Index::default()
         };
-        let mut messages = AvailableMessages::new();
+        let mut messages = AvailableMessages::new(Options::SMALL);
         messages.indexes.insert(b"a/", index(&names));
         messages.indexes.insert(b"a/b/", index(&[]));
         // The key is in too many queues, so the first event drops the outer index.

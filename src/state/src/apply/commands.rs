@@ -5,18 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    AlarmChange, AuthCommand, Change, ClusterVersion, Command, Event, EventKind, Identity,
-    KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal, Rejection,
-    Revision, Right, RightSet, Rights, SetQuota, Usage,
+    AlarmChange, AuthCommand, Change, ClusterRecord, ClusterVersion, Command, Event, EventKind,
+    Identity, KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal,
+    Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
 };
-use recipes::{Guard, Ledger};
+use recipes::Ledger;
+use recipes::lock::Guard;
 
 use crate::access::{self, Caller};
 use crate::apply::long_work::work_if_long;
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
-use crate::apply::queues::Queues;
 use crate::apply::recipe_ledger::BatchLedger;
+use crate::apply::wait_queues::WaitQueues;
 use crate::apply::write_batch::{WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::copies::detach_from_entry;
@@ -28,7 +29,7 @@ use crate::metadata::{cluster_record, downgrade};
 use crate::meter::Meter;
 use crate::read::key_counts;
 use crate::read::scan::Merge;
-use crate::{DataSize, Fault, Machine, ReadError, Tenant, price};
+use crate::{DataSize, Fault, Machine, QuotaAccount, ReadError, price};
 
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers
 /// every entry.
@@ -89,7 +90,7 @@ impl Machine {
             self.long_work,
             || {
                 let result = self.dispatch(group, (log_id, &proposal.identity), proposal.command);
-                self.queues.end_command();
+                self.wait_queues.end_command();
                 result
             },
         );
@@ -123,19 +124,18 @@ impl Machine {
                 txn::execute(batch, &txn).map(Outcome::Txn)
             }),
             Command::Recipe(encoded) => {
-                let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
                 work_if_long(recipe.may_take_long(), self.long_work, || {
                     let (outcome, written) = self.recipe(group, identity, &recipe)?;
-                    if !is_release && !recipe.takes_message() {
-                        self.shared.tenants.read().admit(&written.events)?;
+                    if recipe.is_subject_to_quota() {
+                        self.shared.quota_accounts.read().admit(&written.events)?;
                     }
-                    self.take_in(group, written)?;
+                    self.apply_writes(group, written)?;
                     Ok(outcome)
                 })
             }
             Command::Guarded { guards, command } => {
-                let guards = recipes::decode_guards(guards).map_err(malformed)?;
+                let guards = recipes::lock::decode_guards(guards).map_err(malformed)?;
                 self.check_claims(group, identity, &guards, &command)?;
                 self.dispatch(group, (log_id, identity), *command)
             }
@@ -174,8 +174,8 @@ impl Machine {
                 Ok(self.checkpoint(group, &[LeaseCheckpoint { id, remaining }]))
             }
             Command::LeaseExpire { id, stay, .. } => {
-                self.end_lease(group, id, |batch, queues, keys| {
-                    expiry::expire(batch, queues, (id, stay), keys)
+                self.end_lease(group, id, |batch, wait_queues, keys| {
+                    expiry::expire(batch, wait_queues, (id, stay), keys)
                 })
             }
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),
@@ -187,10 +187,7 @@ impl Machine {
                     before: downgrade::change(&mut self.metadata, target),
                 })
             }
-            Command::Cluster(note) => {
-                cluster_record::record(&mut self.metadata, &note);
-                Ok(Outcome::Nothing)
-            }
+            Command::Cluster(note) => self.record(group, note).map_err(ReadError::from),
             Command::Auth(command) => self
                 .change_auth(group, log_id, command)
                 .map_err(ReadError::from),
@@ -217,7 +214,7 @@ impl Machine {
         let mut batch = WriteBatch::new(&group.view, &group.meter);
         let mut ledger = BatchLedger {
             batch: &mut batch,
-            queues: &mut self.queues,
+            wait_queues: &mut self.wait_queues,
             auth: &self.auth,
             caller,
             right: Right::Write,
@@ -229,7 +226,7 @@ impl Machine {
         {
             return Ok(());
         }
-        let broken = recipes::broken_guard(&mut ledger, guards)?;
+        let broken = recipes::lock::broken_guard(&mut ledger, guards)?;
         group.meter.check()?;
         match broken {
             None => Ok(()),
@@ -255,8 +252,8 @@ impl Machine {
             self.write(group, Caller { identity, rights }, None, |batch, _| {
                 command(batch)
             })?;
-        self.shared.tenants.read().admit(&written.events)?;
-        self.take_in(group, written)?;
+        self.shared.quota_accounts.read().admit(&written.events)?;
+        self.apply_writes(group, written)?;
         Ok(outcome)
     }
 
@@ -266,10 +263,10 @@ impl Machine {
         group: &Group,
         caller: Caller<'_>,
         recipe: Option<&recipes::Command>,
-        command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
+        command: impl FnOnce(&mut WriteBatch<'_>, &mut WaitQueues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &group.meter).proposed_at(group.now_ms);
-        let outcome = command(&mut batch, &mut self.queues)?;
+        let outcome = command(&mut batch, &mut self.wait_queues)?;
         expiry::end_without_key(&mut batch, caller)?;
         let mut written = batch.finish();
         if !caller.rights.is_all() {
@@ -282,7 +279,7 @@ impl Machine {
     }
 
     /// Applies the writes of a command to the state.
-    fn take_in(&mut self, group: &mut Group, written: Written) -> Result<(), Rejection> {
+    fn apply_writes(&mut self, group: &mut Group, written: Written) -> Result<(), Rejection> {
         let Written {
             events,
             granted,
@@ -297,7 +294,10 @@ impl Machine {
             self.grant(group, granted)?;
         }
         if !ended.is_empty() || events.iter().any(concerns_lease) {
-            self.shared.leases.write().follow(&ended, &events);
+            self.shared
+                .leases
+                .write()
+                .follow(&ended, &events, &self.shared.options);
         }
         self.commit(group, events);
         group
@@ -326,10 +326,10 @@ impl Machine {
         };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
-        self.write(group, caller, Some(recipe), |batch, queues| {
+        self.write(group, caller, Some(recipe), |batch, wait_queues| {
             let mut ledger = BatchLedger {
                 batch,
-                queues,
+                wait_queues,
                 auth: &auth,
                 caller,
                 right: required.right,
@@ -363,20 +363,38 @@ impl Machine {
         Ok(Outcome::AuthChanged)
     }
 
+    fn record(&mut self, group: &mut Group, note: ClusterRecord) -> Result<Outcome, Fault> {
+        let table = &mut self.metadata;
+        match note {
+            ClusterRecord::Removal { name, member } => {
+                cluster_record::record_removal(table, &name, member);
+            }
+            ClusterRecord::Succession(succession) => {
+                cluster_record::record_succession(table, &succession);
+            }
+            ClusterRecord::Confirmation(former) => cluster_record::confirm(table, former)?,
+            ClusterRecord::RevisionFloor(floor) => {
+                self.head.revision = self.head.revision.max(floor);
+                group.view.revision = self.head.revision;
+            }
+        }
+        Ok(Outcome::Nothing)
+    }
+
     fn set_quota(&self, group: &Group, change: &SetQuota) -> Result<Outcome, Fault> {
         // Copied, because it outlives the log entry.
         let name = Bytes::copy_from_slice(&change.namespace);
-        let known = self.shared.tenants.read().get(&name);
-        let tenant = match (change.quota, known) {
-            (Some(quota), Some(known)) => Some(Tenant { quota, ..known }),
+        let known = self.shared.quota_accounts.read().get(&name);
+        let account = match (change.quota, known) {
+            (Some(quota), Some(known)) => Some(QuotaAccount { quota, ..known }),
             // Without the lock, because this reads the whole namespace.
-            (Some(quota), None) => Some(Tenant {
+            (Some(quota), None) => Some(QuotaAccount {
                 quota,
                 usage: usage_of(&name, &group.view)?,
             }),
             (None, _) => None,
         };
-        self.shared.tenants.write().set(name, tenant);
+        self.shared.quota_accounts.write().set(name, account);
         Ok(Outcome::QuotaSet)
     }
 
@@ -400,14 +418,17 @@ impl Machine {
             revision: self.head.revision.next(),
             events: events.into(),
         };
-        if !self.shared.tenants.read().is_empty() {
-            let mut tenants = self.shared.tenants.write();
-            change.events.iter().for_each(|event| tenants.follow(event));
+        if !self.shared.quota_accounts.read().is_empty() {
+            let mut quota_accounts = self.shared.quota_accounts.write();
+            change
+                .events
+                .iter()
+                .for_each(|event| quota_accounts.follow(event));
         }
         let mut live = 0;
         let mut superseded = 0;
         let mut versions = 0;
-        self.queues.follow_change(&change.events, group.now_ms);
+        self.wait_queues.follow_change(&change.events, group.now_ms);
         for event in &*change.events {
             live += if event.kind == EventKind::Put {
                 version_bytes(&event.kv)
@@ -429,7 +450,10 @@ impl Machine {
         group.view.layers.active.add(&change);
         // After the change has been added, so that readers can subtract it.
         if key_counts::is_counted(&change) {
-            self.shared.key_counts.write().follow(&change);
+            self.shared
+                .key_counts
+                .write()
+                .follow(&change, &self.shared.options);
         }
         self.head.revision = change.revision;
         group.view.revision = change.revision;
@@ -495,7 +519,11 @@ impl Machine {
         &mut self,
         group: &mut Group,
         id: LeaseId,
-        part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
+        part: impl FnOnce(
+            &mut WriteBatch<'_>,
+            &mut WaitQueues,
+            &BTreeSet<Bytes>,
+        ) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self
             .shared
@@ -509,17 +537,17 @@ impl Machine {
             identity: &Identity::cluster(),
             rights: Rights::all(),
         };
-        let (outcome, written) = self.write(group, cluster, None, |batch, queues| {
+        let (outcome, written) = self.write(group, cluster, None, |batch, wait_queues| {
             batch.end_lease(id);
-            part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
+            part(batch, wait_queues, &keys).map(|()| Outcome::LeaseRevoked)
         })?;
-        self.take_in(group, written)?;
+        self.apply_writes(group, written)?;
         Ok(outcome)
     }
 
     fn change_alarms(&mut self, change: AlarmChange) -> Result<Outcome, Fault> {
         let alarm = alarm::change(&mut self.metadata, change)?;
-        self.alarms = Alarms::of(self.metadata.metadata())?;
+        self.alarms = Alarms::read(self.metadata.metadata())?;
         Ok(Outcome::Alarm(alarm))
     }
 
@@ -539,12 +567,11 @@ impl Machine {
 /// The rights of a command that ends a timer. Clients can forge the records that it follows, so it
 /// has the limits of a user other than root, and only the keys that it needs.
 fn rights_of_timer(recipe: &recipes::Command) -> Option<Rights> {
-    let rights = RightSet::of(&[Right::Read, Right::Write]);
-    let granted: Vec<_> = recipe
-        .keys_of_timer()?
-        .into_iter()
-        .map(|range| (rights, range))
-        .collect();
+    let rights = RightSet::from_rights(&[Right::Read, Right::Write]);
+    let recipes::Proposer::Timer(keys) = recipe.facts().proposer else {
+        return None;
+    };
+    let granted: Vec<_> = keys.into_iter().map(|range| (rights, range)).collect();
     Some(Rights::new(false, &granted))
 }
 
@@ -564,7 +591,7 @@ fn usage_of(name: &[u8], view: &ReadView) -> Result<Usage, Fault> {
     let mut usage = Usage::default();
     for found in Merge::open(view, &range, view.revision) {
         let kv = found?.into_kv()?;
-        usage = usage.and(Usage::of(&kv, &kv.key[skip..]));
+        usage = usage.and(Usage::new(&kv, &kv.key[skip..]));
     }
     Ok(usage)
 }

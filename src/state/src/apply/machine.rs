@@ -18,7 +18,7 @@ use model::{AppliedBatch, AuthChange, Change, ClusterVersion, GrantCache, LeaseC
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
-use crate::apply::queues::Queues;
+use crate::apply::wait_queues::WaitQueues;
 use crate::compaction::CleanupJob;
 use crate::flush::FlushJob;
 use crate::format::Head;
@@ -34,26 +34,10 @@ use crate::snapshot::import::Imported;
 use crate::snapshot::resident::Resident;
 use crate::storage::Storage;
 use crate::storage::location::StoreLocation;
-use crate::{Fault, Reader};
+use crate::{Fault, Options, Reader};
 
 /// Maximum factor by which the limit of a memtable [rises](Machine::is_full) during a flush.
 const RAISED_LIMIT_FACTOR_MAX: usize = 8;
-
-/// Settings of the machine. They affect no outcome, so members may differ.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// Size of the memtable in bytes at which a flush is due. At most twice as much is held: one
-    /// memtable fills while the other is flushed.
-    pub flush_bytes: usize,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            flush_bytes: 8 * 1024 * 1024,
-        }
-    }
-}
 
 /// The state machine.
 pub struct Machine {
@@ -62,13 +46,12 @@ pub struct Machine {
     published: Arc<ArcSwap<Shared>>,
     pub(super) head: Head,
     membership: Bytes,
-    pub(super) queues: Queues,
+    pub(super) wait_queues: WaitQueues,
     pub(super) metadata: MetadataTable,
     /// The alarms, decoded from the metadata.
     pub(super) alarms: Alarms,
     pub(super) auth: Arc<Auth>,
     pub(super) grants: GrantCache,
-    options: Options,
     pub(super) long_work: LongWork,
 }
 
@@ -101,7 +84,7 @@ impl Machine {
             storage.examine()?;
             Err(fault)
         })?;
-        Self::of(storage, resident, options)
+        Self::from_parts(storage, resident, options)
     }
 
     /// Durably replaces a state that cannot be opened or is useless by that of another member, and
@@ -113,10 +96,14 @@ impl Machine {
     /// end the process; the next start finds the old or the new state.
     pub fn open_imported(imported: Imported, options: Options) -> Result<Self, Fault> {
         let (storage, resident) = imported.publish()?;
-        Self::of(storage, resident, options)
+        Self::from_parts(storage, resident, options)
     }
 
-    fn of(storage: Arc<dyn Storage>, resident: Resident, options: Options) -> Result<Self, Fault> {
+    fn from_parts(
+        storage: Arc<dyn Storage>,
+        resident: Resident,
+        options: Options,
+    ) -> Result<Self, Fault> {
         let Resident {
             head,
             membership,
@@ -124,10 +111,10 @@ impl Machine {
             cursor,
             leases,
             metadata,
-            tenants,
+            quota_accounts,
             key_counts,
         } = resident;
-        let alarms = Alarms::of(&metadata)?;
+        let alarms = Alarms::read(&metadata)?;
         let auth = Arc::new(Auth::load(&metadata)?);
         let metadata = MetadataTable::new(metadata);
         let readable = (Arc::clone(metadata.metadata()), Arc::clone(&auth));
@@ -137,30 +124,30 @@ impl Machine {
             cursor,
             leases,
             readable,
-            tenants,
-            key_counts,
+            (quota_accounts, key_counts),
+            options,
         ));
         let published = Arc::new(ArcSwap::new(Arc::clone(&shared)));
         let long_work: LongWork = |work| work();
-        let queues = Queues::new(Arc::clone(&shared.queue_summaries), long_work);
+        let wait_queues =
+            WaitQueues::new(Arc::clone(&shared.wait_queue_summaries), long_work, options);
         Ok(Self {
             shared,
             published,
             head,
             membership,
-            queues,
+            wait_queues,
             metadata,
             alarms,
             auth,
             grants: GrantCache::default(),
-            options,
             long_work,
         })
     }
 
     /// Sets the way in which commands run that can take seconds.
     pub fn run_long_work_by(&mut self, long_work: LongWork) {
-        (self.long_work, self.queues.long_work) = (long_work, long_work);
+        (self.long_work, self.wait_queues.long_work) = (long_work, long_work);
     }
 
     /// Durably replaces this state by that of another member, and shows it to readers. Reads in
@@ -190,27 +177,32 @@ impl Machine {
                 cursor,
                 leases,
                 metadata,
-                tenants,
+                quota_accounts,
                 key_counts,
             },
         ) = imported.publish()?;
-        self.alarms = Alarms::of(&metadata)?;
+        self.alarms = Alarms::read(&metadata)?;
         (self.auth, self.metadata) = (
             Arc::new(Auth::load(&metadata)?),
             MetadataTable::new(metadata),
         );
         let readable = (Arc::clone(self.metadata.metadata()), Arc::clone(&self.auth));
+        let options = self.shared.options;
         self.shared = Arc::new(Shared::new(
             storage,
             (&head, history),
             cursor,
             leases,
             readable,
-            tenants,
-            key_counts,
+            (quota_accounts, key_counts),
+            options,
         ));
         (self.head, self.membership) = (head, membership);
-        self.queues = Queues::new(Arc::clone(&self.shared.queue_summaries), self.long_work);
+        self.wait_queues = WaitQueues::new(
+            Arc::clone(&self.shared.wait_queue_summaries),
+            self.long_work,
+            options,
+        );
         self.published.store(Arc::clone(&self.shared));
         Ok(())
     }
@@ -294,6 +286,11 @@ impl Machine {
                 result,
             });
         }
+        assert_eq!(
+            (group.view.revision, group.view.compact_revision),
+            (self.head.revision, self.head.compact_revision),
+            "commands read the state at the head"
+        );
         count::split(&self.shared.key_counts, &group.view, &group.changes)?;
         let applied = self.head.applied.ok_or(Fault::OutOfOrder {
             log_id: LogId::default(),
@@ -363,7 +360,7 @@ impl Machine {
     #[must_use]
     pub fn is_full(&self) -> bool {
         let layers = self.shared.layers.load();
-        let flush_bytes = self.options.flush_bytes;
+        let flush_bytes = self.shared.options.flush_bytes;
         let flushing = layers.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
         layers.active.bytes()
             + self.shared.leases.read().unflushed_bytes()
@@ -394,7 +391,7 @@ impl Machine {
             history: self.shared.history.lock().encode(),
             leases: self.shared.leases.write().take_unflushed(),
             metadata: self.metadata.take_unflushed(),
-            tenants: self.shared.tenants.write().take_unflushed(),
+            quota_accounts: self.shared.quota_accounts.write().take_unflushed(),
             key_counts: self.shared.key_counts.write().take_unflushed(),
         });
         let active = Arc::new(frozen.successor(self.head.revision));

@@ -4,23 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::Options;
 use crate::prefix_search::PrefixSearch;
-
-/// Maximum number of entries whose prefixes begin the same key.
-const NESTED_MAX: usize = if cfg!(test) { 1 } else { 4 };
-
-/// Maximum number of non-matching entries that the search for one key skips.
-const STEPS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 
 /// Number of events from which a change updates only the innermost entry of each key, and searches
 /// with a quarter of the steps.
 const LARGE_CHANGE_EVENTS: usize = 10_000;
 
-/// Maximum memory of the data in one map. It is enough for 4 million messages with short names.
-pub(super) const MEMORY_BYTES_MAX: usize = if cfg!(test) { 256 * 1024 } else { 1 << 30 };
-
-/// Growth in bytes after which the map adds up the memory of its data again.
-const UNCHECKED_BYTES_MAX: usize = MEMORY_BYTES_MAX / 64;
+/// Number of times that the map adds up the memory of its data while they grow to the limit.
+const CHECKS_PER_LIMIT: usize = 64;
 
 /// Memory of a key in an index, without the bytes of the key.
 const INDEXED_KEY_BYTES: usize = 96;
@@ -35,6 +27,7 @@ pub(super) const fn memory_of_key(key: &[u8]) -> usize {
 pub(super) struct PrefixMap<T> {
     entries: BTreeMap<Bytes, Entry<T>>,
     search: PrefixSearch,
+    options: Options,
     is_change_large: bool,
     /// Number of calls of [`Self::mark_as_used`].
     uses: u64,
@@ -50,10 +43,11 @@ struct Entry<T> {
 }
 
 impl<T> PrefixMap<T> {
-    pub(super) const fn new() -> Self {
+    pub(super) const fn new(options: Options) -> Self {
         Self {
             entries: BTreeMap::new(),
             search: PrefixSearch::new(None),
+            options,
             is_change_large: false,
             uses: 0,
             unchecked_bytes: 0,
@@ -95,9 +89,9 @@ impl<T> PrefixMap<T> {
     }
 
     /// Removes and returns the least recently used entries, until the others fit into
-    /// [`MEMORY_BYTES_MAX`].
+    /// [`Options::index_bytes_max`].
     pub(super) fn evict(&mut self, memory_of: impl Fn(&T) -> usize) -> Vec<(Bytes, T)> {
-        if self.unchecked_bytes < UNCHECKED_BYTES_MAX {
+        if self.unchecked_bytes < self.options.index_bytes_max / CHECKS_PER_LIMIT {
             return Vec::new();
         }
         self.unchecked_bytes = 0;
@@ -106,7 +100,7 @@ impl<T> PrefixMap<T> {
             .values()
             .map(|entry| memory_of(&entry.data))
             .sum();
-        if bytes <= MEMORY_BYTES_MAX {
+        if bytes <= self.options.index_bytes_max {
             return Vec::new();
         }
         let mut by_use: Vec<_> = self
@@ -117,7 +111,7 @@ impl<T> PrefixMap<T> {
         by_use.sort_unstable();
         let mut evicted = Vec::new();
         for (_, prefix) in by_use {
-            if bytes > MEMORY_BYTES_MAX
+            if bytes > self.options.index_bytes_max
                 && let Some(data) = self.remove(&prefix)
             {
                 bytes -= memory_of(&data);
@@ -164,9 +158,9 @@ impl<T> PrefixMap<T> {
         mut visit: impl FnMut(&Bytes, &mut T),
     ) -> Vec<(Bytes, T)> {
         let (nested_max, steps_max) = if self.is_change_large {
-            (1, STEPS_MAX / 4)
+            (1, self.options.index_steps_max / 4)
         } else {
-            (NESTED_MAX, STEPS_MAX)
+            (self.options.index_nested_max, self.options.index_steps_max)
         };
         let mut steps = 0;
         let mut nested = 0;
@@ -199,11 +193,11 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_entries_are_evicted_first() {
-        let mut map = PrefixMap::new();
+        let mut map = PrefixMap::new(Options::SMALL);
         for prefix in [b"a", b"b", b"c", b"d", b"a"] {
             if map.get(prefix).is_none() {
-                map.insert(prefix, MEMORY_BYTES_MAX / 2);
-                map.count_growth(MEMORY_BYTES_MAX / 2);
+                map.insert(prefix, Options::SMALL.index_bytes_max / 2);
+                map.count_growth(Options::SMALL.index_bytes_max / 2);
             }
             map.mark_as_used(prefix);
         }
@@ -217,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_large_change_removes_entries_that_make_its_search_long() {
-        let mut map = PrefixMap::new();
+        let mut map = PrefixMap::new(Options::SMALL);
         for prefix in [&b"a0"[..], b"aa0", b"aaa0"] {
             map.insert(prefix, ());
         }

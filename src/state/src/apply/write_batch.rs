@@ -21,17 +21,13 @@ use crate::layers::ReadView;
 use crate::metadata::lease::{Granted, LeaseTable, namespace_prefix};
 use crate::meter::Meter;
 use crate::read::count::count_by;
-use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
+use crate::read::key_counts;
 use crate::read::lookup;
 use crate::read::range::{Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
 use crate::{Fault, ReadError, price};
-
-/// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs
-/// more than that search.
-const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
 
 /// The writes of one command.
 pub(crate) struct WriteBatch<'a> {
@@ -170,7 +166,7 @@ impl<'a> WriteBatch<'a> {
     }
 
     fn find_single(&self, key: &[u8]) -> Option<&Event> {
-        if self.singles.len() <= UNINDEXED_MAX {
+        if self.singles.len() <= self.view.shared.options.unindexed_max {
             return self
                 .singles
                 .iter()
@@ -191,7 +187,7 @@ impl<'a> WriteBatch<'a> {
     /// The events on keys of `range` in ascending order, except those of wide deletes.
     fn singles_in(&self, range: &KeyRange) -> Vec<&Event> {
         let events = |at: &usize| &self.events[*at];
-        if self.singles.len() > UNINDEXED_MAX {
+        if self.singles.len() > self.view.shared.options.unindexed_max {
             let index = self.singles_by_key();
             let indexes = index
                 .range::<Bytes, _>(range.start()..)
@@ -437,7 +433,7 @@ impl<'a> WriteBatch<'a> {
             self.events.append(&mut events);
         }
         let indexes = first..self.events.len();
-        if indexes.len() > UNINDEXED_MAX {
+        if indexes.len() > self.view.shared.options.unindexed_max {
             self.runs.push(indexes)
         } else {
             self.singles.extend(indexes)
@@ -451,8 +447,8 @@ impl<'a> WriteBatch<'a> {
             // Two further blocks can lie partly in the range.
             keys => {
                 let affordable = self.meter.left() / price::WRITE;
-                usize::try_from((keys + 2 * BLOCK_KEYS_MAX).unsigned_abs().min(affordable))
-                    .unwrap_or(0)
+                let edges = 2 * self.view.shared.options.block_keys_max;
+                usize::try_from((keys + edges).unsigned_abs().min(affordable)).unwrap_or(0)
             }
         }
     }
@@ -546,7 +542,8 @@ impl<'a> WriteBatch<'a> {
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
             Piece::Unread(part) if records => {
-                Box::new(Recorder::new(open(&part), part, &self.parts))
+                let size_max = self.view.shared.options.recorded_size_max;
+                Box::new(Recorder::new(open(&part), part, &self.parts, size_max))
             }
             Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
         }

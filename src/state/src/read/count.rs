@@ -11,12 +11,9 @@ use parking_lot::RwLock;
 
 use crate::layers::ReadView;
 use crate::read::history;
-use crate::read::key_counts::{BLOCK_KEYS_MAX, BLOCK_KIB_MAX, Blocks, KeyCounts, is_full, step};
+use crate::read::key_counts::{Blocks, KeyCounts, is_full, step};
 use crate::read::scan::Merge;
-use crate::{DataSize, Fault};
-
-/// [Weight](DataSize::weight) of the blocks that one group of entries may always split.
-const SPLIT_WEIGHT_MIN: i64 = if cfg!(test) { 40 } else { 5_000 };
+use crate::{DataSize, Fault, price};
 
 /// Further weight that a group may split for each unit that it adds. A split reads twice as much as
 /// the block has gained since the last one.
@@ -38,7 +35,8 @@ pub(crate) fn split(
     let added: i64 = events
         .map(|event| DataSize::step(event).weight().max(0))
         .sum();
-    let mut weight_left = SPLIT_WEIGHT_MIN + SPLIT_PER_ADDED * added;
+    let options = &view.shared.options;
+    let mut weight_left = options.split_weight_min + SPLIT_PER_ADDED * added;
     let mut full: Vec<_> = counts.read().full.iter().cloned().collect();
     full.sort_by_cached_key(|start| {
         Reverse(counts.read().blocks.get(start).map(|size| size.weight()))
@@ -55,12 +53,12 @@ pub(crate) fn split(
             };
             (range, counts.blocks[&start])
         };
-        if !is_full(size) {
+        if !is_full(size, options) {
             continue;
         }
         weight_left -= size.weight();
         let keys = size.keys;
-        let parts_count = (keys / (BLOCK_KEYS_MAX / 2)).max(1);
+        let parts_count = (keys / (options.block_keys_max / 2)).max(1);
         let part_keys = (keys + parts_count - 1) / parts_count;
         let mut parts = vec![(start, DataSize::default())];
         // It ends at the last key. Otherwise, each split would also read the deleted keys behind
@@ -69,10 +67,11 @@ pub(crate) fn split(
             Merge::open(view, &range, view.revision).take(usize::try_from(keys).unwrap_or(0))
         {
             let kv = found?.into_kv()?;
-            let size = DataSize::of(&kv);
+            let size = DataSize::from_kv(&kv);
             match parts.last_mut() {
                 Some((_, part))
-                    if part.keys < part_keys && part.kib + size.kib <= BLOCK_KIB_MAX / 2 =>
+                    if part.keys < part_keys
+                        && part.kib + size.kib <= options.block_kib_max / 2 =>
                 {
                     *part = *part + size
                 }
@@ -98,7 +97,7 @@ pub(crate) fn count(
 ) -> Result<Option<i64>, Fault> {
     let visits_max = i64::try_from(visits_max)
         .unwrap_or(i64::MAX)
-        .max(2 * BLOCK_KEYS_MAX);
+        .max(2 * view.shared.options.block_keys_max);
     count_by(view, range, at, visits_max, |edge| {
         read(view, edge, at, visits_max)
     })
@@ -127,6 +126,43 @@ pub(crate) fn count_by(
     Ok(before
         .zip(after)
         .map(|(before, after)| before + keys + after))
+}
+
+/// Whether the keys in `range` have at least this [weight](DataSize::weight). `view` is of the
+/// present state.
+///
+/// The result is exact, so it does not depend on the borders of the blocks. Keys are read only if
+/// the blocks at the two edges decide.
+pub(crate) fn has_reached(view: &ReadView, range: &KeyRange, weight: u64) -> Result<bool, Fault> {
+    let counts = &view.shared.key_counts;
+    if price::read(counts.read().size_around(range)) < weight {
+        return Ok(false);
+    }
+    let blocks = counts.read().within(range);
+    let mut size = DataSize::default();
+    let mut edges = Vec::new();
+    if let Some(blocks) = blocks {
+        size = blocks.size;
+        if let KeyRange::Span { end, .. } = &blocks.range {
+            edges.push(range.rest_from(end.clone()));
+        }
+        edges.push(KeyRange::Span {
+            start: range.start().clone(),
+            end: blocks.range.start().clone(),
+        });
+    } else {
+        edges.push(range.clone());
+    }
+    let mut keys = edges
+        .iter()
+        .flat_map(|edge| Merge::open(view, edge, view.revision));
+    while price::read(size) < weight {
+        let Some(found) = keys.next() else {
+            return Ok(false);
+        };
+        size = size + DataSize::from_kv(&found?.into_kv()?);
+    }
+    Ok(true)
 }
 
 /// The blocks within `range` and their number of keys at `at`, if that costs less than reading the
@@ -184,7 +220,7 @@ fn read(
 ) -> Result<Option<i64>, Fault> {
     let mut size = DataSize::default();
     for found in Merge::open(view, range, at) {
-        size = size + DataSize::of(&found?.into_kv()?);
+        size = size + DataSize::from_kv(&found?.into_kv()?);
         if size.weight() > weight_max {
             return Ok(None);
         }

@@ -13,13 +13,7 @@ use std::ops::Bound;
 use bytes::{Buf, Bytes};
 use model::{Change, Event, EventKind, KeyRange, KeyValue, Revision};
 
-use crate::{DataSize, Fault, format};
-
-/// Maximum number of keys in a block. A larger block is split.
-pub(crate) const BLOCK_KEYS_MAX: i64 = if cfg!(test) { 4 } else { 512 };
-
-/// Size in KiB from which a block is split. The blocks at the edges of a range are read.
-pub(super) const BLOCK_KIB_MAX: i64 = if cfg!(test) { 4 } else { 1024 };
+use crate::{DataSize, Fault, Options, format};
 
 /// The smallest possible key.
 const FIRST: Bytes = Bytes::from_static(&[0]);
@@ -68,9 +62,6 @@ impl KeyCounts {
             kib: record.get_i64(),
         };
         let start = format::decode_key_count_key(key)?;
-        if is_full(size) {
-            self.full.insert(start.clone());
-        }
         self.blocks.insert(start, size);
         Ok(())
     }
@@ -80,13 +71,23 @@ impl KeyCounts {
         self.blocks.values().copied().sum()
     }
 
-    /// The same numbers, as of a revision.
-    pub(crate) fn at(self, revision: Revision) -> Self {
-        Self { revision, ..self }
+    /// The same numbers, as of a revision. Their writer may have had other options.
+    pub(crate) fn at(self, revision: Revision, options: &Options) -> Self {
+        let full = self
+            .blocks
+            .iter()
+            .filter(|(_, size)| is_full(**size, options))
+            .map(|(start, _)| start.clone())
+            .collect();
+        Self {
+            revision,
+            full,
+            ..self
+        }
     }
 
     /// Updates the numbers by a change.
-    pub(crate) fn follow(&mut self, change: &Change) {
+    pub(crate) fn follow(&mut self, change: &Change, options: &Options) {
         let steps = change
             .events
             .iter()
@@ -102,44 +103,44 @@ impl KeyCounts {
                     sum = sum + step;
                 }
             }
-            self.add(key, sum);
+            self.add(key, sum, options);
             self.revision = change.revision;
         }
     }
 
-    fn add(&mut self, key: &[u8], step: DataSize) {
+    fn add(&mut self, key: &[u8], step: DataSize, options: &Options) {
         let until_key = (Bound::Unbounded, Bound::Included(key));
         let block = self.blocks.range_mut::<[u8], _>(until_key).next_back();
         let (start, size) = block.expect("no key is before the first block");
         *size = *size + step;
         let start = start.clone();
         let size = *size;
-        if is_full(size) {
+        if is_full(size, options) {
             self.full.insert(start.clone());
         }
         // Deletes must not leave many small blocks behind, because the measure of a range visits
         // all its blocks.
-        if step.weight() < 0 && is_small(size) {
+        if step.weight() < 0 && is_small(size, options) {
             let next = self
                 .blocks
                 .range::<Bytes, _>((Bound::Excluded(&start), Bound::Unbounded))
                 .next();
             if let Some(next) = next.map(|(next, _)| next.clone()) {
-                self.merge_into_previous(&next);
+                self.merge_into_previous(&next, options);
             }
-            self.merge_into_previous(&start);
+            self.merge_into_previous(&start, options);
         }
         self.unflushed.insert(start);
     }
 
     /// Extends the previous block over the block that begins with `start`, if that one is empty or
     /// both together are small.
-    fn merge_into_previous(&mut self, start: &Bytes) {
+    fn merge_into_previous(&mut self, start: &Bytes, options: &Options) {
         let size = self.blocks[start];
         let Some((previous, sum)) = self.blocks.range_mut::<Bytes, _>(..start).next_back() else {
             return;
         };
-        if size.keys == 0 || is_small(*sum + size) {
+        if size.keys == 0 || is_small(*sum + size, options) {
             *sum = *sum + size;
             self.unflushed.extend([previous.clone(), start.clone()]);
             self.blocks.remove(start);
@@ -245,13 +246,13 @@ impl KeyCounts {
 }
 
 /// Whether a block has to be split.
-pub(super) const fn is_full(size: DataSize) -> bool {
-    size.keys > BLOCK_KEYS_MAX || (size.kib > BLOCK_KIB_MAX && size.keys > 1)
+pub(super) const fn is_full(size: DataSize, options: &Options) -> bool {
+    size.keys > options.block_keys_max || (size.kib > options.block_kib_max && size.keys > 1)
 }
 
 /// Whether a block is at most half full.
-const fn is_small(size: DataSize) -> bool {
-    size.keys <= BLOCK_KEYS_MAX / 2 && size.kib <= BLOCK_KIB_MAX / 2
+const fn is_small(size: DataSize, options: &Options) -> bool {
+    size.keys <= options.block_keys_max / 2 && size.kib <= options.block_kib_max / 2
 }
 
 fn encode(size: DataSize) -> Bytes {
@@ -269,14 +270,14 @@ impl NewBlocks {
     pub(crate) fn add(&mut self, kv: &KeyValue) {
         let blocks = &mut self.0.blocks;
         if let Some(last) = blocks.values_mut().next_back() {
-            let size = *last + DataSize::of(kv);
-            if size.keys <= BLOCK_KEYS_MAX / 2 && size.kib <= BLOCK_KIB_MAX / 2 {
+            let size = *last + DataSize::from_kv(kv);
+            if is_small(size, &Options::default()) {
                 *last = size;
                 return;
             }
         }
         // The key may share its memory with a large value.
-        blocks.insert(Bytes::copy_from_slice(&kv.key), DataSize::of(kv));
+        blocks.insert(Bytes::copy_from_slice(&kv.key), DataSize::from_kv(kv));
     }
 
     pub(crate) fn into_records(self) -> impl Iterator<Item = (Bytes, Bytes)> {
@@ -299,4 +300,27 @@ pub(crate) fn is_counted(change: &Change) -> bool {
         .events
         .iter()
         .any(|event| DataSize::step(event) != DataSize::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_blocks_are_half_full_and_smaller_options_split_them() {
+        let half = Options::default().block_keys_max / 2;
+        let mut blocks = NewBlocks::default();
+        for number in 0..=2 * half {
+            blocks.add(&KeyValue {
+                key: format!("{number:05}").into(),
+                ..KeyValue::default()
+            });
+        }
+        let mut counts = KeyCounts::default();
+        for (key, record) in blocks.into_records() {
+            counts.load(&key, &record).unwrap();
+        }
+        assert_eq!(counts.sizes(), [half, half, 1]);
+        assert_eq!(counts.at(Revision::FIRST, &Options::SMALL).full.len(), 2);
+    }
 }

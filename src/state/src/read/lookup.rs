@@ -10,7 +10,6 @@ use model::{KeyRange, KeyValue};
 
 use crate::copies::Copies;
 use crate::layers::ReadView;
-use crate::read::key_counts::BLOCK_KEYS_MAX;
 use crate::read::range::after;
 use crate::read::scan::Merge;
 use crate::{Fault, ReadError, stored};
@@ -21,9 +20,6 @@ const KEYS_PER_SCAN: usize = 1024;
 /// Number of steps of a scan that take as long as reading one key.
 const STEPS_OF_A_READ: i64 = 8;
 
-/// Number of keys from which it is faster to sort the memtables than to search them for each key.
-const KEYS_TO_SORT_FOR: usize = if cfg!(test) { 8 } else { 100_000 };
-
 /// Passes the newest version of each key to `visit`, in memory that may be kept. The keys must
 /// exist and ascend. Only for the machine, as [`ReadView::newest_to_keep`].
 pub(crate) fn for_each<'k>(
@@ -33,7 +29,7 @@ pub(crate) fn for_each<'k>(
 ) -> Result<(), ReadError> {
     let mut keys = keys.into_iter();
     let mut copies = Copies::default();
-    let is_sorted = keys.size_hint().0 >= KEYS_TO_SORT_FOR;
+    let is_sorted = keys.size_hint().0 >= view.shared.options.keys_to_sort_for;
     loop {
         let part: Vec<&Bytes> = keys.by_ref().take(KEYS_PER_SCAN).collect();
         if part.is_empty() {
@@ -103,7 +99,8 @@ pub(crate) fn close_together(
 fn is_dense(view: &ReadView, range: &KeyRange, keys: usize) -> bool {
     let steps_max = STEPS_OF_A_READ * keys as i64;
     let live = || view.shared.key_counts.read().size_around(range).weight();
-    steps_max >= BLOCK_KEYS_MAX && live() + view.shared.garbage_within(range) <= steps_max
+    steps_max >= view.shared.options.block_keys_max
+        && live() + view.shared.garbage_within(range) <= steps_max
 }
 
 /// Continues a scan up to a key.

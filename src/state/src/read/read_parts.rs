@@ -17,10 +17,6 @@ use crate::read::range::{after, cost};
 use crate::read::scan::Merge;
 use crate::stored::Candidate;
 
-/// Size of the recorded keys from which a command records no more. It bounds their memory, and
-/// changes no result.
-const RECORDED_SIZE_MAX: u64 = if cfg!(test) { 500 } else { 250_000 };
-
 /// The parts by their first key. They do not overlap.
 #[derive(Debug, Default)]
 pub(crate) struct ReadParts {
@@ -165,23 +161,30 @@ impl Keys {
     }
 }
 
-/// Reads an unread piece, and records its keys when it is dropped. Beyond [`RECORDED_SIZE_MAX`],
+/// Reads an unread piece, and records its keys when it is dropped. Beyond `recorded_size_max`,
 /// it only reads.
 pub(crate) struct Recorder<'a> {
     piece: KeyRange,
     keys: Merge<'a>,
     parts: &'a RefCell<ReadParts>,
+    recorded_size_max: u64,
     found: Vec<KeyValue>,
     copies: Copies,
     is_complete: bool,
 }
 
 impl<'a> Recorder<'a> {
-    pub(crate) fn new(keys: Merge<'a>, piece: KeyRange, parts: &'a RefCell<ReadParts>) -> Self {
+    pub(crate) fn new(
+        keys: Merge<'a>,
+        piece: KeyRange,
+        parts: &'a RefCell<ReadParts>,
+        recorded_size_max: u64,
+    ) -> Self {
         Self {
             piece,
             keys,
             parts,
+            recorded_size_max,
             found: Vec::new(),
             copies: Copies::default(),
             is_complete: false,
@@ -193,7 +196,7 @@ impl Iterator for Recorder<'_> {
     type Item = Result<Candidate, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.parts.borrow().recorded_size > RECORDED_SIZE_MAX {
+        if self.parts.borrow().recorded_size > self.recorded_size_max {
             return self.keys.next().map(|found| Ok(found?.into_candidate()));
         }
         let Some(next) = self.keys.next() else {

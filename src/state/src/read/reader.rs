@@ -23,7 +23,7 @@ use crate::apply::{expiry, txn};
 use crate::layers::{ReadView, Shared};
 use crate::metadata::auth::Auth;
 use crate::metadata::lease::LeaseInfo;
-use crate::metadata::tenants::Tenant;
+use crate::metadata::quota_accounts::QuotaAccount;
 use crate::metadata::{Metadata, alarm, cluster_record, downgrade};
 use crate::meter::Meter;
 use crate::read::abandon::CallerView;
@@ -33,9 +33,6 @@ use crate::read::page::{self, Page, PageBounds};
 use crate::read::range::{self, KeysAt, ReadBounds};
 use crate::snapshot::export::Export;
 use crate::{DataSize, Fault, ReadError, TableCounts};
-
-/// [Weight](DataSize::weight) of the garbage that a scan passes in a few milliseconds.
-const LITTLE_GARBAGE: i64 = if cfg!(test) { 4 } else { 10_000 };
 
 /// Reads the state of a machine. Cheap to clone.
 #[derive(Clone)]
@@ -199,7 +196,7 @@ impl Reader {
     /// The leases that the cluster granted to itself.
     #[must_use]
     pub fn leases_of_the_cluster(&self) -> Vec<LeaseId> {
-        self.shared.load().leases.read().of_the_cluster()
+        self.shared.load().leases.read().internal_ids()
     }
 
     /// Amount of data attached to a lease; nothing if the lease does not exist.
@@ -453,7 +450,7 @@ impl Reader {
     pub fn first_since(&self, prefix: &[u8], first: Revision) -> Option<u64> {
         self.shared
             .load()
-            .queue_summaries
+            .wait_queue_summaries
             .first_since(prefix, first)
     }
 
@@ -464,7 +461,7 @@ impl Reader {
         let is_alone = |keys: &BTreeSet<Bytes>| keys.len() == 1 && keys.contains(key);
         self.shared
             .load()
-            .queue_summaries
+            .wait_queue_summaries
             .with_keys(prefix, at, is_alone)
             == Some(true)
     }
@@ -497,19 +494,19 @@ impl Reader {
 
     /// Quota and usage of a namespace; none if it has no quota.
     #[must_use]
-    pub fn tenant(&self, namespace: &[u8]) -> Option<Tenant> {
-        self.shared.load().tenants.read().get(namespace)
+    pub fn quota_account(&self, namespace: &[u8]) -> Option<QuotaAccount> {
+        self.shared.load().quota_accounts.read().get(namespace)
     }
 
     /// All namespaces with quotas, by name.
     #[must_use]
-    pub fn tenants(&self) -> Vec<(Bytes, Tenant)> {
+    pub fn quota_accounts(&self) -> Vec<(Bytes, QuotaAccount)> {
         self.shared
             .load()
-            .tenants
+            .quota_accounts
             .read()
             .all()
-            .map(|(name, tenant)| (name.clone(), *tenant))
+            .map(|(name, account)| (name.clone(), *account))
             .collect()
     }
 
@@ -667,7 +664,7 @@ impl Reader {
     pub fn skips_little(&self, range: &KeyRange, revision: Revision) -> bool {
         let shared = self.shared.load();
         let needs_history = revision > Revision::ZERO && revision < shared.ceiling();
-        !needs_history && shared.garbage_within(range) < LITTLE_GARBAGE
+        !needs_history && shared.garbage_within(range) < shared.options.little_garbage
     }
 
     /// Removes the garbage from the store. Takes as long as rewriting all live keys; reads and

@@ -19,8 +19,8 @@ use bytes::Bytes;
 
 use crate::Fault;
 
-/// Memory for the records of one run, in bytes. Tests get many runs from few records.
-const RUN_BYTES: usize = if cfg!(test) { 1024 } else { 8 * 1024 * 1024 };
+/// Memory for the records of one run, in bytes.
+const RUN_BYTES: usize = 8 * 1024 * 1024;
 
 /// Size of the buffer with which a run is written or read, in bytes.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -30,6 +30,7 @@ const BUFFER_BYTES: usize = 16 * 1024;
 pub(crate) struct Sorter {
     file: Arc<File>,
     runs: Vec<Range<u64>>,
+    run_bytes: usize,
     /// Keys and values of the next run.
     data: Vec<u8>,
     records: Vec<Record>,
@@ -48,6 +49,7 @@ impl Sorter {
         Ok(Self {
             file: Arc::new(tempfile::tempfile_in(scratch).map_err(failed)?),
             runs: Vec::new(),
+            run_bytes: RUN_BYTES,
             data: Vec::new(),
             records: Vec::new(),
         })
@@ -60,7 +62,7 @@ impl Sorter {
             start..self.data.len()
         });
         self.records.push(Record { key, value });
-        if self.data.len() + size_of_val(self.records.as_slice()) >= RUN_BYTES {
+        if self.data.len() + size_of_val(self.records.as_slice()) >= self.run_bytes {
             self.write_run().map_err(failed)?;
         }
         Ok(())
@@ -166,9 +168,10 @@ mod tests {
         #[test]
         fn records_are_sorted_in_bounded_memory(mut records: Vec<(Vec<u8>, Vec<u8>)>) {
             let mut sorter = Sorter::new(&std::env::temp_dir()).unwrap();
+            sorter.run_bytes = 1024;
             for (key, value) in &records {
                 sorter.push(key, value).unwrap();
-                prop_assert!(sorter.data.len() < RUN_BYTES);
+                prop_assert!(sorter.data.len() < sorter.run_bytes);
             }
             let mut sorted = sorter.finish().unwrap();
             records.sort_by_key(|(key, _)| key.clone());

@@ -81,6 +81,9 @@ const REWRITTEN_BYTES_PER_TOMBSTONE: u64 = 8 * 1024;
 /// Size in bytes below which a table is [merged with the next ones](FjallStorage::overlap).
 const SMALL_TABLE_BYTES: u64 = 4 * 1024 * 1024;
 
+/// Number of new tables of events at which a merge is due.
+const EVENT_TABLES_PER_MERGE: u8 = 32;
+
 /// Free space in bytes that the smallest merge needs, for an index and a manifest.
 const MERGE_BYTES_MIN: u64 = 1024 * 1024;
 
@@ -96,7 +99,7 @@ pub(crate) struct FjallStorage {
     partitions: Partitions,
     compactions: PartitionCompactions,
     /// Ranges to discard after a merge, by partition.
-    put_off: Mutex<[Option<(Bytes, Bytes)>; PARTITION_STARTS.len()]>,
+    deferred_discards: Mutex<[Option<(Bytes, Bytes)>; PARTITION_STARTS.len()]>,
     newest: ArcSwap<FjallView>,
     /// Held while an ingestion finishes, and while `newest` is replaced.
     renewal: Mutex<()>,
@@ -162,7 +165,7 @@ impl FjallStorage {
             database,
             partitions,
             compactions,
-            put_off: Mutex::default(),
+            deferred_discards: Mutex::default(),
             newest,
             renewal: Mutex::default(),
             activity: disk::Activity::default(),
@@ -236,7 +239,7 @@ fn log_options() -> KeyspaceCreateOptions {
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
         .filter_policy(FilterPolicy::disabled())
         .index_block_partitioning_policy(partitioned_index())
-        .compaction_strategy(merge_every(32))
+        .compaction_strategy(merge_every(EVENT_TABLES_PER_MERGE))
 }
 
 /// Divides the index of each table into small blocks. An ingested table never keeps its whole index
@@ -291,7 +294,7 @@ impl Storage for FjallStorage {
             drop(self.directory.failed(error));
         }
         for (number, partition) in self.partitions.iter().enumerate() {
-            if !self.compactions[number].is_running() {
+            if !self.would_drop_wait(number) {
                 self.drop_discarded(number)?;
             }
             self.release_old_tables(partition)?;
@@ -305,9 +308,9 @@ impl Storage for FjallStorage {
     /// for a running merge of the partition and delay flushes, so it is then postponed.
     fn discard(&self, start: &[u8], end: &[u8]) -> Result<(), Fault> {
         let number = partition_of(start);
-        self.put_off.lock()[number] =
+        self.deferred_discards.lock()[number] =
             Some((Bytes::copy_from_slice(start), Bytes::copy_from_slice(end)));
-        if self.compactions[number].is_running() {
+        if self.would_drop_wait(number) {
             return Ok(());
         }
         self.drop_discarded(number)
@@ -337,7 +340,7 @@ impl Storage for FjallStorage {
     /// that it frees. Also merges for many tombstones, which slow down scans.
     fn shrink(&self, number: usize, data_bytes: u64) -> Result<bool, Fault> {
         let partition = &self.partitions[number];
-        if self.put_off.lock()[number].is_some() {
+        if self.deferred_discards.lock()[number].is_some() {
             self.check_running_merge(number)?;
             self.drop_discarded(number)?;
         }
@@ -422,9 +425,17 @@ impl FjallStorage {
         Ok(())
     }
 
+    /// Whether dropping tables could wait long for a merge. fjall takes its lock before it reports
+    /// a merge. So a merge that is only due counts too, if it can run out of space.
+    fn would_drop_wait(&self, number: usize) -> bool {
+        let is_due = fjall_internals::unmerged_tables(&self.partitions[number])
+            >= usize::from(EVENT_TABLES_PER_MERGE);
+        self.compactions[number].is_running() || (is_due && !self.fits_twice(number))
+    }
+
     /// Drops the tables of a partition's discarded range. Waits for a running merge.
     fn drop_discarded(&self, number: usize) -> Result<(), Fault> {
-        let Some((start, end)) = self.put_off.lock()[number].take() else {
+        let Some((start, end)) = self.deferred_discards.lock()[number].take() else {
             return Ok(());
         };
         let partition = &self.partitions[number];
@@ -629,7 +640,7 @@ impl View for FjallView {
 impl FjallView {
     fn new(database: &Database, partitions: &Partitions, directory: &Arc<Directory>) -> Self {
         let seqno = fjall_internals::change_count(database);
-        let tables = partitions.each_ref().map(Tables::of);
+        let tables = partitions.each_ref().map(Tables::new);
         Self {
             seqno,
             tables,

@@ -52,7 +52,7 @@ pub(super) struct Tables {
 
 impl Tables {
     /// The present tables of a keyspace. No ingestion may finish during this call.
-    pub(super) fn of(keyspace: &Keyspace) -> Self {
+    pub(super) fn new(keyspace: &Keyspace) -> Self {
         let levels = keyspace.tree.current_version();
         let version = keyspace.tree.get_version_history_lock().latest_version();
         let find = move |key: &[u8]| {
@@ -180,6 +180,11 @@ pub(super) fn drop_tables(keyspace: &Keyspace, range: Range<&[u8]>) -> lsm_tree:
     keyspace.tree.drop_range(range)
 }
 
+/// The number of tables in level 0, by which fjall decides to merge them.
+pub(super) fn unmerged_tables(keyspace: &Keyspace) -> usize {
+    keyspace.tree.level_table_count(0).unwrap_or_default()
+}
+
 /// The folder of a keyspace's tables. Their names are rising numbers.
 ///
 /// [`super::write_back`] syncs the newest one in steps. That cuts the delay of other syncs from 80
@@ -285,7 +290,7 @@ mod tests {
         store.merge();
         store.ingest(10..40, Some("new"));
         store.ingest(5..15, None);
-        let tables = Tables::of(&store.keyspace);
+        let tables = Tables::new(&store.keyspace);
         let mut expected = Vec::new();
         for key in 0..50 {
             let value = store.keyspace.get([key]).unwrap().map(Bytes::from);

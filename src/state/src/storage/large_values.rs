@@ -24,7 +24,7 @@ use crate::storage::Edit;
 const TAG: u8 = 0x21;
 
 /// Size in bytes from which a value is large. Reading a smaller neighbour takes some microseconds.
-const LARGE_BYTES: usize = if cfg!(test) { 6 } else { 16 * 1024 };
+const LARGE_BYTES: usize = 16 * 1024;
 
 /// Size of the largest blocks of the first partition in bytes.
 pub(super) const BLOCK_BYTES_MAX: u32 = 16 * 1024;

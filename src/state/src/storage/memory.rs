@@ -88,7 +88,11 @@ impl MemoryStorage {
 }
 
 fn apply(map: &mut Map, group: &mut dyn Iterator<Item = Edit>) {
+    let mut previous = None;
     for (key, value) in group {
+        // fjall requires this, so tests in memory must notice it too.
+        assert!(previous.as_ref() < Some(&key), "the keys of a group ascend");
+        previous = Some(key.clone());
         match value {
             Some(value) => drop(map.insert(key, value)),
             None => drop(map.remove(&key)),

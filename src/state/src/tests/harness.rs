@@ -9,8 +9,10 @@ use model::{
     Change, Command, DeleteRequest, Identity, KeyRange, LeaseId, LogId, LogIndex, Op, Proposal,
     PutRequest, RangeRequest, Rejection, Revision, Term, TxnRequest,
 };
-use recipes::sync::Take;
-use recipes::{Claim, Enqueue, Idempotent, OpenSession, Session, SessionRecord, contender_key};
+use recipes::Idempotent;
+use recipes::lock::{Claim, Enqueue, contender_key};
+use recipes::queue::Take;
+use recipes::session::{OpenSession, Session, SessionRecord};
 use tempfile::TempDir;
 
 use crate::{
@@ -27,11 +29,6 @@ pub(super) struct Harness {
     disk: Disk,
     log: Vec<Entry>,
 }
-
-/// Options with a flush size that a few writes reach.
-const OPTIONS: Options = Options {
-    flush_bytes: 4 * 1024,
-};
 
 impl Harness {
     pub(super) fn in_memory() -> Self {
@@ -50,7 +47,7 @@ impl Harness {
     }
 
     fn over(location: Arc<dyn StoreLocation>, disk: Disk) -> Self {
-        let machine = Machine::open(Arc::clone(&location), OPTIONS).unwrap();
+        let machine = Machine::open(Arc::clone(&location), Options::SMALL).unwrap();
         Self {
             machine: Some(machine),
             location,
@@ -271,7 +268,7 @@ impl Harness {
     /// As [`Self::crash`], without the replay.
     pub(super) fn restart(&mut self) {
         self.machine = None;
-        self.machine = Some(Machine::open(Arc::clone(&self.location), OPTIONS).unwrap());
+        self.machine = Some(Machine::open(Arc::clone(&self.location), Options::SMALL).unwrap());
     }
 
     /// Number of records with this tag in the storage.
@@ -411,7 +408,7 @@ pub(super) fn idempotent(record: &str, command: impl Into<recipes::Command>) -> 
     recipe(Idempotent {
         record: bytes(record),
         fingerprint: [0; 16],
-        lease: LeaseId::of_the_cluster(1),
+        lease: LeaseId::from_internal_number(1),
         ttl: 60,
         command: Some(Box::new(command.into())),
     })
@@ -451,7 +448,7 @@ pub(super) fn txn(success: Vec<Op>) -> TxnRequest {
 
 /// A claim on the lock whose keys begin with `prefix`.
 pub(super) fn lock(prefix: &str, session: Session, enqueue: Enqueue) -> Claim {
-    let targets = vec![recipes::ClaimTarget::Mutex {
+    let targets = vec![recipes::lock::ClaimTarget::Mutex {
         prefix: bytes(prefix),
     }];
     Claim {

@@ -89,7 +89,7 @@ impl Setup {
         let storage = Arc::new(Hooked::default());
         let machine = Machine::open(
             Arc::new(MemoryLocation::over(storage.clone())),
-            Options::default(),
+            Options::SMALL,
         )
         .unwrap();
         let setup = Self {
@@ -269,7 +269,8 @@ fn a_checksum_of_everything_keeps_no_writer_waiting() {
     let is_free = Arc::new(AtomicBool::new(false));
     let found = Arc::clone(&is_free);
     *setup.storage.before_range.lock() = Some(Box::new(move || {
-        let are_free = shared.leases.try_write().is_some() && shared.tenants.try_write().is_some();
+        let are_free =
+            shared.leases.try_write().is_some() && shared.quota_accounts.try_write().is_some();
         found.store(are_free, Ordering::Relaxed);
     }));
     setup.reader.hash().unwrap();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use admission::MemoryAccount;
 use model::Revision;
 
-use super::{BYTES_PER_VISIT, Engine, RANGE_BYTES_MAX, VISITS_MAX};
+use super::{BYTES_PER_VISIT, Engine};
 use crate::keys::{StreamKey, WatcherKey};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::reader_id::ReaderId;
@@ -149,7 +149,7 @@ impl Engine {
         let mut targets = Vec::new();
         let mut range_bytes = 0;
         for (next, key) in watchers {
-            if range_bytes >= RANGE_BYTES_MAX {
+            if range_bytes >= self.options.range_bytes_max {
                 break;
             }
             self.put(key, Position::Scanned, next);
@@ -168,7 +168,11 @@ impl Engine {
                 next,
             });
         }
-        Some(Scan { reader, targets })
+        Some(Scan {
+            reader,
+            targets,
+            visits_max: self.options.scan_visits_max,
+        })
     }
 
     /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue
@@ -288,7 +292,7 @@ impl Engine {
                 for change in &changes {
                     self.pass_over(change.revision);
                     // The hub reads the remaining changes again, and other tasks run meanwhile.
-                    if self.visits > VISITS_MAX {
+                    if self.visits > self.options.visits_max {
                         return;
                     }
                     self.fan_out(change);

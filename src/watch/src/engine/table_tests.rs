@@ -4,7 +4,7 @@ use admission::MemoryAccount;
 use bytes::Bytes;
 use model::KeyRange;
 
-use super::{MISSED_MAX, RANGE_BYTES_MAX, VISITS_PER_PAUSE};
+use super::{MISSED_MAX, Options};
 use crate::testing::{Harness, TestStore, events, now, prefix, revision, single};
 use crate::{Filters, ReaderId, Refusal, WatchMessage, WatchRequest};
 
@@ -750,7 +750,7 @@ fn readers_run_round_robin_in_the_history() {
     let mut harness = Harness::new(&store, 100);
     let [greedy, other] = ["greedy", "other"].map(|user| {
         let stream = harness.handle.open_stream(100);
-        stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
+        stream.set_reader(ReaderId::from_user(user), MemoryAccount::default());
         stream
     });
     now(other.create(all().starting_at(revision(5)))).unwrap();
@@ -768,7 +768,7 @@ fn readers_run_round_robin_in_the_recent_changes() {
     let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
     let streams = ["greedy", "greedy", "greedy", "other"].map(|user| {
         let stream = harness.handle.open_stream(100);
-        stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
+        stream.set_reader(ReaderId::from_user(user), MemoryAccount::default());
         harness.create(&stream, all());
         stream
     });
@@ -792,7 +792,7 @@ fn no_reader_waits_for_the_previous_versions_of_another() {
         let mut harness = restarted(0);
         let streams = [("a", previous[0]), ("b", previous[1])].map(|(user, prev_kv)| {
             let stream = harness.handle.open_stream(100);
-            stream.set_reader(ReaderId::of_user(user), MemoryAccount::default());
+            stream.set_reader(ReaderId::from_user(user), MemoryAccount::default());
             now(stream.create(WatchRequest {
                 prev_kv,
                 ..all().starting_at(revision(5))
@@ -844,7 +844,8 @@ fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
 #[test]
 fn a_step_and_a_scan_take_few_long_ranges() {
     let mut harness = restarted(4);
-    let long = WatchRequest::new(single(&"k".repeat(RANGE_BYTES_MAX))).starting_at(revision(2));
+    let long = WatchRequest::new(single(&"k".repeat(Options::SMALL.range_bytes_max)))
+        .starting_at(revision(2));
     let streams = [(); 2].map(|()| harness.handle.open_stream(100));
     for stream in &streams {
         now(stream.create(long.clone())).unwrap();
@@ -862,8 +863,10 @@ fn a_step_and_a_scan_take_few_long_ranges() {
 #[test]
 fn the_hub_pauses_between_changes_with_many_watchers() {
     let mut harness = Harness::new(&TestStore::with_read_max(0), 100);
-    let stream = harness.handle.open_stream(2 * VISITS_PER_PAUSE);
-    for _ in 0..VISITS_PER_PAUSE {
+    let stream = harness
+        .handle
+        .open_stream(2 * Options::SMALL.visits_per_pause);
+    for _ in 0..Options::SMALL.visits_per_pause {
         harness.create(&stream, all());
     }
     let [first, second] = ["1", "2"].map(|value| harness.store.write(&[("a", Some(value))]));
@@ -871,6 +874,6 @@ fn the_hub_pauses_between_changes_with_many_watchers() {
     assert_eq!(are_done, [true, false, true]);
     assert_eq!(
         events(&harness.received(&stream)).len(),
-        2 * VISITS_PER_PAUSE
+        2 * Options::SMALL.visits_per_pause
     );
 }

@@ -20,7 +20,7 @@ struct Running {
 
 impl Running {
     fn start(store: &Arc<TestStore>) -> Self {
-        let (handle, hub) = Hub::new(Arc::clone(store), HOUR, Reads::OnThreads);
+        let (handle, hub) = Hub::new(Arc::clone(store), HOUR, Reads::OnThreads, Options::SMALL);
         let (stop, stopping) = latest::channel(false);
         Self {
             store: Arc::clone(store),
@@ -217,7 +217,12 @@ async fn a_waiting_stream_ends_with_the_hub() {
 #[tokio::test]
 async fn quiet_watchers_get_their_progress_by_the_clock() {
     let store = TestStore::with_read_max(0);
-    let (handle, hub) = Hub::new(Arc::clone(&store), Duration::ZERO, Reads::OnThreads);
+    let (handle, hub) = Hub::new(
+        Arc::clone(&store),
+        Duration::ZERO,
+        Reads::OnThreads,
+        Options::SMALL,
+    );
     let (_stop, stopping) = latest::channel(false);
     tokio::spawn(hub.run(stopping));
     let stream = handle.open_stream(16);

@@ -98,6 +98,9 @@ async fn compact(client: &mut Client) {
     let Some(process) = client.cluster.process(client.node) else {
         return;
     };
+    if process.handle.config().tuning.history.is_some() {
+        return;
+    }
     let keep = i64::try_from(client.rng.between(5, 60)).expect("small");
     let revision = (process.handle.revision().get() - keep).min(client.recording.watched());
     if revision > 1 {

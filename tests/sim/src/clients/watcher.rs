@@ -78,20 +78,21 @@ impl Seen {
 
 /// All watchers of a run.
 pub(crate) struct Watchers {
-    seen: Vec<Seen>,
+    seen: Arc<Mutex<Vec<Seen>>>,
     _tasks: JoinSet<()>,
 }
 
 impl Watchers {
-    /// Starts one watcher for each member.
+    /// Starts one watcher for each member, also for later ones: any leader may compact events that
+    /// no other running member has.
     pub(crate) fn spawn(cluster: &Cluster, recording: &Recording) -> Self {
         let mut tasks = JoinSet::new();
-        let mut all = Vec::new();
-        for node in cluster.nodes() {
-            let seen = Seen::new(node, recording.clone());
-            all.push(seen.clone());
-            tasks.spawn(follow(cluster.clone(), node, seen));
-        }
+        let all = Arc::default();
+        tasks.spawn(follow_all(
+            cluster.clone(),
+            recording.clone(),
+            Arc::clone(&all),
+        ));
         Self {
             seen: all,
             _tasks: tasks,
@@ -103,6 +104,7 @@ impl Watchers {
     pub(crate) fn reached(&self, cluster: &Cluster) -> i64 {
         let nodes = cluster.nodes();
         self.seen
+            .lock()
             .iter()
             .filter(|seen| nodes.contains(&seen.node))
             .map(Seen::reached)
@@ -113,11 +115,27 @@ impl Watchers {
     pub(crate) fn record(&self, recording: &Recording) {
         for record in self
             .seen
+            .lock()
             .iter()
             .flat_map(|seen| seen.records.lock().clone())
         {
             recording.watch(record);
         }
+    }
+}
+
+async fn follow_all(cluster: Cluster, recording: Recording, all: Arc<Mutex<Vec<Seen>>>) {
+    let mut tasks = JoinSet::new();
+    loop {
+        for node in cluster.nodes() {
+            let mut all = all.lock();
+            if all.iter().all(|seen| seen.node != node) {
+                let seen = Seen::new(node, recording.clone());
+                all.push(seen.clone());
+                tasks.spawn(follow(cluster.clone(), node, seen));
+            }
+        }
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -145,16 +163,25 @@ async fn follow_process(cluster: &Cluster, node: NodeIndex, process: Process, se
     tokio::select! {
         biased;
         () = process.died() => {}
-        () = record_messages(cluster, node, &stream, seen) => sleep(RETRY_BACKOFF).await,
+        () = record_messages(cluster, node, &process, &stream, seen) => sleep(RETRY_BACKOFF).await,
     }
 }
 
 /// Records the messages of a stream until the stream ends or is cancelled.
-async fn record_messages(cluster: &Cluster, node: NodeIndex, stream: &WatchStream, seen: &Seen) {
+async fn record_messages(
+    cluster: &Cluster,
+    node: NodeIndex,
+    process: &Process,
+    stream: &WatchStream,
+    seen: &Seen,
+) {
     while let Some(message) = stream.recv().await {
         let at = cluster.trace.now();
         match message {
             WatchMessage::Events(events) => {
+                // No client has recorded an automatic compaction.
+                seen.recording
+                    .compacted(process.handle.compact_revision().get());
                 let events: Vec<_> = events.iter().map(convert::event).collect();
                 let last = events.last().map_or(0, |event| event.revision);
                 trace!(

@@ -15,6 +15,7 @@ use recipes::{InUse, ResourceCounts};
 
 use self::charges::Charges;
 use crate::format::{self, LeaseRecord};
+use crate::options::Options;
 use crate::{DataSize, Fault};
 
 /// Owner of the leases of deleted users. An empty owner would open them to all users.
@@ -169,16 +170,13 @@ impl LeaseRecords {
     }
 }
 
-/// Maximum number of keys whose records are noted one by one when their lease ends.
-const RECORDED_KEYS_MAX: usize = if cfg!(test) { 2 } else { 1000 };
-
 /// Memory of a record besides its key: its node in the map, its value and the allocator's overhead.
 const RECORD_BYTES: usize = 128;
 
 impl LeaseTable {
     /// The leases that the cluster granted to itself.
-    pub(crate) fn of_the_cluster(&self) -> Vec<LeaseId> {
-        let ids = LeaseId::of_the_cluster(0)..=LeaseId::of_the_cluster(u32::MAX);
+    pub(crate) fn internal_ids(&self) -> Vec<LeaseId> {
+        let ids = LeaseId::from_internal_number(0)..=LeaseId::from_internal_number(u32::MAX);
         self.leases.range(ids).map(|(id, _)| *id).collect()
     }
 
@@ -409,8 +407,8 @@ impl LeaseTable {
 
     /// Follows a command that ended leases: its events delete the keys of these leases, or move
     /// them to others.
-    pub(crate) fn follow(&mut self, ended: &[LeaseId], events: &[Event]) {
-        let keys: usize = ended.iter().map(|id| self.end(*id)).sum();
+    pub(crate) fn follow(&mut self, ended: &[LeaseId], events: &[Event], options: &Options) {
+        let keys: usize = ended.iter().map(|id| self.end(*id, options)).sum();
         let moved = events.iter().filter(|event| self.move_key(event)).count();
         assert!(
             moved >= keys,
@@ -420,11 +418,11 @@ impl LeaseTable {
     }
 
     /// Removes a lease. Returns the number of its keys.
-    fn end(&mut self, id: LeaseId) -> usize {
+    fn end(&mut self, id: LeaseId, options: &Options) -> usize {
         let keys = self.remove(id).map(|lease| lease.keys).unwrap_or_default();
         let count = keys.len();
         keys.iter().for_each(|key| self.tally.remove(key));
-        if count <= RECORDED_KEYS_MAX {
+        if count <= options.recorded_lease_keys_max {
             keys.iter()
                 .for_each(|key| self.mark_unflushed(format::attachment_key(id, key), None));
         } else {
@@ -461,7 +459,7 @@ impl LeaseTable {
         let size = event
             .previous
             .as_ref()
-            .map(DataSize::of)
+            .map(DataSize::from_kv)
             .unwrap_or_default();
         let mut has_ended = false;
         if before.is_some() {
@@ -480,7 +478,7 @@ impl LeaseTable {
             let kept = Bytes::copy_from_slice(key);
             self.tally.add(&kept);
             Arc::make_mut(&mut lease.keys).insert(kept);
-            let size = DataSize::of(&event.kv);
+            let size = DataSize::from_kv(&event.kv);
             lease.size = lease.size + size;
             self.mark_unflushed(
                 format::attachment_key(after, key),
@@ -497,7 +495,7 @@ impl LeaseTable {
             && let Some(lease) = self.leases.get_mut(&event.kv.lease)
         {
             lease.size = lease.size + step;
-            let record = format::attachment_record(DataSize::of(&event.kv));
+            let record = format::attachment_record(DataSize::from_kv(&event.kv));
             self.mark_unflushed(
                 format::attachment_key(event.kv.lease, &event.kv.key),
                 Some(record),
