@@ -8,10 +8,10 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::client::Quorate;
-use crate::consumer::{Message, Work};
 use crate::error::{Error, Result};
 use crate::protocol::request::Resource;
 use crate::protocol::time::CALL_TIME_MIN;
+use crate::queue::consumer::{Message, Work};
 use crate::worker::Worker;
 
 impl Quorate {

@@ -10,7 +10,7 @@ use etcd_client::Client;
 
 use crate::access::{auth, role, token, user};
 use crate::cluster::snapshot::SnapshotSink;
-use crate::cluster::{check, endpoint, maintenance, member, snapshot, status};
+use crate::cluster::{check, endpoint, maintenance, member, recovery, snapshot, status};
 use crate::connect;
 use crate::context::Context;
 use crate::discovery::discovered;
@@ -20,7 +20,7 @@ use crate::flags::{
     with_command_first,
 };
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
-use crate::recipes::{configuration, queue, resource, schedule, session};
+use crate::recipes::{config, queue, resource, schedule, session};
 use crate::show::Printer;
 use crate::stdout::write;
 use crate::tls_advice;
@@ -80,7 +80,7 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     )
     .map_err(refused)?;
     connect::check_tls_flags(&matches)?;
-    Ctl::of(&matches).map_err(|error| Exit::failed(error.to_string()))
+    Ctl::from_matches(&matches).map_err(|error| Exit::failed(error.to_string()))
 }
 
 /// Returns the text for an error in the arguments: etcdctl's text if it has one, else clap's.
@@ -219,11 +219,14 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Check(Check::Perf(flags)) => check::perf(context, &flags).await,
         Command::Check(Check::Datascale(flags)) => check::datascale(context, &flags).await,
         Command::Recipe(Recipe::Status) => status::run(context).await,
+        Command::Recipe(Recipe::ConfirmRecovery { old_id }) => {
+            recovery::confirm(context, old_id).await
+        }
         Command::Recipe(Recipe::List { kinds }) => resource::list(context, &kinds).await,
         Command::Recipe(Recipe::Unlock { name, reason }) => {
             resource::unlock(context, &name, reason.as_deref()).await
         }
-        Command::Recipe(Recipe::Config(task)) => configuration::run(context, &task).await,
+        Command::Recipe(Recipe::Config(task)) => config::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,
         Command::Recipe(Recipe::Token(task)) => token::run(context, &task).await,

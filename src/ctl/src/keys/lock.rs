@@ -244,7 +244,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
                     let prefix = effective(context, given)
                         .await?
                         .etcd_name("elections", name)?;
-                    recipes::lock::observe(context, name, &prefix).await
+                    recipes::election::observe(context, name, &prefix).await
                 }
                 None => observe(context, &prefix).await,
             }
@@ -259,7 +259,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     };
     if namespace(context).is_some() {
         let name = argument::text(name)?;
-        return recipes::lock::campaign(context, name, ELECTION_TTL_SECS, proposal).await;
+        return recipes::election::campaign(context, name, ELECTION_TTL_SECS, proposal).await;
     }
     let (mut session, claim) =
         join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;

@@ -1,5 +1,5 @@
-//! Commands `lock` and `elect` in a namespace. They use the SDK, so they need only the scopes of a
-//! service. `keys/lock.rs` has those of etcdctl and `--raw`.
+//! The command `lock` in a namespace. It uses the SDK, so it needs only the scopes of a service.
+//! `keys/lock.rs` has that of etcdctl and `--raw`.
 
 use std::ffi::OsString;
 use std::io::{IsTerminal, stderr};
@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use client::{Acquire, Error, Held, Method, Quorate};
 use etcd_client::pb::{KeyValue, RangeResponse};
-use futures::TryStreamExt;
 use tokio::process::Command;
 
 use crate::child_process::ChildProcess;
@@ -28,44 +27,7 @@ pub(crate) async fn lock(
     result
 }
 
-/// Leads an election until a signal comes.
-pub(crate) async fn campaign(
-    context: &Context,
-    name: &str,
-    ttl_secs: i64,
-    value: &[u8],
-) -> Result<(), Exit> {
-    let client = connect(context, ttl_secs).await?;
-    let result = hold(
-        context,
-        || client.election(name).campaign(value),
-        value,
-        &[],
-    )
-    .await;
-    client.close_within(Duration::ZERO).await;
-    result
-}
-
-/// Prints each leader of an election, and each new value that it publishes.
-pub(crate) async fn observe(context: &Context, name: &str, prefix: &str) -> Result<(), Exit> {
-    let client = context.sdk()?;
-    check_connection(client).await?;
-    let mut leaders = client.election(name).observe();
-    let mut shown = None;
-    while let Some(leader) = leaders.try_next().await? {
-        if leader != shown
-            && let Some(leader) = &leader
-        {
-            let key = format!("{prefix}/{}", leader.session.as_deref().unwrap_or_default());
-            show_claim(context, &key, leader.value(), leader.token)?;
-        }
-        shown = leader;
-    }
-    Ok(())
-}
-
-async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {
+pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {
     let ttl @ 1.. = u64::try_from(ttl_secs).unwrap_or(0) else {
         return Err(Exit::bad_args("--ttl is at least 1"));
     };
@@ -80,12 +42,12 @@ async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate, Exit> {
 }
 
 /// Fails after the command timeout. With a wrong endpoint, a wait would never end.
-async fn check_connection(client: &Quorate) -> Result<(), Exit> {
+pub(super) async fn check_connection(client: &Quorate) -> Result<(), Exit> {
     client.request(Method::GET, "/v1/me").await?;
     Ok(())
 }
 
-async fn hold(
+pub(super) async fn hold(
     context: &Context,
     acquire: impl Fn() -> Acquire,
     value: &[u8],
@@ -138,7 +100,12 @@ async fn run(command: &mut Command, held: &Held) -> Result<(), Exit> {
 }
 
 /// Prints a claim as etcdctl does.
-fn show_claim(context: &Context, key: &str, value: &[u8], token: u64) -> Result<(), Exit> {
+pub(super) fn show_claim(
+    context: &Context,
+    key: &str,
+    value: &[u8],
+    token: u64,
+) -> Result<(), Exit> {
     let claim = KeyValue {
         key: key.to_owned().into(),
         value: value.to_vec().into(),

@@ -1,13 +1,11 @@
 //! Commands that use the REST API: lists, locks, elections, configurations, queues, schedules
 //! and sessions. etcdctl does not have them.
 
-pub(crate) mod configuration;
-pub(crate) mod draft;
-pub(crate) mod follow;
+pub(crate) mod config;
+pub(crate) mod election;
 pub(crate) mod lock;
 pub(crate) mod queue;
 pub(crate) mod resource;
 pub(crate) mod rest;
-pub(crate) mod rollout;
 pub(crate) mod schedule;
 pub(crate) mod session;

@@ -12,12 +12,12 @@ use tokio::time::sleep;
 use crate::context::Context;
 use crate::flags::{ClaimFlags, Ctl, commands};
 use crate::namespace::Namespace;
-use crate::recipes::configuration::{clients, releases};
-use crate::recipes::draft::{changes, value_of};
-use crate::recipes::follow::pipe_to_command;
+use crate::recipes::config::draft::{changes, value_of};
+use crate::recipes::config::follow::pipe_to_command;
+use crate::recipes::config::rollout;
+use crate::recipes::config::{clients, releases};
 use crate::recipes::resource::lines;
 use crate::recipes::rest::{Document, call};
-use crate::recipes::rollout;
 use crate::run::dispatch;
 use crate::show::{Printer, Show};
 
@@ -45,7 +45,7 @@ async fn run(config: &Config, line: &str) -> Result<(), u8> {
         namespace,
         claim_flags,
         ..
-    } = Ctl::of(&matches).unwrap();
+    } = Ctl::from_matches(&matches).unwrap();
     let context = Context {
         claim_flags,
         ..context(config, namespace)

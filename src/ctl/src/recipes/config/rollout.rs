@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::configuration::reason;
+use crate::recipes::config::reason;
 use crate::recipes::rest::{Document, call, list, plain};
 
 /// Interval between two reads of a rollout.
@@ -83,7 +83,7 @@ pub(crate) async fn follow(context: &Context, set: &str, version: &Value) -> Res
             show(context, set, rollout.clone()).await?;
         }
         match plain(&rollout["state"]).as_str() {
-            "scheduled" | "running" | "paused" => sleep(READ_INTERVAL).await,
+            "running" | "paused" => sleep(READ_INTERVAL).await,
             "completed" | "ready" => return Ok(()),
             state => {
                 return Err(Exit::failed(format!(

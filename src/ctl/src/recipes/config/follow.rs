@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Follow;
 use crate::interrupts::Interrupts;
-use crate::recipes::configuration::items;
+use crate::recipes::config::items;
 use crate::recipes::rest::{Document, request};
 
 /// Maximum size of the part of a command's standard error that its report contains. A report has at

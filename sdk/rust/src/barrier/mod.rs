@@ -1,5 +1,7 @@
 //! Barriers, double barriers and cyclic barriers.
 
+pub(crate) mod latch;
+
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::timeout;

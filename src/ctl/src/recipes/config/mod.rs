@@ -1,15 +1,18 @@
 //! Command `config`: prints published values, publishes releases if they change anything, and lists
 //! releases and clients.
 
+pub(crate) mod draft;
+pub(crate) mod follow;
+pub(crate) mod rollout;
+
 use etcd_client::http::Method;
 use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Config, Release};
-use crate::recipes::draft::changes;
+use crate::recipes::config::draft::changes;
 use crate::recipes::rest::{Document, call, list, plain};
-use crate::recipes::{draft, follow, rollout};
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
     match task {

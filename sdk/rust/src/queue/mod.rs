@@ -1,5 +1,7 @@
 //! Work queues.
 
+pub(crate) mod consumer;
+
 use std::time::Duration;
 
 use dial::BoxError;
@@ -7,10 +9,10 @@ use futures::future::BoxFuture;
 use http::Method;
 
 use crate::client::Quorate;
-use crate::consumer::{Message, Work};
 use crate::error::Result;
 use crate::protocol::encoding::millis;
 use crate::protocol::request::{Request, Resource};
+use crate::queue::consumer::{Message, Work};
 use crate::worker::Handler;
 
 impl Quorate {
