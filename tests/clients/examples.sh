@@ -122,25 +122,10 @@ fenced 9 balance second
 ! fenced 8 balance late 2>/dev/null || failed "a stale token was taken"
 ! fenced 8 rate late 2>/dev/null || failed "a stale token was taken where the new holder has not written"
 
-echo "a service checks signed tokens by itself"
-node examples/fencing/fenced_service.mjs /default/locks/signed "$work/guarded" >"$work/guard.said" &
-soon said guard http
-guarded() { curl -s -o /dev/null -w '%{http_code}' -X PUT "$(cat "$work/guard.said")" -H "Fencing-Token: $1" --data "$2"; }
-grant() { curl -sf "$QUORATE/v1/locks/signed/claims" -H 'content-type: application/json' -d '{"ttl":"60s"}'; }
-part() { sed "s/.*\"$1\":\"\([^\"]*\)\".*/\1/"; } # name
-granted=$(grant)
-first=$(part token_jws <<<"$granted")
-[ "$(guarded "$first" first)" = 200 ] || failed "the holder may not write"
-curl -sf -X DELETE "$QUORATE/v1/locks/signed/claims/$(part session <<<"$granted")"
-second=$(grant | part token_jws)
-[ "$(guarded "$second" second)" = 200 ] || failed "the next holder may not write"
-[ "$(guarded "$first" late)" = 412 ] || failed "the one before may still write"
-[ "$(guarded "${second%.*}.${first##*.}" forged)" = 412 ] || failed "a forged token was taken"
-grep -q '"second"' "$work/guarded"
-
 run mutex fenced sh -c "examples/fencing/fenced_writer.py '$store' fenced \$LOCK_TOKEN other 1"
 
 echo "with authentication on a token says who asks"
+part() { sed "s/.*\"$1\":\"\([^\"]*\)\".*/\1/"; }  # name
 post() { curl -sf "$QUORATE/v3/auth/$1" -d "$2"; } # path document
 post user/add '{"name":"root","password":"secret"}' >/dev/null
 post user/grant '{"user":"root","role":"root"}' >/dev/null

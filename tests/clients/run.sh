@@ -66,9 +66,7 @@ start() { # directory flags...
             --listen-peer-urls "http://127.0.0.1:$((first + 1))" --initial-advertise-peer-urls "http://127.0.0.1:$((first + 1))" \
             --initial-cluster "default=http://127.0.0.1:$((first + 1))" "${@:2}" >"$1/out" 2>"$1/log" &
     else
-        openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1/key.pem" 2>/dev/null
-        "$binary" --data-dir "$1/data" --listen-client-urls http://127.0.0.1:0 --fencing-key-files "$1/key.pem" \
-            "${@:2}" >"$1/out" 2>"$1/log" &
+        "$binary" --data-dir "$1/data" --listen-client-urls http://127.0.0.1:0 "${@:2}" >"$1/out" 2>"$1/log" &
     fi
     server=$!
     for _ in $(seq 400); do

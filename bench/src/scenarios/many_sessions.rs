@@ -11,14 +11,15 @@ use bytes::Bytes;
 use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use proto::etcdserverpb::LeaseKeepAliveRequest;
+use proto::etcdserverpb::lease_client::LeaseClient;
 use serde::Deserialize;
-use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::lock::{SESSIONS, Session, parse, unexpected};
 use super::plan::Plan;
-use crate::connection::RestStreams;
+use crate::connection::{Connection, Connections, RestStreams};
 use crate::load::Latencies;
 use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
@@ -84,18 +85,19 @@ pub(super) async fn waiters(server: &Server, plan: &Plan) -> Result<Sample, Fail
     Ok(sample)
 }
 
-/// Measures the memory per session with a stream. Checks that all sessions stay alive with one
-/// keepalive request per connection.
+/// Measures the memory per session with a stream. Checks that all sessions stay alive with etcd's
+/// keepalives.
 pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Failure> {
     let count = (plan.bulk_keys / KEYS_PER_SESSION).max(SESSIONS_PER_CONNECTION);
     let rest = open(server, 1).await?;
+    let grpc = Connections::open(&[server.endpoint()], plan.connections).await?;
     // The first session also causes one-time costs.
     drop(bind(&rest[0]).await?);
     sleep(SETTLE).await;
     let before = server.usage()?;
     let mut bound = Vec::with_capacity(count);
     let mut keepalives = JoinSet::new();
-    for _ in 0..count.div_ceil(SESSIONS_PER_CONNECTION) {
+    for number in 0..count.div_ceil(SESSIONS_PER_CONNECTION) {
         let connection = open(server, 1).await?.remove(0);
         let mut opening = JoinSet::new();
         let first = bound.len();
@@ -106,8 +108,11 @@ pub(super) async fn sessions(server: &Server, plan: &Plan) -> Result<Sample, Fai
         for session in opening.join_all().await {
             bound.push(session?);
         }
-        let ids = bound[first..].iter().map(|(id, _)| id.clone()).collect();
-        keepalives.spawn(keep_alive(connection, ids));
+        let leases = bound[first..].iter().map(|(id, _)| keepalive_request(id));
+        keepalives.spawn(keep_alive(
+            grpc.lease(number),
+            leases.collect::<Result<_, _>>()?,
+        ));
     }
     sleep(SETTLE).await;
     let after = server.usage()?;
@@ -156,15 +161,22 @@ async fn open(server: &Server, connections: usize) -> Result<Vec<RestStreams>, F
     Ok(all)
 }
 
-/// Sends keepalives for sessions until it is dropped. Errors are ignored, because the sessions are
-/// checked at the end.
-async fn keep_alive(rest: RestStreams, ids: Vec<String>) {
-    let path = format!("{SESSIONS}:keepalive");
-    let body = Bytes::from(json!({"ids": ids}).to_string());
+/// Renews leases with etcd's `LeaseKeepAlive` until it is dropped. Errors are ignored, because the
+/// sessions are checked at the end.
+async fn keep_alive(mut client: LeaseClient<Connection>, leases: Vec<LeaseKeepAliveRequest>) {
     loop {
         sleep(BOUND_TTL / 3).await;
-        let _ = rest.call(Method::POST, &path, body.clone()).await;
+        let requests = tokio_stream::iter(leases.clone());
+        if let Ok(mut responses) = client.lease_keep_alive(requests).await {
+            while let Ok(Some(_)) = responses.get_mut().message().await {}
+        }
     }
+}
+
+fn keepalive_request(session: &str) -> Result<LeaseKeepAliveRequest, Failure> {
+    i64::from_str_radix(session, 16)
+        .map(|id| LeaseKeepAliveRequest { id })
+        .map_err(|error| Failure::broken(format!("session {session}: {error}")))
 }
 
 /// Opens a session and its event stream.

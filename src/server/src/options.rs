@@ -9,7 +9,6 @@ use prometheus_client::metrics::counter::Counter;
 use crate::access::Names;
 use crate::audit::Audit;
 use crate::auth::AccessTokens;
-use crate::signing_keys::FencingKeys;
 use crate::traces::Traces;
 
 /// Largest message of a client in bytes: etcd's largest request, and its allowance for the message
@@ -56,8 +55,6 @@ pub struct Options {
     /// The key that encrypts secrets of configurations. `None`: this member neither encrypts nor
     /// decrypts them.
     pub config_secret_key: Option<SecretKey>,
-    /// The keys that sign fencing tokens. `None`: this member signs none.
-    pub fencing_keys: Option<FencingKeys>,
     /// The certificate files whose expiry the metrics show.
     pub certificates: Vec<tls::Expiry>,
     /// The audit log.
@@ -113,7 +110,6 @@ impl Default for Options {
             origins: Names::Any,
             access_tokens: AccessTokens::default(),
             config_secret_key: None,
-            fencing_keys: None,
             certificates: Vec::new(),
             audit: None,
             lost_log_lines: Counter::default(),

@@ -7,7 +7,7 @@
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -96,7 +96,7 @@ pub(crate) fn with_file(
         } else if flag.is_some() || ignored_flags::is_known(&name) {
             let mut argument = OsString::from(format!("--{name}="));
             argument.push(match flag.zip(base) {
-                Some((flag, base)) => resolve_paths(flag, &value, base),
+                Some((flag, base)) => resolve_path(flag, &value, base),
                 None => value.into(),
             });
             arguments.push(argument);
@@ -107,20 +107,14 @@ pub(crate) fn with_file(
     Ok((arguments, without_effect))
 }
 
-/// Makes the relative paths in the value of a flag start at `base`.
-fn resolve_paths(flag: &Arg, value: &str, base: &Path) -> OsString {
+/// Makes a relative path in the value of a flag start at `base`.
+fn resolve_path(flag: &Arg, value: &str, base: &Path) -> OsString {
     let is_path = flag.get_value_parser().type_id() == TypeId::of::<PathBuf>();
     let is_stream = flag.get_id() == "audit_log" && value == "stderr";
     if !is_path || is_stream {
         return value.into();
     }
-    let paths: Vec<_> = value
-        .split(|letter| Some(letter) == flag.get_value_delimiter())
-        .map(str::trim)
-        .filter(|path| !path.is_empty())
-        .map(|path| base.join(path).into_os_string())
-        .collect();
-    paths.join(OsStr::new(","))
+    base.join(value.trim()).into_os_string()
 }
 
 /// Content of the settings file.
@@ -265,12 +259,11 @@ mod tests {
         let flags = Cli::command();
         for (name, value, resolved) in [
             ("data-dir", "a,b", "/etc/a,b"),
-            ("fencing-key-files", "a, /b,c,", "/etc/a,/b,/etc/c"),
             ("audit-log", "stderr", "stderr"),
             ("name", "a", "a"),
         ] {
             let flag = go_flags::find(&flags, name).unwrap();
-            assert_eq!(resolve_paths(flag, value, Path::new("/etc")), resolved);
+            assert_eq!(resolve_path(flag, value, Path::new("/etc")), resolved);
         }
     }
 
@@ -295,7 +288,7 @@ mod tests {
             cert-file: c.pem\n  client-cert-auth: true\n";
         let anchors = "a: &a {b: [1, ~, 2.5]}\nc: *a\n? |\n  d\n: >-\n  e\n--- !!map\nf: 0x1F\n";
         bolero::check!()
-            .with_generator(testkit::Edits::of([good, anchors]))
+            .with_generator(testkit::Edits::new([good, anchors]))
             .for_each(|input| {
                 if let Ok(text) = std::str::from_utf8(input) {
                     let _ = settings(text);

@@ -1,9 +1,8 @@
-//! Flags for key files of the recipes API: the key that encrypts secrets in configurations, and the
-//! keys that sign fencing tokens. Reads these files.
+//! The flag for the key that encrypts secrets in configurations. Reads its file.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 /// Length of a key in bytes.
@@ -16,10 +15,6 @@ pub(super) struct SecretFlags {
     /// on every member
     #[arg(long, env = "QUORATE_CONFIG_SECRET_KEY_FILE")]
     config_secret_key_file: Option<PathBuf>,
-    /// Files with the keys of signed fencing tokens (P-256, PEM), the same on every member; the
-    /// first one signs, tokens of all are valid
-    #[arg(long, env = "QUORATE_FENCING_KEY_FILES", value_delimiter = ',')]
-    fencing_key_files: Vec<PathBuf>,
 }
 
 impl SecretFlags {
@@ -29,7 +24,7 @@ impl SecretFlags {
     ///
     /// One sentence with the flag and the required content of the file. It never contains the
     /// actual content.
-    pub(super) fn key(&self) -> Result<Option<api::SecretKey>> {
+    pub(super) fn key(&self) -> Result<Option<server::SecretKey>> {
         let Some(path) = &self.config_secret_key_file else {
             return Ok(None);
         };
@@ -39,34 +34,7 @@ impl SecretFlags {
     }
 }
 
-impl SecretFlags {
-    /// Reads the keys that sign fencing tokens. None if the flag is not set.
-    ///
-    /// # Errors
-    ///
-    /// One sentence with the flag, the file and its required content. It never contains the actual
-    /// content.
-    pub(super) fn fencing_keys(&self) -> Result<Option<api::FencingKeys>> {
-        let name = |at: usize| {
-            format!(
-                "--fencing-key-files: {}",
-                self.fencing_key_files[at].display()
-            )
-        };
-        let mut texts = Vec::with_capacity(self.fencing_key_files.len());
-        for (at, path) in self.fencing_key_files.iter().enumerate() {
-            texts.push(std::fs::read_to_string(path).with_context(|| name(at))?);
-        }
-        let Some((first, others)) = texts.split_first() else {
-            return Ok(None);
-        };
-        api::FencingKeys::from_pem(first, others)
-            .map(Some)
-            .map_err(|(at, error)| anyhow!(error).context(name(at)))
-    }
-}
-
-fn read(path: &Path) -> Result<api::SecretKey> {
+fn read(path: &Path) -> Result<server::SecretKey> {
     let text = std::fs::read_to_string(path)?;
     let digits: Vec<u32> = text
         .trim()
@@ -82,41 +50,32 @@ fn read(path: &Path) -> Result<api::SecretKey> {
     for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
         *byte = u8::try_from(pair[0] << 4 | pair[1]).context("two digits are a byte")?;
     }
-    Ok(api::SecretKey::new(key))
+    Ok(server::SecretKey::new(key))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use clap::CommandFactory;
 
-    fn flags(
-        config_secret_key_file: Option<PathBuf>,
-        fencing_key_files: Vec<PathBuf>,
-    ) -> SecretFlags {
+    use super::*;
+    use crate::command_line::Cli;
+
+    fn flags(config_secret_key_file: Option<PathBuf>) -> SecretFlags {
         SecretFlags {
             config_secret_key_file,
-            fencing_key_files,
         }
     }
 
     #[test]
-    fn a_file_without_a_key_is_named_but_not_shown() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("signing");
-        std::fs::write(&path, "swordfish").unwrap();
-        let error = format!("{:#}", flags(None, vec![path]).fencing_keys().unwrap_err());
+    fn a_flag_for_keys_of_fencing_tokens_is_refused() {
+        let arguments = ["quorate", "--fencing-key-files=key.pem"];
+        let error = Cli::command().try_get_matches_from(arguments).unwrap_err();
         assert!(
-            error.contains("--fencing-key-files")
-                && error.contains("P-256")
-                && !error.contains("swordfish"),
+            error
+                .to_string()
+                .contains("unexpected argument '--fencing-key-files"),
             "{error}"
         );
-        assert!(
-            flags(None, vec![dir.path().join("none")])
-                .fencing_keys()
-                .is_err()
-        );
-        assert!(flags(None, vec![]).fencing_keys().unwrap().is_none());
     }
 
     #[test]
@@ -125,7 +84,7 @@ mod tests {
         let path = dir.path().join("key");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
-            flags(Some(path.clone()), vec![]).key()
+            flags(Some(path.clone())).key()
         };
         assert!(read(&format!("{}\n", "0f".repeat(32))).unwrap().is_some());
         for text in [
@@ -143,7 +102,7 @@ mod tests {
             );
             assert!(text.is_empty() || !error.contains(text), "{error}");
         }
-        assert!(flags(Some(dir.path().join("none")), vec![]).key().is_err());
-        assert!(flags(None, vec![]).key().unwrap().is_none());
+        assert!(flags(Some(dir.path().join("none"))).key().is_err());
+        assert!(flags(None).key().unwrap().is_none());
     }
 }

@@ -1,20 +1,20 @@
 //! Documents of candidates and leaders.
 
+use coordination::lock::{self, Claim};
+use coordination::{Coordinator, ReadAt, election};
 use model::{Identity, KeyValue};
-use node::Claim;
+use recipes::Resource;
 use recipes::names::SessionId;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::lock::holder::{name_of_session, session_of};
-use crate::problem::documents::Mode;
 use crate::request::duration::ApiDuration;
-use crate::request::resource::Resource;
 use crate::request::timestamp::Timestamp;
 use crate::request::value::{Encoding, RequestedEncoding};
-use crate::session::record::{Lifetime, expires_in};
-use crate::state::{ReadAt, Rest};
+use crate::session::lifetime::{Lifetime, expires_in};
+use crate::state::Rest;
 
 /// Longest media type of a value, in bytes.
 pub(crate) const CONTENT_TYPE_BYTES_MAX: usize = 256;
@@ -78,10 +78,6 @@ pub(crate) struct Candidacy {
     /// that the leader changes, which must refuse lower tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
-    /// The same token with a signature (a compact JWS). Verify it with the keys at
-    /// `/.well-known/jwks.json`. Only for a leader, from members with a key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) token_jws: Option<String>,
     /// Position among the waiting candidates. 1 is the next leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) position: Option<usize>,
@@ -113,15 +109,15 @@ pub(crate) enum CandidateState {
 
 impl Candidate {
     /// The candidate with the key `kv`. The name of its session comes from the local store.
-    pub(crate) async fn of(
-        rest: &Rest,
+    pub(crate) async fn new(
+        coordinator: &Coordinator,
         caller: &Identity,
         election: &Resource,
         kv: &KeyValue,
     ) -> Self {
         let session = session_of(kv);
         let shown = RequestedEncoding::Auto.show(&kv.value);
-        let name = name_of_session(rest.latest(caller), &election.namespace, &session).await;
+        let name = name_of_session(coordinator.latest(caller), &election.namespace, &session).await;
         Self {
             session,
             name,
@@ -134,18 +130,15 @@ impl Candidate {
 impl Leader {
     /// The leader with the key `kv`. Its name and media type come from the local store, and are
     /// absent if that read fails.
-    pub(crate) async fn of(at: ReadAt<'_>, election: &Resource, kv: &KeyValue) -> Self {
+    pub(crate) async fn new(at: ReadAt<'_>, election: &Resource, kv: &KeyValue) -> Self {
         let ReadAt {
-            rest,
+            coordinator,
             caller,
             revision,
         } = at;
         let token = kv.create_revision;
-        let candidate = Candidate::of(rest, caller, election, kv).await;
-        let about = rest
-            .handle
-            .elections()
-            .about(caller, &election.meta(), kv, revision)
+        let candidate = Candidate::new(coordinator, caller, election, kv).await;
+        let about = election::about(coordinator, caller, &election.meta(), kv, revision)
             .await
             .ok()
             .flatten();
@@ -153,8 +146,8 @@ impl Leader {
         let about = about.filter(|media_type| media_type.len() <= CONTENT_TYPE_BYTES_MAX);
         let content_type =
             about.map(|media_type| String::from_utf8_lossy(&media_type).into_owned());
-        let since = rest.handle.locks().first_since(&election.prefix(), token);
-        let since = since.and_then(Timestamp::of_ms);
+        let since = lock::first_since(coordinator, &election.prefix(), token);
+        let since = since.and_then(Timestamp::from_ms);
         Self {
             candidate,
             content_type,
@@ -164,25 +157,25 @@ impl Leader {
         }
     }
 
-    /// As [`Self::of`], with the remaining lifetime of its session.
+    /// As [`Self::new`], with the remaining lifetime of its session.
     pub(crate) async fn with_expiry(at: ReadAt<'_>, election: &Resource, kv: &KeyValue) -> Self {
         Self {
-            expires_in: expires_in(at.rest, kv).await,
-            ..Self::of(at, election, kv).await
+            expires_in: expires_in(at.coordinator, kv).await,
+            ..Self::new(at, election, kv).await
         }
     }
 }
 
 impl Candidacy {
     /// The document of `claim` in `election`.
-    pub(crate) async fn of(
+    pub(crate) async fn new(
         rest: &Rest,
         caller: &Identity,
         election: &Resource,
         claim: &Claim,
     ) -> Self {
         let leads = claim.is_held();
-        let at = rest.at(caller, claim.revision);
+        let at = rest.coordinator.at(caller, claim.revision);
         let leader = match &claim.holder {
             Some(kv) if !leads => Some(Leader::with_expiry(at, election, kv).await),
             _ => None,
@@ -195,11 +188,10 @@ impl Candidacy {
                 CandidateState::Candidate
             },
             token: leads.then(|| claim.token.get()),
-            token_jws: rest.signed_token(caller, election, claim, Mode::Exclusive),
             position: (!leads).then(|| claim.ahead()),
             leader,
-            session: SessionId::of(claim.lease).to_string(),
-            lifetime: Lifetime::of_named(rest, caller, &election.namespace, claim.lease),
+            session: SessionId::from_lease(claim.lease).to_string(),
+            lifetime: Lifetime::from_lease(rest, caller, &election.namespace, claim.lease),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: election.url(),
             revision: claim.revision.get(),

@@ -30,7 +30,7 @@ pub(crate) async fn call(
 
 #[tokio::test]
 async fn a_token_is_limited_to_its_scopes_and_prefixes() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     assert_eq!(
@@ -118,7 +118,7 @@ async fn a_token_is_limited_to_its_scopes_and_prefixes() {
 
 #[tokio::test]
 async fn a_session_is_its_subjects_alone() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let own = issuer.token("a", "locks:acquire");
@@ -148,11 +148,6 @@ async fn a_session_is_its_subjects_alone() {
             .await
             .problem(403, "permission-denied");
     }
-    let ids = format!(r#"{{"ids":["{session}"]}}"#);
-    let many = call(client, &other, Method::POST, "/v1/sessions:keepalive", &ids)
-        .await
-        .expect(200);
-    assert_eq!(many["results"][0]["state"], "not-found");
     // A newer token of the same subject continues the session.
     let newer = issuer.token("a", "locks:acquire locks:read");
     call(client, &newer, Method::POST, &keepalive, "")
@@ -170,7 +165,7 @@ async fn a_session_is_its_subjects_alone() {
 /// The expiry of a token ends streams and waits, but no claims.
 #[tokio::test]
 async fn claims_outlive_the_token() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let token = issuer.token("a", "locks:acquire kv:read");
@@ -243,7 +238,7 @@ async fn claims_outlive_the_token() {
 /// An event source in a browser cannot send a token. It has a ticket in its URL instead.
 #[tokio::test]
 async fn a_ticket_opens_a_stream_without_a_token() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let stream = "/v1/watch?prefix=%2Fpay%2Fkv%2F";
@@ -286,7 +281,7 @@ async fn a_ticket_opens_a_stream_without_a_token() {
 
 #[tokio::test]
 async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of_etcd() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let [own, other] =
         ["a", "b"].map(|subject| issuer.token(subject, "locks:acquire elections:acquire"));
@@ -358,7 +353,7 @@ async fn etcd_lock(client: Client, token: &str, name: &str) -> TestResponse {
 
 #[tokio::test]
 async fn a_token_with_keys_takes_an_etcd_lock_that_only_an_admin_breaks() {
-    let issuer = Issuer::of("pay").with("raw_keys", json!(true));
+    let issuer = Issuer::new("pay").with("raw_keys", json!(true));
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let token = |subject, scope| issuer.token_in(&json!({"keys": "jobs/"}), subject, scope, 600);
@@ -378,7 +373,7 @@ async fn a_token_with_keys_takes_an_etcd_lock_that_only_an_admin_breaks() {
 
 #[tokio::test]
 async fn an_issuer_grants_no_raw_keys_by_default() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let token = issuer.token_in(&json!({"keys": "jobs/"}), "a", "locks:admin", 600);
     etcd_lock(member.client, &token, "jobs/a").await.expect(403);
@@ -387,7 +382,7 @@ async fn an_issuer_grants_no_raw_keys_by_default() {
 
 #[tokio::test]
 async fn an_admin_breaks_a_read_write_lock_without_its_record() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token(scope, scope));

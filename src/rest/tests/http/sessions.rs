@@ -381,47 +381,24 @@ async fn a_batch_of_keepalives_has_the_remaining_times() {
 }
 
 #[tokio::test]
-async fn many_sessions_are_kept_alive_in_one_request() {
+async fn batches_of_keepalives_and_signed_fencing_tokens_are_refused() {
     let member = RestMember::start().await;
     let client = member.client;
-    let session = open(client, r#"{"ttl":"30s"}"#).await;
-    let body = format!(r#"{{"ids":["{session}","1f"]}}"#);
-    let results = client
-        .post("/v1/sessions:keepalive", &body)
-        .await
-        .expect(200)["results"]
-        .clone();
-    let expected = json!([
-        {"id": session, "state": "alive", "ttl": "30s"},
-        {"id": "1f", "state": "not-found"}
-    ]);
-    assert_eq!(results, expected);
-    client
-        .post("/v1/sessions:keepalive", r#"{"ids":["x"]}"#)
+    let ids = json!({"ids": [client.session().await]}).to_string();
+    let batch = client.post("/v1/sessions:keepalive", &ids).await;
+    assert_eq!(batch.status, 404, "{batch:?}");
+    assert_eq!(client.get("/.well-known/jwks.json").await.status, 404);
+    let refusal = client
+        .post("/v1/locks/a/claims", r#"{"ttl":"60s","token_jws":true}"#)
         .await
         .problem(400, "invalid-request");
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_batch_keeps_at_most_1000_sessions_alive() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let keep_alive = async |count: usize| {
-        let ids: Vec<_> = (1..=count).map(|id| format!("{id:x}")).collect();
-        client
-            .post("/v1/sessions:keepalive", &json!({"ids": ids}).to_string())
-            .await
-    };
-    let kept = keep_alive(1000).await.expect(200);
-    assert_eq!(kept["results"].as_array().map(Vec::len), Some(1000));
-    keep_alive(1001).await.problem(400, "invalid-request");
+    assert!(refusal.to_string().contains("token_jws"), "{refusal}");
     member.stop().await;
 }
 
 #[tokio::test]
 async fn a_session_shows_only_the_claims_and_deliveries_that_the_caller_may_read() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let worker = issuer.token("worker", "locks:acquire sync:acquire");

@@ -4,9 +4,6 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::{AccessTokens, FencingKeys, Options, SecretKey};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use http::{HeaderMap, Method, Request, Response};
@@ -17,9 +14,8 @@ use hyper_util::rt::TokioIo;
 use jwt::{Algorithm, EncodingKey, Header, encode};
 use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
 use node::{Handle, LoginPriority};
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
+use server::{AccessTokens, Options, SecretKey};
 use tempfile::TempDir;
 use testkit::{Poller, TIMEOUT};
 use tokio::net::TcpStream;
@@ -31,18 +27,11 @@ pub(crate) const KEEP: &str = r#"{"keep_position":true}"#;
 
 pub(crate) const EPOCH: &str = "cdf818194e3a8c32";
 
-/// Options of the server, with a key for secrets and one for fencing tokens.
+/// Options of the server, with a key for secrets.
 fn options() -> Options {
-    let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &SystemRandom::new())
-        .expect("a key");
-    let key = format!(
-        "-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----",
-        STANDARD.encode(key)
-    );
     Options {
         schema_program: Some(env!("CARGO_BIN_EXE_test-schema-checker").into()),
         config_secret_key: Some(SecretKey::new([7; 32])),
-        fencing_keys: Some(FencingKeys::from_pem(&key, &[]).expect("a key that signs")),
         ..Options::default()
     }
 }
@@ -501,7 +490,7 @@ pub(crate) struct Issuer {
 }
 
 impl Issuer {
-    pub(crate) fn of(namespace: &'static str) -> Self {
+    pub(crate) fn new(namespace: &'static str) -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let key =
@@ -530,7 +519,7 @@ impl Issuer {
 
     pub(crate) fn access_tokens(&self) -> Option<AccessTokens> {
         Some(
-            AccessTokens::of_file(&self.files.path().join("issuers.json"))
+            AccessTokens::from_file(&self.files.path().join("issuers.json"))
                 .expect("a list of issuers"),
         )
     }

@@ -1,10 +1,11 @@
 //! Users of the cluster and the sessions of other tenants.
 
+use coordination::session;
 use http::Method;
 use model::{
     Access, AuthCommand, Identity, KeyRange, LeaseId, Permission, PutRequest, ROOT, Rejection,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::{Client, Issuer, RestMember, TestResponse, log_in, seconds, secured};
 
@@ -16,7 +17,7 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub(crate) async fn of(member: &RestMember, name: &str) -> Self {
+    pub(crate) async fn create(member: &RestMember, name: &str) -> Self {
         Self {
             client: member.client,
             token: log_in(member, name).await,
@@ -53,8 +54,8 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
     let member = secured(None).await;
     let handle = member.handle();
     let set = "/v1/configs/shop/prod";
-    let svc = User::of(&member, "svc").await;
-    let reader = User::of(&member, "reader").await;
+    let svc = User::create(&member, "svc").await;
+    let reader = User::create(&member, "reader").await;
     svc.call(
         Method::POST,
         &format!("{set}/releases"),
@@ -84,9 +85,9 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
 
 #[tokio::test]
 async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
-    let issuer = crate::support::Issuer::of("default");
+    let issuer = crate::support::Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let admin = User::with(&member, issuer.token("admin", "locks:admin"));
     let session = svc
         .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
@@ -116,9 +117,9 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
 
 #[tokio::test]
 async fn a_keepalive_charges_another_clients_session_to_its_sender() {
-    let issuer = crate::support::Issuer::of("default");
+    let issuer = crate::support::Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let owner = User::with(&member, issuer.token("owner", "locks:acquire"));
     let session = owner
         .call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#)
@@ -144,16 +145,12 @@ async fn a_keepalive_charges_another_clients_session_to_its_sender() {
 #[tokio::test]
 async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     let member = secured(None).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let claimed = svc
         .call(Method::POST, "/v1/locks/pay/claims", r#"{"ttl":"10m"}"#)
         .await
         .expect(201);
     let session = claimed["session"].as_str().expect("a session").to_owned();
-    let ids = format!(r#"{{"ids":["{session}"]}}"#);
-    let renew_many = async |user: &User, path: &str| -> Value {
-        user.call(Method::POST, path, &ids).await.expect(200)["results"][0]["state"].clone()
-    };
     let operations = [
         (Method::POST, format!("/sessions/{session}/keepalive"), ""),
         (Method::GET, format!("/sessions/{session}/events"), ""),
@@ -163,21 +160,16 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
         (Method::DELETE, format!("/sessions/{session}"), ""),
     ];
     for name in ["reader", "alice", "nobody"] {
-        let user = User::of(&member, name).await;
+        let user = User::create(&member, name).await;
         for (method, path, document) in &operations {
             let response = user
                 .call(method.clone(), &format!("/v1{path}"), document)
                 .await;
             assert_eq!(response.status, 403, "{name} {method} {path}: {response:?}");
         }
-        assert_eq!(
-            renew_many(&user, "/v1/sessions:keepalive").await,
-            "not-found",
-            "{name}"
-        );
     }
     // In her own namespace this session does not exist.
-    let alice = User::of(&member, "alice").await;
+    let alice = User::create(&member, "alice").await;
     for (method, path) in [
         (Method::POST, "/keepalive"),
         (Method::GET, "/events"),
@@ -190,10 +182,6 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
             .await
             .problem(404, "session-not-found");
     }
-    assert_eq!(
-        renew_many(&alice, "/v1/ns/alice/sessions:keepalive").await,
-        "not-found"
-    );
     let state = svc
         .call(Method::GET, &format!("/v1/sessions/{session}"), "")
         .await
@@ -207,7 +195,6 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
         "held"
     );
     // Every user who may write the session's keys may use it.
-    assert_eq!(renew_many(&svc, "/v1/sessions:keepalive").await, "alive");
     svc.call(
         Method::POST,
         &format!("/v1/sessions/{session}/keepalive"),
@@ -223,9 +210,9 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
 
 #[tokio::test]
 async fn a_session_stays_ended_when_another_client_takes_its_id() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let other = User::with(&member, issuer.token("other", "locks:acquire"));
     let ttl = r#"{"ttl":"10m"}"#;
     let claim_once = async || {
@@ -273,20 +260,12 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
             .await
             .problem(404, "session-not-found");
     }
-    let batch = svc
-        .call(
-            Method::POST,
-            "/v1/sessions:keepalive",
-            &json!({"ids": [id]}).to_string(),
-        )
-        .await;
-    assert_eq!(batch.expect(200)["results"][0]["state"], "not-found");
     // An error would end the stream in which a client of etcd renews its other leases too.
     let handle = member.handle();
     let lease = LeaseId::new(i64::from_str_radix(&id, 16).expect("an id"));
     let denied = Err(model::Rejection::PermissionDenied.into());
     for (name, expected) in [("svc", Ok(None)), ("alice", Ok(None)), (ROOT, denied)] {
-        let user = Identity::of_user(name.to_owned(), handle.auth().current().revision());
+        let user = Identity::from_user(name.to_owned(), handle.auth().current().revision());
         assert_eq!(
             handle.leases().keep_alive_for(&user, lease).await,
             expected,
@@ -309,9 +288,9 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
 
 #[tokio::test]
 async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for_its_own() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let other = User::with(
         &member,
         issuer.token("other", "locks:acquire elections:acquire"),
@@ -345,11 +324,11 @@ async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for
 #[tokio::test]
 async fn a_request_that_changes_nothing_needs_the_permission_too() {
     let member = secured(None).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let others = [
-        User::of(&member, "reader").await,
-        User::of(&member, "alice").await,
-        User::of(&member, "nobody").await,
+        User::create(&member, "reader").await,
+        User::create(&member, "alice").await,
+        User::create(&member, "nobody").await,
     ];
     for (method, path, document) in [
         (Method::PATCH, "configs/shop/prod/draft", "{}"),
@@ -410,7 +389,7 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
 
 #[tokio::test]
 async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
-    let issuer = Issuer::of("alice");
+    let issuer = Issuer::new("alice");
     let member = secured(issuer.access_tokens()).await;
     let put = async |token: &str| {
         let headers = [
@@ -440,7 +419,7 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
 
 #[tokio::test]
 async fn if_lock_on_an_election_needs_the_right_to_read_the_election() {
-    let issuer = Issuer::of("alice");
+    let issuer = Issuer::new("alice");
     let member = secured(issuer.access_tokens()).await;
     let put = async |scope| {
         let token = issuer.token("a", scope);
@@ -467,7 +446,7 @@ async fn if_lock_on_an_election_needs_the_right_to_read_the_election() {
 }
 
 fn identity_of(member: &RestMember, name: &str) -> Identity {
-    Identity::of_user(name.to_owned(), member.handle().auth().current().revision())
+    Identity::from_user(name.to_owned(), member.handle().auth().current().revision())
 }
 
 #[tokio::test]
@@ -489,7 +468,7 @@ async fn the_record_of_a_lock_set_without_a_lease_is_no_claim() {
             .await
             .expect("her own key");
     }
-    let read = User::of(&member, "alice")
+    let read = User::create(&member, "alice")
         .await
         .call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "")
         .await;
@@ -517,7 +496,7 @@ async fn no_response_depends_on_the_size_of_a_wait_queue_that_the_caller_may_not
             .await
             .expect("her own key");
     }
-    let read = User::of(&member, "alice")
+    let read = User::create(&member, "alice")
         .await
         .call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "")
         .await;
@@ -528,8 +507,7 @@ async fn no_response_depends_on_the_size_of_a_wait_queue_that_the_caller_may_not
         assert_eq!(
             member
                 .handle()
-                .locks()
-                .check_wait_queue(&alice, &wait_queue)
+                .check_wait_queues(&alice, [&wait_queue])
                 .is_err(),
             is_checked,
             "{namespace}"
@@ -541,8 +519,8 @@ async fn no_response_depends_on_the_size_of_a_wait_queue_that_the_caller_may_not
 #[tokio::test]
 async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
     let member = secured(None).await;
-    let svc = User::of(&member, "svc").await;
-    let alice = User::of(&member, "alice").await;
+    let svc = User::create(&member, "svc").await;
+    let alice = User::create(&member, "alice").await;
     svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#)
         .await
         .expect(201);
@@ -558,16 +536,15 @@ async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
     }
     let handle = member.handle();
     let lease = Some(LeaseId::new(0x1f));
-    let opened = handle
-        .sessions()
-        .open(
-            identity_of(&member, "alice"),
-            lease,
-            60,
-            "/default/_sessions/".into(),
-            "".into(),
-        )
-        .await;
+    let opened = session::open(
+        &coordinator,
+        identity_of(&member, "alice"),
+        lease,
+        60,
+        "/default/_sessions/".into(),
+        "".into(),
+    )
+    .await;
     assert_eq!(
         opened.err(),
         Some(model::Rejection::PermissionDenied.into())
@@ -660,8 +637,8 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
 #[tokio::test]
 async fn no_response_shows_the_ttl_of_a_session_that_the_caller_only_names() {
     let member = secured(None).await;
-    let svc = User::of(&member, "svc").await;
-    let alice = User::of(&member, "alice").await;
+    let svc = User::create(&member, "svc").await;
+    let alice = User::create(&member, "alice").await;
     let session = svc
         .call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#)
         .await
@@ -717,9 +694,9 @@ async fn no_response_shows_the_ttl_of_a_session_that_the_caller_only_names() {
 
 #[tokio::test]
 async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let [holder, other] = [("holder", "locks:acquire"), ("other", "sync:admin")]
         .map(|(subject, scope)| User::with(&member, issuer.token(subject, scope)));
     let opened = holder
@@ -798,8 +775,8 @@ async fn a_reporter_reads_only_its_own_sessions() {
         .change(Identity::cluster(), grant)
         .await
         .expect("a permission");
-    let alice = User::of(&member, "alice").await;
-    let svc = User::of(&member, "svc").await;
+    let alice = User::create(&member, "alice").await;
+    let svc = User::create(&member, "svc").await;
     let document = r#"{"ttl":"10m"}"#;
     svc.call(Method::PUT, "/v1/sessions/2f", document)
         .await
@@ -840,9 +817,9 @@ async fn a_reporter_reads_only_its_own_sessions() {
 
 #[tokio::test]
 async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
-    let svc = User::of(&member, "svc").await;
+    let svc = User::create(&member, "svc").await;
     let prefix = json!({"ns": "default", "prefix": "zz"});
     let with = |scope| User::with(&member, issuer.token_in(&prefix, "other", scope, 600));
     let admin = with("elections:admin sync:admin");
@@ -876,7 +853,7 @@ async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys()
 async fn a_write_outlives_a_change_of_roles_unless_it_takes_the_login() {
     let member = secured(None).await;
     let handle = member.handle();
-    let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
+    let svc = Identity::from_user("svc".to_owned(), handle.auth().current().revision());
     let put = PutRequest {
         key: "/default/kv/a".into(),
         ..PutRequest::default()

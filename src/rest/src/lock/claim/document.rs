@@ -1,18 +1,17 @@
 //! The document of a claim.
 
+use coordination::lock::Claim;
 use model::Identity;
-use node::Claim;
+use recipes::lock::{ClaimRecord, ClaimTarget};
 use recipes::names::SessionId;
-use recipes::{ClaimRecord, ClaimTarget, ResourceKind};
+use recipes::{Resource, ResourceKind};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::lock::holder::locks_of;
 use crate::problem::documents::{Holder, Mode};
-use crate::request::resource::Resource;
-use crate::session::record::Lifetime;
-use crate::session::record::expires_in;
+use crate::session::lifetime::{Lifetime, expires_in};
 use crate::state::Rest;
 
 /// A session's position in the queue of a lock.
@@ -45,11 +44,6 @@ pub(crate) struct ClaimDocument {
     /// the system that the lock protects, which must refuse lower tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
-    /// The same token with a signature (a compact JWS). The protected system verifies it with the
-    /// keys at `/.well-known/jwks.json`, without a call to this server. Only for a claim that
-    /// holds, for the user who opened its session, and from members with a key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) token_jws: Option<String>,
     /// Position in the queue, while the claim waits. 1 is the next holder of a lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) position: Option<usize>,
@@ -97,7 +91,7 @@ pub(crate) enum ClaimState {
 
 impl ClaimState {
     /// The state of `claim`.
-    pub(crate) fn of(claim: &Claim) -> Self {
+    pub(crate) fn new(claim: &Claim) -> Self {
         if claim.is_held() {
             Self::Held
         } else {
@@ -108,7 +102,7 @@ impl ClaimState {
 
 impl ClaimDocument {
     /// The document of `claim` on `resource`.
-    pub(crate) async fn of(
+    pub(crate) async fn new(
         rest: &Rest,
         caller: &Identity,
         resource: &Resource,
@@ -116,9 +110,9 @@ impl ClaimDocument {
     ) -> Self {
         let holder = match &claim.holder {
             Some(kv) if !claim.is_held() => {
-                let lifetime = expires_in(rest, kv).await;
+                let lifetime = expires_in(&rest.coordinator, kv).await;
                 Some(
-                    Holder::of(rest, caller, resource, kv)
+                    Holder::new(&rest.coordinator, caller, resource, kv)
                         .await
                         .with_lifetime(lifetime),
                 )
@@ -133,22 +127,16 @@ impl ClaimDocument {
         };
         let mode = mode_of(claim, &record);
         // Several claims may hold permits of a semaphore.
-        let alone = if resource.kind == ResourceKind::Semaphores {
-            Mode::Shared
-        } else {
-            Mode::Exclusive
-        };
         Self {
             lock: named(&[ResourceKind::Locks, ResourceKind::RwLocks]),
             semaphore: named(&[ResourceKind::Semaphores]),
             lock_set: named(&[ResourceKind::LockSets]),
-            state: ClaimState::of(claim),
+            state: ClaimState::new(claim),
             token: claim.is_held().then(|| claim.token.get()),
-            token_jws: rest.signed_token(caller, resource, claim, mode.unwrap_or(alone)),
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
-            session: SessionId::of(claim.lease).to_string(),
-            lifetime: Lifetime::of_named(rest, caller, &resource.namespace, claim.lease),
+            session: SessionId::from_lease(claim.lease).to_string(),
+            lifetime: Lifetime::from_lease(rest, caller, &resource.namespace, claim.lease),
             mode,
             permits: record.permits,
             locks: locks_of(resource, &record),
