@@ -1,28 +1,41 @@
 //! The table of all recipes: the tag of each in the log, its command, and its outcome.
 //!
-//! A new recipe is a type with `check` and `apply`, a `wire!` table for its fields, and a row here.
-//! `needs` names the right that any proposer of the command needs. A command for one session has
-//! `permission` instead. Tags are never reused. They come in ranges: locks and sessions 1 to 19,
-//! elections 20 to 24, synchronisers 25 to 49, configuration 50 to 69, HTTP 70 to 79.
+//! A command is a type with `facts`, `check` and `apply`, a `wire!` table for its fields, and a row
+//! here. `needs` names the right that any proposer of the command needs. A command for one session
+//! has `permission` instead. The last two columns are its [`Effect`] and its [`Repeat`].
+//!
+//! Tags are never reused. They come in ranges: locks and sessions 1 to 19, elections 20 to 24,
+//! other recipes 25 to 49, configuration 50 to 69, HTTP 70 to 79. The tags of stored outcomes are
+//! separate, and `stored_outcome.rs` uses 10.
 
 use bytes::Bytes;
-use model::{CodecError, KeyRange, Right, Wire, wire};
+use model::{CodecError, LeaseId, Right, Wire, wire};
 
+use crate::barrier::{
+    Arrive, ArriveOutcome, CountDown, DropLatch, Enter, EnterOutcome, HoldBarrier, HoldOutcome,
+    LatchOutcome, Leave, LeaveOutcome, SetLatch,
+};
 use crate::config::{
     AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait,
     LabelOutcome, MoveLabel, Publish, PublishOutcome, RemoveRelease, WaitOutcome,
 };
-use crate::sync::{
-    Arrive, ArriveOutcome, CountDown, CounterOutcome, DropLatch, Enter, EnterOutcome, HoldBarrier,
-    HoldOutcome, Increment, Join, JoinOutcome, LatchOutcome, Leave, LeaveOutcome, ScheduleOutcome,
-    Send, SetCounter, SetLatch, SetSchedule, Settle, SettleOutcome, Take, TakeOutcome, Tick,
+use crate::counter::{CounterOutcome, Increment, SetCounter};
+use crate::election::{Campaign, Proclaim, ProclaimOutcome};
+use crate::facts::{Effect, Facts, Repeat, Work};
+use crate::group::{Join, JoinOutcome};
+use crate::lock::{
+    Amend, AmendOutcome, CancelClaim, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, LimitOutcome,
+    SetLimit, Unlock, UnlockOutcome,
 };
+use crate::queue::{Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome};
+use crate::schedule::{ScheduleOutcome, SetSchedule, Tick};
+use crate::session::{
+    Notify, NotifyOutcome, OpenChosenSession, OpenSession, Session, SessionOutcome, StoredSession,
+};
+use crate::stored_outcome::{StoresOutcome, stored_outcomes};
 use crate::{
-    Amend, AmendOutcome, Amendment, Campaign, Claim, ClaimOutcome, ClaimTarget, GiveUp,
-    GiveUpExtent, GiveUpOutcome, Idempotent, IdempotentOutcome, Invalid, Ledger, LimitOutcome,
-    Notify, NotifyOutcome, OpenChosenSession, OpenSession, Proclaim, ProclaimOutcome, PutExpiring,
-    PutExpiringOutcome, Release, ReleaseOutcome, Remove, RemoveOutcome, RequiredPermission,
-    SessionOutcome, SetLimit, TakeBack, TrimResponses,
+    Idempotent, IdempotentOutcome, Invalid, Ledger, PutExpiring, PutExpiringOutcome, Remove,
+    RemoveOutcome, RequiredPermission, TrimResponses,
 };
 
 /// The command of one recipe.
@@ -37,8 +50,23 @@ pub trait Recipe: Wire + Into<Command> {
     fn outcome(outcome: Outcome) -> Option<Self::Outcome>;
 }
 
+/// The session of a command whose row says `Party`.
+macro_rules! party {
+    (Party, $command:ident, $session:expr) => {
+        Some($session)
+    };
+    ($repeat:ident, $command:ident, $session:expr) => {{
+        let _ = $command;
+        None
+    }};
+}
+
 macro_rules! recipes {
-    ($($(#[$doc:meta])* $tag:literal $name:ident $(needs $right:ident)? -> $outcome:ty,)+) => {
+    ($(
+        $(#[$doc:meta])*
+        $tag:literal $name:ident $(needs $right:ident)? -> $outcome:ty,
+        $effect:ident, $repeat:ident $(($stored:literal))?;
+    )+) => {
         /// The command of any recipe. A changed behaviour arrives as a new variant, never as a new
         /// meaning of an old one.
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +85,11 @@ macro_rules! recipes {
 
         wire! { Command: $($tag command => $name(command),)+ }
 
+        stored_outcomes! { $($($stored $name,)?)+ }
+
+        /// The effects by tag, for commands that are not decoded.
+        const EFFECTS: &[(u8, Effect)] = &[$(($tag, Effect::$effect),)+];
+
         $(
             impl From<$name> for Command {
                 fn from(recipe: $name) -> Self {
@@ -69,17 +102,17 @@ macro_rules! recipes {
                 type Outcome = $outcome;
 
                 fn outcome(outcome: Outcome) -> Option<$outcome> {
-                    match outcome {
-                        Outcome::$name(outcome) => Some(outcome),
-                        _ => None,
-                    }
+                    let Outcome::$name(outcome) = outcome else {
+                        return None;
+                    };
+                    Some(outcome)
                 }
             }
 
             $(
                 impl $name {
                     const fn permission(&self) -> RequiredPermission<'_> {
-                        RequiredPermission::of_any(Right::$right)
+                        RequiredPermission::any_owner(Right::$right)
                     }
                 }
             )?
@@ -94,6 +127,39 @@ macro_rules! recipes {
             pub fn check(&self) -> Result<(), Invalid> {
                 match self {
                     $(Self::$name(command) => command.check(),)+
+                }
+            }
+
+            /// What the command declares about itself.
+            #[must_use]
+            pub fn facts(&self) -> Facts<'_> {
+                match self {
+                    $(Self::$name(command) => command.facts(),)+
+                }
+            }
+
+            const fn effect(&self) -> Effect {
+                match self {
+                    $(Self::$name(_) => Effect::$effect,)+
+                }
+            }
+
+            pub(crate) const fn repeat(&self) -> Repeat {
+                match self {
+                    $(Self::$name(_) => Repeat::$repeat $(($stored))?,)+
+                }
+            }
+
+            /// The session for which the command takes a position.
+            pub(crate) const fn party(&self) -> Option<&Session> {
+                match self {
+                    $(Self::$name(command) => party!($repeat, command, &command.session),)+
+                }
+            }
+
+            pub(crate) const fn party_mut(&mut self) -> Option<&mut Session> {
+                match self {
+                    $(Self::$name(command) => party!($repeat, command, &mut command.session),)+
                 }
             }
 
@@ -125,79 +191,79 @@ macro_rules! recipes {
 
 recipes! {
     /// Opens a session.
-    1 OpenSession needs TakePart -> SessionOutcome,
+    1 OpenSession needs Participate -> SessionOutcome, Ordinary, Stored(1);
     /// Deletes the key of a claim.
-    3 Release -> ReleaseOutcome,
+    3 Unlock -> UnlockOutcome, Frees, Safe;
     /// Claims positions in wait queues of any kind.
-    4 Claim -> ClaimOutcome,
+    4 Claim -> ClaimOutcome, Ordinary, Party;
     /// Gives up a claim, or a part of it.
-    5 GiveUp -> GiveUpOutcome,
+    5 GiveUp -> GiveUpOutcome, Frees, Safe;
     /// Changes a claim.
-    6 Amend -> AmendOutcome,
+    6 Amend -> AmendOutcome, Ordinary, Safe;
     /// Sets the limit of a semaphore.
-    7 SetLimit needs TakePart -> LimitOutcome,
+    7 SetLimit needs Participate -> LimitOutcome, Ordinary, Safe;
     /// Notifies a session about one of its claims.
-    8 Notify needs TakePart -> NotifyOutcome,
+    8 Notify needs Participate -> NotifyOutcome, Ordinary, Stored(6);
     /// Opens a session whose id a client chose.
-    9 OpenChosenSession needs TakePart -> SessionOutcome,
+    9 OpenChosenSession needs Participate -> SessionOutcome, Ordinary, Safe;
     /// Gives up a claim for a client.
-    10 TakeBack -> GiveUpOutcome,
+    10 CancelClaim -> GiveUpOutcome, Frees, Safe;
     /// Makes a session a candidate in an election.
-    20 Campaign -> ClaimOutcome,
+    20 Campaign -> ClaimOutcome, Ordinary, Party;
     /// Changes the leader's value.
-    21 Proclaim -> ProclaimOutcome,
+    21 Proclaim -> ProclaimOutcome, Ordinary, Safe;
     /// Closes a barrier.
-    25 HoldBarrier needs TakePart -> HoldOutcome,
+    25 HoldBarrier needs Participate -> HoldOutcome, Ordinary, Safe;
     /// Enters a double barrier.
-    26 Enter -> EnterOutcome,
+    26 Enter -> EnterOutcome, Ordinary, Party;
     /// Leaves a double barrier.
-    27 Leave -> LeaveOutcome,
+    27 Leave -> LeaveOutcome, Frees, Safe;
     /// Creates a latch.
-    28 SetLatch needs TakePart -> LatchOutcome,
+    28 SetLatch needs Participate -> LatchOutcome, Ordinary, Safe;
     /// Counts a latch down.
-    29 CountDown needs TakePart -> LatchOutcome,
+    29 CountDown needs Participate -> LatchOutcome, Ordinary, Stored(2);
     /// Deletes a latch.
-    30 DropLatch needs TakePart -> LatchOutcome,
+    30 DropLatch needs Participate -> LatchOutcome, Ordinary, Safe;
     /// Arrives at a cyclic barrier.
-    31 Arrive -> ArriveOutcome,
+    31 Arrive -> ArriveOutcome, Ordinary, Party;
     /// Adds to a counter.
-    32 Increment needs TakePart -> CounterOutcome,
+    32 Increment needs Participate -> CounterOutcome, Ordinary, Stored(3);
     /// Sets a counter.
-    33 SetCounter needs TakePart -> CounterOutcome,
+    33 SetCounter needs Participate -> CounterOutcome, Ordinary, Safe;
     /// Joins a group.
-    34 Join -> JoinOutcome,
-    /// Puts a message into a work queue. The outcome is the message's key.
-    35 Send needs TakePart -> Bytes,
+    34 Join -> JoinOutcome, Ordinary, Party;
+    /// Puts a message into a work queue.
+    35 Send needs Participate -> SendOutcome, Ordinary, Stored(4);
     /// Takes a message from a work queue, as a delivery.
-    36 Take -> TakeOutcome,
+    36 Take -> TakeOutcome, Drains, Stored(5);
     /// Settles an in-flight message.
-    37 Settle -> SettleOutcome,
+    37 Settle -> SettleOutcome, Frees, Safe;
     /// Creates, changes or deletes a schedule.
-    42 SetSchedule needs TakePart -> ScheduleOutcome,
+    42 SetSchedule needs Participate -> ScheduleOutcome, Ordinary, Safe;
     /// Records that a schedule was due.
-    43 Tick needs Write -> ScheduleOutcome,
+    43 Tick needs Write -> ScheduleOutcome, Ordinary, Safe;
     /// Writes and deletes keys of a configuration's draft.
-    50 EditDraft needs Edit -> EditOutcome,
-    /// Creates a release of a configuration.
-    51 Publish -> PublishOutcome,
-    /// Moves a label to another release.
-    52 MoveLabel needs Publish -> LabelOutcome,
+    50 EditDraft needs Edit -> EditOutcome, Ordinary, Stored(7);
     /// Records a client's result with a release.
-    53 Acknowledge -> AckOutcome,
+    53 Acknowledge -> AckOutcome, Ordinary, Safe;
     /// Pauses, resumes or aborts a rollout.
-    54 ControlRollout -> ControlOutcome,
+    54 ControlRollout -> ControlOutcome, Ordinary, Stored(9);
     /// Ends the wait of a rollout.
-    55 EndWait needs Publish -> WaitOutcome,
+    55 EndWait needs Publish -> WaitOutcome, Ordinary, Safe;
     /// Deletes a release.
-    56 RemoveRelease needs Publish -> RemoveOutcome,
+    56 RemoveRelease needs Publish -> RemoveOutcome, Ordinary, Safe;
+    /// Creates a release of a configuration.
+    57 Publish -> PublishOutcome, Ordinary, Stored(8);
+    /// Moves the label `live` to another release.
+    58 MoveLabel needs Publish -> LabelOutcome, Ordinary, Safe;
     /// Executes another command, at most once.
-    70 Idempotent -> Box<IdempotentOutcome>,
+    70 Idempotent -> Box<IdempotentOutcome>, Ordinary, Safe;
     /// Writes a key that expires.
-    71 PutExpiring needs Write -> PutExpiringOutcome,
+    71 PutExpiring needs Write -> PutExpiringOutcome, Ordinary, Safe;
     /// Deletes a resource.
-    72 Remove -> RemoveOutcome,
+    72 Remove -> RemoveOutcome, Ordinary, Safe;
     /// Deletes old stored responses. The outcome is their number.
-    73 TrimResponses needs Read -> usize,
+    73 TrimResponses needs Read -> usize, Ordinary, Safe;
 }
 
 impl Command {
@@ -216,112 +282,35 @@ impl Command {
         Wire::decode(input)
     }
 
-    /// Whether the command in `encoded` releases something that other clients may wait for: a
-    /// claim, a position in a barrier, an in-flight message, a candidacy. Nothing is decoded.
+    /// Whether the command in `encoded` frees something that other clients may wait for: a claim, a
+    /// position in a barrier, an in-flight message, a candidacy. Nothing is decoded.
     #[must_use]
-    pub fn is_release(encoded: &[u8]) -> bool {
-        const RELEASES: [u8; 5] = [
-            Release::TAG,
-            GiveUp::TAG,
-            TakeBack::TAG,
-            Leave::TAG,
-            Settle::TAG,
-        ];
-        encoded.first().is_some_and(|tag| RELEASES.contains(tag))
+    pub fn frees(encoded: &[u8]) -> bool {
+        encoded
+            .first()
+            .is_some_and(|tag| EFFECTS.contains(&(*tag, Effect::Frees)))
+    }
+
+    /// Whether the quota of a namespace can refuse the command.
+    #[must_use]
+    pub fn is_subject_to_quota(&self) -> bool {
+        if let Self::Idempotent(once) = self
+            && let Some(command) = &once.command
+        {
+            return command.is_subject_to_quota();
+        }
+        match self.effect() {
+            Effect::Ordinary => true,
+            Effect::Drains | Effect::Frees => false,
+        }
     }
 
     /// Whether the command can read and write thousands of keys.
     #[must_use]
     pub fn may_take_long(&self) -> bool {
-        match self {
-            Self::SetLatch(_)
-            | Self::DropLatch(_)
-            | Self::Arrive(_)
-            | Self::EditDraft(_)
-            | Self::Publish(_)
-            | Self::MoveLabel(_)
-            | Self::Acknowledge(_)
-            | Self::ControlRollout(_)
-            | Self::RemoveRelease(_)
-            | Self::TrimResponses(_)
-            | Self::EndWait(_) => true,
-            Self::Remove(remove) => remove.keys.iter().any(KeyRange::is_wide),
-            Self::Idempotent(once) => once.command.as_deref().is_some_and(Self::may_take_long),
-            _ => false,
-        }
-    }
-
-    /// The number of keys of a draft that the command writes, apart from those that it reverts.
-    #[must_use]
-    pub fn draft_writes(&self) -> usize {
-        match self {
-            Self::EditDraft(edit) => edit.writes.len(),
-            Self::Publish(publish) => publish.writes.len(),
-            Self::Idempotent(once) => once.command.as_deref().map_or(0, Self::draft_writes),
-            _ => 0,
-        }
-    }
-
-    /// The wait queues and ranges that the command names and may open, for an estimate of its work.
-    #[must_use]
-    pub fn indexed_ranges(&self) -> Vec<KeyRange> {
-        let range = |prefix: &Bytes| KeyRange::prefix(prefix.clone());
-        let of_targets = |targets: &[ClaimTarget]| {
-            let wait_queues = targets.iter().flat_map(ClaimTarget::wait_queues);
-            wait_queues.map(KeyRange::prefix).collect()
-        };
-        match self {
-            Self::Claim(claim) => of_targets(&claim.targets),
-            Self::GiveUp(give_up) | Self::TakeBack(TakeBack { give_up, .. }) => {
-                match &give_up.extent {
-                    GiveUpExtent::IfWaiting(targets) => of_targets(targets),
-                    _ => Vec::new(),
-                }
-            }
-            Self::Amend(Amend {
-                change: Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix),
-                ..
-            }) => of_targets(&[ClaimTarget::Writer {
-                prefix: prefix.clone(),
-            }]),
-            Self::Remove(remove) => remove.ranges(),
-            Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
-            Self::SetLatch(SetLatch { parties, .. })
-            | Self::DropLatch(DropLatch { parties, .. }) => vec![range(parties)],
-            Self::TrimResponses(trim) => vec![range(&trim.folder)],
-            Self::SetLimit(SetLimit { prefix, .. })
-            | Self::Campaign(Campaign { prefix, .. })
-            | Self::Proclaim(Proclaim { prefix, .. })
-            | Self::Enter(Enter { prefix, .. })
-            | Self::Leave(Leave { prefix, .. })
-            | Self::Arrive(Arrive { prefix, .. }) => vec![range(prefix)],
-            Self::Idempotent(once) => once
-                .command
-                .as_deref()
-                .map(Self::indexed_ranges)
-                .unwrap_or_default(),
-            _ => Vec::new(),
-        }
-    }
-
-    /// The keys that the end of a timer needs, besides the timer itself; `None` for other commands.
-    #[must_use]
-    pub fn keys_of_timer(&self) -> Option<Vec<KeyRange>> {
-        match self {
-            Self::Tick(tick) => Some(tick.keys()),
-            Self::EndWait(end) => Some(vec![KeyRange::prefix(end.set.clone())]),
-            _ => None,
-        }
-    }
-
-    /// Whether the command takes a message from a queue. Quotas do not apply to it: it writes a
-    /// temporary key, but clients need it to empty the queue.
-    #[must_use]
-    pub fn takes_message(&self) -> bool {
-        match self {
-            Self::Take(_) => true,
-            Self::Idempotent(once) => once.command.as_deref().is_some_and(Self::takes_message),
-            _ => false,
+        match self.facts().work {
+            Work::Short | Work::Measures(..) => false,
+            Work::Long | Work::Bulk(_) => true,
         }
     }
 }

@@ -3,27 +3,27 @@
 //! term, and the key's value is the leader's proclamation.
 //!
 //! - A candidacy is a claim, so it stands in a wait queue like a claim on a mutex
-//!   ([`crate::Queue`]), and leaves it when its session ends.
+//!   ([`crate::WaitQueue`]), and leaves it when its session ends.
 //! - The value stays raw, because etcd's clients read it. Metadata about it, such as its media
 //!   type, is in a separate record on the same lease, written in the same revision. The record is
 //!   valid while the `mod_revision` of both is equal, so an old record never describes a value that
 //!   another client has proclaimed.
 //! - Proclaiming requires the term, so a former leader changes nothing.
 //! - The first repeated request for a candidacy rewrites its key, as with any claim, so that
-//!   [`crate::GiveUp`] can detect that several requests have returned it. Requests without `about`
+//!   [`crate::lock::GiveUp`] can detect that several requests have returned it. Requests without `about`
 //!   are exempt: they come from etcd's clients, which may count revisions.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, Revision, wire};
+use model::{KeyRange, KeyValue, LeaseId, Revision, wire};
 
-use crate::claim::first_of;
+use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
+use crate::keys::write;
+use crate::lock::claim::first_of;
+use crate::lock::{ClaimOutcome, ClaimStatus, ClaimTarget, Claimed, contender_key, lists_keys};
 use crate::permission::{Owner, RequiredPermission};
-use crate::sync::write;
-use crate::{
-    ClaimOutcome, ClaimStatus, ClaimTarget, Claimed, Ledger, ResourceKind, Session, contender_key,
-    lists_keys,
-};
+use crate::session::Session;
+use crate::{Ledger, ResourceKind};
 
 /// Makes a session a candidate, or changes the value of its candidacy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +92,10 @@ pub enum ProclaimOutcome {
 }
 
 impl ValueMetadata {
+    const fn records(&self) -> Records<'_> {
+        Records::Metadata(ResourceKind::Elections, &self.prefix)
+    }
+
     /// Writes the record for the value that the candidate of `lease` gets in this revision. An
     /// older record does not describe that value.
     fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
@@ -107,6 +111,19 @@ impl ValueMetadata {
 }
 
 impl Campaign {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: vec![KeyRange::prefix(self.prefix.clone())],
+            wait_queues: vec![&self.prefix],
+            records: self
+                .about
+                .as_ref()
+                .map_or(Records::None, ValueMetadata::records),
+            proposer: Proposer::Client,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         if lists_keys(&self.prefix) {
             return Err(Invalid::RecordMisplaced);
@@ -205,6 +222,19 @@ impl Campaign {
 }
 
 impl Proclaim {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: vec![KeyRange::prefix(self.prefix.clone())],
+            wait_queues: vec![&self.prefix],
+            records: self
+                .about
+                .as_ref()
+                .map_or(Records::None, ValueMetadata::records),
+            proposer: Proposer::Client,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         if self.prefix.is_empty() {
             return Err(Invalid::EmptyPrefix);
@@ -213,7 +243,7 @@ impl Proclaim {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::FirstInQueue(&self.prefix))
+        RequiredPermission::new(Owner::FirstInWaitQueue(&self.prefix))
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ProclaimOutcome, L::Fault> {

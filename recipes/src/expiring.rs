@@ -7,9 +7,11 @@
 use bytes::Bytes;
 use model::{Revision, wire};
 
+use crate::Ledger;
 use crate::config::{Expect, WRITES_MAX};
+use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
-use crate::{Ledger, OpenSession};
+use crate::session::OpenSession;
 
 /// Writes a key that expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +51,19 @@ pub enum PutExpiringOutcome {
 }
 
 impl PutExpiring {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_key(&self.key)?;
-        if crate::lists_keys(&self.key) {
+        if crate::lock::lists_keys(&self.key) {
             return Err(Invalid::RecordMisplaced);
         }
         if self.lease.record.is_some() {

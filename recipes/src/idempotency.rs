@@ -19,14 +19,14 @@
 use bytes::{Bytes, BytesMut};
 use model::{CodecError, KeyValue, LeaseId, Revision, Right, Wire, wire};
 
+use crate::barrier::ArriveOutcome;
+use crate::command::StoredOutcome;
+use crate::facts::{Facts, Proposer, Records, Repeat, Work};
 use crate::invalid::{Invalid, TTL_SECONDS_MAX, check_key};
+use crate::lock::{Claim, contender_key};
 use crate::permission::RequiredPermission;
-use crate::stored_outcome::StoredOutcome;
-use crate::sync::{Arrive, Enter, Join};
-use crate::{
-    Campaign, Claim, Command, Ledger, OpenSession, Outcome, Recipe, Session, SessionOutcome, apply,
-    contender_key,
-};
+use crate::session::{OpenSession, Session, SessionOutcome, StoredSession};
+use crate::{Command, Ledger, Outcome, Recipe, apply};
 
 /// First byte of a record: the version of its form.
 const RECORD_FORM: u8 = 1;
@@ -95,6 +95,22 @@ pub enum IdempotentOutcome {
 }
 
 impl Idempotent {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        if let Some(command) = &self.command {
+            return Facts {
+                proposer: Proposer::Client,
+                ..command.facts()
+            };
+        }
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+
     /// Whether `command` needs an idempotency record. Other commands are safe to repeat.
     #[must_use]
     pub fn is_for(command: &Command) -> bool {
@@ -122,7 +138,7 @@ impl Idempotent {
     }
 
     pub(crate) fn permission(&self) -> RequiredPermission<'_> {
-        let without_command = RequiredPermission::of_any(Right::Read);
+        let without_command = RequiredPermission::any_owner(Right::Read);
         self.command
             .as_ref()
             .map_or(without_command, |command| command.permission())
@@ -147,7 +163,7 @@ impl Idempotent {
             ..
         })) = self.command.as_deref()
         {
-            ledger.permit_to_take_part(&record.key)?;
+            ledger.permit_participation(&record.key)?;
         }
         let known = self.known(ledger)?;
         let user_added = ledger.user_added();
@@ -162,8 +178,12 @@ impl Idempotent {
                 return Ok(IdempotentOutcome::Reused);
             }
             let revision = known.map_or(Revision::ZERO, |kv| kv.mod_revision);
-            let generation = stored.generation();
-            let outcome = stored.outcome(ledger)?;
+            let generation = if let StoredOutcome::Arrival { generation, .. } = stored {
+                Some(generation)
+            } else {
+                None
+            };
+            let outcome = stored.restore(ledger)?;
             if let (Some(command), Outcome::OpenSession(SessionOutcome::Opened { lease, .. })) =
                 (&self.command, &outcome)
             {
@@ -183,14 +203,8 @@ impl Idempotent {
         let is_lease_there = ledger.lease_ttl(self.lease).is_some();
         let outcome = apply(command, ledger)?;
         let stored = match opened_beside(command) {
-            // The session's record opens the session. The party that trips a barrier needs no
-            // session.
-            Some((open, record)) => StoredOutcome::arrival(open, &outcome).or_else(|| {
-                ledger
-                    .has_written(record)
-                    .then(|| StoredOutcome::session(open))
-            }),
-            None => StoredOutcome::of(&outcome),
+            Some((open, record)) => stored_party(open, &outcome, ledger.has_written(record)),
+            None => StoredOutcome::from_outcome(&outcome),
         };
         if let Some(stored) = stored
             && !ledger.has_written(&self.record)
@@ -267,44 +281,41 @@ fn parse(record: &KeyValue, user_added: u64) -> Option<([u8; 16], StoredOutcome)
 
 /// Whether a stored outcome can be that of `command`. Root can put anything there.
 fn fits(command: &Command, stored: &StoredOutcome) -> bool {
-    match (stored, command) {
-        (StoredOutcome::Session { .. }, Command::OpenSession(_))
-        | (StoredOutcome::Latch { .. }, Command::CountDown(_))
-        | (StoredOutcome::Counter { .. }, Command::Increment(_))
-        | (StoredOutcome::Notified { .. }, Command::Notify(_))
-        | (StoredOutcome::Edited { .. }, Command::EditDraft(_))
-        | (StoredOutcome::Published { .. }, Command::Publish(_))
-        | (StoredOutcome::Controlled(_), Command::ControlRollout(_)) => true,
-        (StoredOutcome::Session { .. } | StoredOutcome::Arrival { .. }, command) => {
+    match command.repeat() {
+        Repeat::Safe => false,
+        Repeat::Party => {
             opened_beside(command).is_some()
+                && matches!(
+                    stored,
+                    StoredOutcome::OpenSession(_) | StoredOutcome::Arrival { .. }
+                )
         }
-        (StoredOutcome::Sent { message }, Command::Send(send)) => {
-            message.starts_with(&send.messages)
-        }
-        (StoredOutcome::Delivery { message, hold, .. }, Command::Take(take)) => {
-            message.starts_with(&take.messages) && hold.starts_with(&take.holds)
-        }
-        _ => false,
+        Repeat::Stored(_) => stored.fits(command),
     }
 }
 
-/// The session of a command that takes a position for it.
-macro_rules! session_of_claim {
-    ($command:expr) => {
-        match $command {
-            Command::Claim(Claim { session, .. })
-            | Command::Campaign(Campaign { session, .. })
-            | Command::Enter(Enter { session, .. })
-            | Command::Arrive(Arrive { session, .. })
-            | Command::Join(Join { session, .. }) => Some(session),
-            _ => None,
-        }
+/// What to store for a party that came with a new session. The party that trips a barrier has
+/// arrived although its session is not opened.
+fn stored_party(open: &OpenSession, outcome: &Outcome, is_opened: bool) -> Option<StoredOutcome> {
+    let session = StoredSession {
+        lease: open.lease,
+        ttl: open.ttl,
     };
+    if let Outcome::Arrive(
+        ArriveOutcome::Waiting { generation, .. } | ArriveOutcome::Tripped { generation },
+    ) = *outcome
+    {
+        return Some(StoredOutcome::Arrival {
+            session,
+            generation,
+        });
+    }
+    is_opened.then_some(StoredOutcome::OpenSession(session))
 }
 
 /// The session that a command opens together with a position, and the key of its record.
 fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
-    match session_of_claim!(command)? {
+    match command.party()? {
         Session::New(open) => open.record.as_ref().map(|record| (open, &record.key)),
         Session::Existing(_) => None,
     }
@@ -353,7 +364,7 @@ fn requested_again(
     if let Command::Arrive(arrive) = &mut command {
         arrive.generation = generation;
     }
-    let session = session_of_claim!(&mut command)?;
+    let session = command.party_mut()?;
     let opened = session.lease();
     let lease = lease.unwrap_or(opened);
     *session = Session::Existing(lease);
@@ -374,20 +385,12 @@ fn requested_again(
 ///
 /// [`Invalid::NeverKept`] for a command whose outcome is never stored.
 fn leased_by(command: &Command) -> Result<Option<LeaseId>, Invalid> {
-    if let Some((open, _)) = opened_beside(command) {
-        return Ok(Some(open.lease));
-    }
-    match command {
-        Command::OpenSession(open) => Ok(Some(open.lease)),
-        Command::Send(send) => Ok(send.delay.as_ref().map(|delay| delay.lease)),
-        Command::Take(take) => Ok(Some(take.session.lease())),
-        Command::Increment(_)
-        | Command::CountDown(_)
-        | Command::Notify(_)
-        | Command::EditDraft(_)
-        | Command::Publish(_)
-        | Command::ControlRollout(_) => Ok(None),
-        _ => Err(Invalid::NeverKept),
+    match command.repeat() {
+        Repeat::Safe => Err(Invalid::NeverKept),
+        Repeat::Party => opened_beside(command)
+            .map(|(open, _)| Some(open.lease))
+            .ok_or(Invalid::NeverKept),
+        Repeat::Stored(_) => Ok(command.lease()),
     }
 }
 

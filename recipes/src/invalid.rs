@@ -64,12 +64,13 @@ pub enum Invalid {
     /// A command may write each key only once.
     #[error("a key is written twice")]
     WrittenTwice,
-    /// A plan has 1 to 64 steps; a rollout with a start time may have none. Each step has a
-    /// percentage from 1 to 100 or 1 to 64 labels, and needs at least one acknowledgement. The
-    /// labels of all steps have at most 16 KiB.
+    /// A plan has 1 to 64 steps. Each step has a percentage from 1 to 100 or 1 to 64 labels, needs
+    /// at least one acknowledgement, and bakes for at most 30 days. The labels of all steps have at
+    /// most 16 KiB.
     #[error(
-        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at \
-         least one acknowledgement; the labels of all steps together have at most 16 KiB"
+        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, of at least \
+         one acknowledgement, and of at most 30 days; the labels of all steps together have at \
+         most 16 KiB"
     )]
     BadPlan,
     /// Only commands whose outcome is stored can be idempotent.

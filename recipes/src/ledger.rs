@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::{Owner, Queue};
+use crate::{Owner, WaitQueue};
 
 /// Reads and writes of a command while it is applied.
 pub trait Ledger {
@@ -53,7 +53,7 @@ pub trait Ledger {
     /// # Errors
     ///
     /// The read failed or was refused. Stop, and return the error unchanged.
-    fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, Self::Fault>;
+    fn contenders(&mut self, prefix: &Bytes) -> Result<&WaitQueue, Self::Fault>;
 
     /// The keys below `messages`, ordered by create revision. A key is left out if `holds` has one
     /// with the same name.
@@ -65,7 +65,16 @@ pub trait Ledger {
         &mut self,
         messages: &Bytes,
         holds: &Bytes,
-    ) -> Result<&Queue, Self::Fault>;
+    ) -> Result<&WaitQueue, Self::Fault>;
+
+    /// Whether the keys below `prefix` have at least this weight: one for each key, and one for
+    /// each full KiB of a key with its value. The result is exact, but it needs no scan of all
+    /// keys.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    fn has_reached(&self, prefix: &Bytes, weight: u64) -> Result<bool, Self::Fault>;
 
     /// Refuses a client that may not act for this session.
     ///
@@ -81,10 +90,10 @@ pub trait Ledger {
     /// # Errors
     ///
     /// The client lacks the permission. Return the error unchanged, which cancels the command.
-    fn permit_to_take_part(&self, key: &[u8]) -> Result<(), Self::Fault>;
+    fn permit_participation(&self, key: &[u8]) -> Result<(), Self::Fault>;
 
     /// Refuses a client that may not have a claim with this key, also if the command writes
-    /// nothing. etcd's API lets a client name any key as a claim. So the right to take part
+    /// nothing. etcd's API lets a client name any key as a claim. So the right to participate
     /// suffices only if `is_claim` agrees.
     ///
     /// # Errors

@@ -10,67 +10,56 @@
 //! travel in the command. Recipes do not wait: the outcome has the position of a waiting contender
 //! in the wait queue, and the member that serves the contender follows the applied changes.
 
+// A new command or kind of resource must not get a behaviour by default.
+#![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
+
+pub mod barrier;
+pub mod config;
+pub mod counter;
+pub mod election;
+pub mod group;
+pub mod lock;
+pub mod queue;
+pub mod schedule;
+pub mod session;
+
 mod command;
+mod expiring;
+mod facts;
+mod idempotency;
 mod invalid;
+mod keys;
 mod ledger;
 pub mod names;
+mod numbers;
 mod permission;
-mod queue;
-mod resource_kind;
-mod session;
-mod stored_json;
-
-mod amend;
-mod claim;
-mod claim_record;
-mod claim_target;
-mod give_up;
-mod guard;
-mod lock_delay;
-mod notify;
-mod release;
-mod resource_counts;
-mod semaphore;
-
-pub mod config;
-mod election;
-mod expiring;
-mod idempotency;
 mod remove;
+mod resource;
+mod resource_counts;
+mod resource_kind;
+mod stored_json;
 mod stored_outcome;
-pub mod sync;
 mod trim_responses;
+mod wait_queue;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use amend::{Amend, AmendOutcome, Amendment};
-pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue, HOLD_BYTES_MAX, HOLDS_MAX};
-pub use claim_record::{ClaimRecord, TARGETS_MAX, lists_keys, weight_of};
-pub use claim_target::{
-    ClaimCounts, ClaimStatus, ClaimTarget, Contenders, contender_key, readers, sharers, writers,
-};
 pub use command::{Command, Outcome, Recipe, apply};
-pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
 pub use expiring::{PutExpiring, PutExpiringOutcome};
-pub use give_up::{GiveUp, GiveUpExtent, GiveUpOutcome, Notice, TakeBack};
-pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards, guarded_ranges};
+pub use facts::{Facts, Proposer, Records, Work};
 pub use idempotency::{Idempotent, IdempotentOutcome, has_stored_response};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
-pub use lock_delay::{
-    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, is_ended,
-    is_session_record,
-};
 pub use model::CodecError;
-pub use notify::{Notify, NotifyOutcome};
 pub use permission::{Owner, RequiredPermission};
-pub use queue::{Contender, Queue};
-pub use release::{Release, ReleaseOutcome};
 pub use remove::{Remove, RemoveOutcome};
+pub use resource::{Resource, claim_of_key};
 pub use resource_counts::{InUse, ResourceCounts};
 pub use resource_kind::{ResourceKind, is_managed};
-pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
-pub use session::{OpenChosenSession, OpenSession, Session, SessionOutcome, SessionRecord};
 pub use stored_json::{OBJECT_BYTES, RecordBound, VALUE_BYTES, json_memory};
 pub use trim_responses::TrimResponses;
+pub use wait_queue::{Contender, WaitQueue};
+
+#[cfg(test)]
+mod tests;

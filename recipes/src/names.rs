@@ -16,9 +16,11 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use thiserror::Error;
 
-use crate::{SESSION_RECORDS, contender_key};
+use crate::lock::contender_key;
+use crate::session::SESSION_RECORDS;
 
 /// Maximum length of a name in bytes, before escaping.
 const NAME_BYTES_MAX: usize = 512;
@@ -32,7 +34,7 @@ pub const NOTICES: &str = "_notices/";
 /// Reason why a name is invalid, as a sentence for people.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
-pub struct InvalidName(String);
+pub struct InvalidName(pub(crate) String);
 
 /// Name of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +155,29 @@ pub fn escape(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }
 
+/// Characters that are escaped in a segment of a path.
+const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// Path of a namespace in the REST API.
+#[must_use]
+pub fn namespace_url(namespace: &Namespace) -> String {
+    if namespace.is_default() {
+        "/v1".to_owned()
+    } else {
+        format!("/v1/ns/{}", namespace.as_str())
+    }
+}
+
+/// A name as a segment of a path.
+#[must_use]
+pub fn escape_in_path(name: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(name, PATH_SEGMENT)
+}
+
 /// Id of a session: a lease id that all clients spell alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionId(LeaseId);
@@ -182,7 +207,7 @@ impl SessionId {
 
     /// The session of a lease.
     #[must_use]
-    pub const fn of(lease: LeaseId) -> Self {
+    pub const fn from_lease(lease: LeaseId) -> Self {
         Self(lease)
     }
 

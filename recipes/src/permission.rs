@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use model::{LeaseId, Right};
 
-use crate::Session;
+use crate::session::Session;
 
 /// Permission that a command requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,31 +41,31 @@ pub enum Owner<'a> {
     /// The session to which this key is attached; any, if it has no lease.
     OfKey(&'a Bytes),
     /// The session of the first key in the wait queue of this prefix.
-    FirstInQueue(&'a Bytes),
+    FirstInWaitQueue(&'a Bytes),
 }
 
 impl<'a> RequiredPermission<'a> {
     /// The right, for any proposer.
-    pub(crate) const fn of_any(right: Right) -> Self {
+    pub(crate) const fn any_owner(right: Right) -> Self {
         Self {
             right,
             owner: Owner::Any,
         }
     }
 
-    /// The right to take part, with this session. A session that the command opens belongs to the
+    /// The right to participate, with this session. A session that the command opens belongs to the
     /// proposer.
     pub(crate) const fn to_participate(session: &Session) -> Self {
         match session {
-            Session::Existing(lease) => Self::of(Owner::Participant(*lease)),
-            Session::New(_) => Self::of_any(Right::TakePart),
+            Session::Existing(lease) => Self::new(Owner::Participant(*lease)),
+            Session::New(_) => Self::any_owner(Right::Participate),
         }
     }
 
-    /// The right to take part, for this owner.
-    pub(crate) const fn of(owner: Owner<'a>) -> Self {
+    /// The right to participate, for this owner.
+    pub(crate) const fn new(owner: Owner<'a>) -> Self {
         Self {
-            right: Right::TakePart,
+            right: Right::Participate,
             owner,
         }
     }

@@ -1,282 +1,605 @@
-//! The order of contenders under one prefix, for every recipe in which the oldest key holds.
+//! The work queue: messages in order of arrival. Each is in flight to one consumer until that
+//! consumer settles it.
 //!
-//! A contender is any key that begins with the prefix, nested names included, because etcd's
-//! clients look at that range. The order is by create revision, then by key: two keys created by
-//! one transaction share a revision, and one of them must still be first. It depends on the keys
-//! alone, so it is equal on all members.
+//! ```text
+//! <messages><id>   a message, raw; its version is one more than the number of its attempts
+//! <holds><id>      prevents a delivery: on the lease of the consumer that has the message, or of a delay that has not passed
+//! <unhandled><id>  no handler saw the last delivery, so the next one repeats its attempt
+//! <dead><id>       a message of another queue, that of dead letters
+//! ```
 //!
-//! Contenders are sorted in blocks of at most [`BLOCK`]. New ones nearly always come last, which
-//! fills blocks completely. Two neighbours that together fill at most half a block are merged, so
-//! memory stays in proportion to the number of contenders. Finding a position takes O(log n).
-//! Counting or weighing the contenders ahead adds one step for each block before it: 400 blocks for
-//! 100,000 contenders in order of arrival.
+//! - Taking a message delivers it. When the consumer's lease ends, the hold is deleted, and the
+//!   message can be taken again.
+//! - A delivery has a token, the create revision of its hold. A consumer whose delivery is over
+//!   cannot settle the message any more.
+//! - All times are those of leases, so the log alone decides when a message can be taken.
+//! - A message that was taken as often as the queue allows, and never settled, becomes a dead
+//!   letter when it would be taken again.
 //!
-//! The weight of a contender is the number of permits that its value requests, and one by default.
+//! The keys of messages are those of etcd's recipe. Its consumers take a message by deleting it, so
+//! they process it at most once.
 
 use bytes::Bytes;
-use model::{KeyValue, Revision};
+use model::{KeyRange, KeyValue, LeaseId, Revision, wire};
 
-use crate::claim_record::weight_of;
+use crate::facts::{Facts, Proposer, Records, Work};
+use crate::invalid::{Invalid, check_key};
+use crate::keys::{NoSession, absent, below, write};
+use crate::numbers;
+use crate::permission::{Owner, RequiredPermission};
+use crate::session::{OpenSession, Session};
+use crate::stored_outcome::StoresOutcome;
+use crate::{Ledger, Resource, ResourceKind};
 
-/// Maximum number of contenders in a block: few enough that moving them copies only some kilobytes,
-/// enough to keep the number of blocks low.
-const BLOCK: usize = 256;
+/// Number of messages at which a queue refuses a [`Send`]. Each full KiB of a message counts as
+/// another one. It decides the outcome of log entries, so a change needs a new cluster version.
+pub const MESSAGES_MAX: u64 = 100_000;
 
-/// One key in a queue.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Contender {
-    /// Revision at which it joined: its position, and its fencing token once it holds.
-    pub create_revision: Revision,
-    /// The key, in memory of its own, not a slice of a larger buffer.
-    pub key: Bytes,
-    /// Number of permits that it takes: at least one.
-    pub weight: u32,
+/// Maximum number of dead letters that one command moves; the next command continues.
+const DEAD_AT_ONCE: usize = 16;
+
+/// Size in bytes of the dead letters after which a command moves no further one; the next command
+/// continues.
+const DEAD_BYTES_AT_ONCE: usize = 1024 * 1024;
+
+/// Value of a hold that is a delay.
+const DELAY: &[u8] = b"delay";
+
+/// Ending of the name of a queue of dead letters.
+pub const DEAD_SUFFIX: &str = ".dead";
+
+/// Folder of the holds in a queue's metadata.
+pub const HOLDS: &str = "holds/";
+
+/// Folder of the marks of unhandled messages in a queue's metadata.
+pub const UNHANDLED: &str = "unhandled/";
+
+/// Keys and prefixes of the parts of a queue.
+#[derive(Clone, Debug)]
+pub struct QueueKeys {
+    /// Prefix of the messages.
+    pub messages: Bytes,
+    /// Prefix of the holds.
+    pub holds: Bytes,
+    /// Prefix of the dead letters.
+    pub dead: Bytes,
+    /// Prefix of the marks of unhandled messages.
+    pub unhandled: Bytes,
+    /// Key of the maximum number of deliveries.
+    pub attempts_max: Bytes,
 }
 
-impl Contender {
-    /// The contender of a key.
+impl QueueKeys {
+    /// The keys of this queue.
     #[must_use]
-    pub fn of(kv: &KeyValue) -> Self {
-        let key = Bytes::copy_from_slice(&kv.key);
-        let weight = weight_of(&kv.value);
+    pub fn new(queue: &Resource) -> Self {
+        let meta = queue.meta();
         Self {
-            create_revision: kv.create_revision,
-            key,
-            weight,
+            messages: queue.prefix(),
+            holds: [&meta[..], HOLDS.as_bytes()].concat().into(),
+            unhandled: [&meta[..], UNHANDLED.as_bytes()].concat().into(),
+            dead: (queue.etcd_name() + DEAD_SUFFIX + "/").into(),
+            attempts_max: [&meta[..], b"max_attempts"].concat().into(),
         }
     }
 
-    fn position(&self) -> (Revision, &[u8]) {
-        (self.create_revision, &self.key)
+    /// Key of the message with this id.
+    #[must_use]
+    pub fn message(&self, id: &str) -> Bytes {
+        [&self.messages[..], id.as_bytes()].concat().into()
+    }
+
+    /// Key of the hold of the message with this id.
+    #[must_use]
+    pub fn hold(&self, id: &str) -> Bytes {
+        [&self.holds[..], id.as_bytes()].concat().into()
     }
 }
 
-/// Contenders under one prefix, the holder first.
-#[derive(Clone, Debug, Default)]
-pub struct Queue {
-    /// Sorted and not empty. The last contender of each block comes before the first of the next,
-    /// and two neighbours fill more than half a block.
-    blocks: Vec<Vec<Contender>>,
-    /// Sum of the weights in each block.
-    weights: Vec<u64>,
-    len: usize,
+/// Adds a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Send {
+    /// Prefix of the keys of messages; not empty.
+    pub messages: Bytes,
+    /// Prefix of the keys of holds; not empty.
+    pub holds: Bytes,
+    /// The message.
+    pub value: Bytes,
+    /// A lease for the delay: the message can be taken after its end.
+    pub delay: Option<OpenSession>,
 }
 
-impl Queue {
-    /// The contender that holds.
-    #[must_use]
-    pub fn head(&self) -> Option<&Contender> {
-        self.blocks.first().and_then(|block| block.first())
+wire!(Send {
+    messages,
+    holds,
+    value,
+    delay
+});
+
+/// Takes the oldest available message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Take {
+    /// Prefix of the keys of messages; not empty.
+    pub messages: Bytes,
+    /// Prefix of the keys of holds; not empty.
+    pub holds: Bytes,
+    /// Prefix of the keys of dead letters; not empty.
+    pub dead: Bytes,
+    /// Key with the maximum number of deliveries of a message; without it there is no limit.
+    pub attempts_max: Bytes,
+    /// The consumer's own maximum. The lower of the two applies.
+    pub consumer_attempts_max: Option<u32>,
+    /// Prefix of the marks of [`Verdict::Unhandled`]; not empty.
+    pub unhandled: Bytes,
+    /// The consumer: the delivery lasts as long as this session, which may be a lease for this one
+    /// delivery.
+    pub session: Session,
+}
+
+wire!(Take {
+    messages,
+    holds,
+    dead,
+    attempts_max,
+    consumer_attempts_max,
+    unhandled,
+    session
+});
+
+/// Settles an in-flight message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settle {
+    /// The message's key.
+    pub message: Bytes,
+    /// The hold's key.
+    pub hold: Bytes,
+    /// The delivery: create revision of the hold.
+    pub token: Revision,
+    /// The result.
+    pub verdict: Verdict,
+}
+
+wire!(Settle {
+    message,
+    hold,
+    token,
+    verdict
+});
+
+/// Result of processing a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It was processed, and is deleted.
+    Done,
+    /// It becomes available again: at once, or after the end of a lease of its own.
+    Return {
+        /// That lease.
+        delay: Option<OpenSession>,
+    },
+    /// No handler saw it. It becomes available at once, and the delivery costs no attempt, unless
+    /// the store is full.
+    Unhandled {
+        /// The message's key below [`Take::unhandled`].
+        mark: Bytes,
+    },
+}
+
+wire! { Verdict: 0 => Done, 1 delay => Return { delay }, 2 mark => Unhandled { mark } }
+
+/// Outcome of [`Send`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SendOutcome {
+    /// The message is in the queue, under this key.
+    Sent(Bytes),
+    /// The queue has [`MESSAGES_MAX`] messages. Nothing was written.
+    Full,
+}
+
+/// Outcome of [`Take`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TakeOutcome {
+    /// A message is in flight.
+    Taken {
+        /// The message.
+        message: KeyValue,
+        /// The hold: its create revision is the delivery's token.
+        hold: KeyValue,
+        /// Number of the message's deliveries, this one included.
+        attempt: u64,
+    },
+    /// No message is available.
+    Empty {
+        /// Whether a retry may find one, behind the dead letters that were moved.
+        try_again: bool,
+    },
+    /// The session cannot take part. Nothing was written.
+    NoSession(NoSession),
+    /// This request was executed before with a message whose delivery is over: it was settled, or
+    /// the lease has ended.
+    Over,
+}
+
+/// Outcome of [`Settle`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettleOutcome {
+    /// The message is settled.
+    Settled,
+    /// The delivery is over: it was settled before, or its lease has ended. Nothing was written.
+    Lost,
+}
+
+/// Whether the value of a hold marks a delay, not a delivery.
+#[must_use]
+pub fn is_delay(value: &[u8]) -> bool {
+    value == DELAY
+}
+
+fn check_prefixes(prefixes: &[&Bytes]) -> Result<(), Invalid> {
+    for (at, prefix) in prefixes.iter().enumerate() {
+        if prefix.is_empty() {
+            return Err(Invalid::EmptyPrefix);
+        }
+        let nests = |other: &&Bytes| other.starts_with(prefix) || prefix.starts_with(other);
+        if prefixes[at + 1..].iter().any(nests) {
+            return Err(Invalid::RecordContends);
+        }
+        check_key(&below(prefix, &[b'0'; ID_BYTES]))?;
+    }
+    Ok(())
+}
+
+/// Length of an id.
+pub(crate) const ID_BYTES: usize = 16;
+
+/// The id of a message is the revision of its arrival, so ids are in order.
+pub(crate) fn id(revision: Revision) -> String {
+    format!("{:016}", revision.get())
+}
+
+fn delay_is_plain(delay: Option<&OpenSession>) -> Result<(), Invalid> {
+    match delay {
+        Some(OpenSession {
+            record: Some(_), ..
+        }) => Err(Invalid::RecordContends),
+        Some(lease) => lease.check(),
+        None => Ok(()),
+    }
+}
+
+impl Send {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Measures(&self.messages, MESSAGES_MAX),
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::Metadata(ResourceKind::Queues, &self.holds),
+            proposer: Proposer::Client,
+        }
     }
 
-    /// Number of contenders, the holder included.
-    #[must_use]
-    pub const fn len(&self) -> usize {
-        self.len
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check_prefixes(&[&self.messages, &self.holds])?;
+        delay_is_plain(self.delay.as_ref())
     }
 
-    /// Whether there are no contenders.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.len == 0
+    /// A lease that exists already causes no delay: the id was chosen for this message, so it
+    /// should be unused.
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SendOutcome, L::Fault> {
+        let id = id(ledger.revision());
+        let key = below(&self.messages, id.as_bytes());
+        let before = ledger.get(&key)?;
+        if ledger.has_reached(&self.messages, MESSAGES_MAX)? {
+            ledger.permit_participation(&key)?;
+            return Ok(SendOutcome::Full);
+        }
+        let delay = self
+            .delay
+            .as_ref()
+            .filter(|delay| ledger.lease_ttl(delay.lease).is_none());
+        if let Some(delay) = delay {
+            let hold = below(&self.holds, id.as_bytes());
+            delay.write(Some(&hold), ledger)?;
+            ledger.put(hold, Bytes::from_static(DELAY), delay.lease)?;
+        }
+        write(
+            ledger,
+            before.as_ref(),
+            key,
+            self.value.clone(),
+            LeaseId::NONE,
+        )
+        .map(|message| SendOutcome::Sent(message.key))
+    }
+}
+
+impl StoresOutcome for Send {
+    type Outcome = SendOutcome;
+    type Stored = Bytes;
+
+    fn store(outcome: &SendOutcome) -> Option<Bytes> {
+        match outcome {
+            SendOutcome::Sent(message) => Some(message.clone()),
+            SendOutcome::Full => None,
+        }
     }
 
-    /// All contenders in order, the holder first.
-    pub fn iter(&self) -> impl Iterator<Item = &Contender> {
-        self.blocks.iter().flatten()
+    fn restore<L: Ledger>(message: Bytes, _: &L) -> Result<SendOutcome, L::Fault> {
+        Ok(SendOutcome::Sent(message))
     }
 
-    /// Takes the queue apart, so that the caller can free it in steps.
-    pub fn into_contenders(self) -> impl Iterator<Item = Contender> {
-        self.blocks.into_iter().flatten()
+    fn fits(&self, message: &Bytes) -> bool {
+        message.starts_with(&self.messages)
     }
 
-    /// Whether a contender has this position.
-    #[must_use]
-    pub fn contains(&self, create_revision: Revision, key: &[u8]) -> bool {
-        let position = (create_revision, key);
-        let block = self.blocks.get(self.block_of(position));
-        block.is_some_and(|block| {
-            block
-                .binary_search_by(|other| other.position().cmp(&position))
-                .is_ok()
+    fn lease(&self) -> Option<LeaseId> {
+        self.delay.as_ref().map(|delay| delay.lease)
+    }
+}
+
+impl Take {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: vec![
+                KeyRange::prefix(self.messages.clone()),
+                KeyRange::prefix(self.holds.clone()),
+            ],
+            wait_queues: Vec::new(),
+            records: Records::Metadata(ResourceKind::Queues, &self.holds),
+            proposer: Proposer::Client,
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        let prefixes = [&self.messages, &self.holds, &self.dead, &self.unhandled];
+        check_prefixes(&prefixes)?;
+        let is_inside = |key: &Bytes| prefixes.iter().any(|at| key.starts_with(at));
+        if is_inside(&self.attempts_max) {
+            return Err(Invalid::RecordContends);
+        }
+        if self.session.new_record().is_some_and(is_inside) {
+            return Err(Invalid::RecordContends);
+        }
+        check_key(&self.attempts_max)?;
+        self.session.check()
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        RequiredPermission::to_participate(&self.session)
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<TakeOutcome, L::Fault> {
+        if let Some(absent) = absent(&self.session, ledger) {
+            return Ok(TakeOutcome::NoSession(absent));
+        }
+        let attempts_max = self.attempts_max(ledger)?;
+        let mut dead = Vec::new();
+        let mut taken = None;
+        let open_messages = self.open_messages(ledger)?;
+        let mut may_be_more = open_messages.len() > DEAD_AT_ONCE;
+        let mut dead_bytes = 0;
+        let id_of = |message: &KeyValue| message.key.slice(self.messages.len()..);
+        for key in open_messages {
+            if dead_bytes >= DEAD_BYTES_AT_ONCE {
+                may_be_more = true;
+                break;
+            }
+            let Some(message) = ledger.get(&key)? else {
+                continue;
+            };
+            let mark = match times_taken(&message) {
+                0 => None,
+                _ => ledger.get(&below(&self.unhandled, &id_of(&message)))?,
+            };
+            if mark.is_some() || times_taken(&message) < attempts_max {
+                taken = Some((message, mark));
+                break;
+            }
+            dead_bytes += message.value.len();
+            dead.push(message);
+        }
+        for letter in &dead {
+            ledger.delete(&letter.key)?;
+            ledger.put(
+                below(&self.dead, &id_of(letter)),
+                letter.value.clone(),
+                LeaseId::NONE,
+            )?;
+        }
+        let Some((before, mark)) = taken else {
+            return Ok(TakeOutcome::Empty {
+                try_again: may_be_more && !dead.is_empty(),
+            });
+        };
+        let attempt = times_taken(&before) + u64::from(mark.is_none());
+        let hold = below(&self.holds, &id_of(&before));
+        self.session.open_for(&hold, ledger)?;
+        let hold = write(
+            ledger,
+            None,
+            hold,
+            attempt.to_string().into(),
+            self.session.lease(),
+        )?;
+        #[cfg(feature = "seeded-bugs")]
+        let before = if model::seeded_bug("message that is lost with its consumer") {
+            KeyValue {
+                lease: hold.lease,
+                ..before
+            }
+        } else {
+            before
+        };
+        let message = if let Some(mark) = mark {
+            ledger.delete(&mark.key)?;
+            before
+        } else {
+            write(
+                ledger,
+                Some(&before),
+                before.key.clone(),
+                before.value.clone(),
+                before.lease,
+            )?
+        };
+        Ok(TakeOutcome::Taken {
+            message,
+            hold,
+            attempt,
         })
     }
 
-    /// Number of contenders before this position, whether or not it is taken.
-    #[must_use]
-    pub fn ahead_of(&self, create_revision: Revision, key: &[u8]) -> usize {
-        let position = (create_revision, key);
-        let index = self.block_of(position);
-        let earlier: usize = self.blocks[..index].iter().map(Vec::len).sum();
-        earlier
-            + self.blocks.get(index).map_or(0, |block| {
-                block.partition_point(|other| other.position() < position)
-            })
+    fn attempts_max<L: Ledger>(&self, ledger: &L) -> Result<u64, L::Fault> {
+        let setting = ledger
+            .get(&self.attempts_max)?
+            .and_then(|kv| numbers::read(&kv.value));
+        let of_queue = setting.map_or(u64::MAX, |[attempts]| attempts);
+        let of_consumer = self.consumer_attempts_max.map_or(u64::MAX, u64::from);
+        Ok(of_queue.min(of_consumer).max(1))
     }
 
-    /// Number of contenders at the front whose weights sum up to at most this weight.
-    #[must_use]
-    pub fn within(&self, weight: u64) -> usize {
-        let mut left = weight;
-        let mut count = 0;
-        for (block, whole) in self.blocks.iter().zip(&self.weights) {
-            if *whole <= left {
-                left -= whole;
-                count += block.len();
-                continue;
-            }
-            for contender in block {
-                let Some(rest) = left.checked_sub(u64::from(contender.weight)) else {
-                    return count;
-                };
-                left = rest;
-                count += 1;
-            }
-        }
-        count
-    }
-
-    /// Sum of the weights before this position, whether or not it is taken.
-    #[must_use]
-    pub fn weight_ahead_of(&self, create_revision: Revision, key: &[u8]) -> u64 {
-        let position = (create_revision, key);
-        let index = self.block_of(position);
-        let earlier: u64 = self.weights[..index].iter().sum();
-        let block = self.blocks.get(index).map_or(&[][..], Vec::as_slice);
-        let before = block.iter().take_while(|other| other.position() < position);
-        earlier + before.map(|other| u64::from(other.weight)).sum::<u64>()
-    }
-
-    /// The contender with this many others before it.
-    #[must_use]
-    pub fn nth(&self, mut ahead: usize) -> Option<&Contender> {
-        for block in &self.blocks {
-            match block.get(ahead) {
-                Some(contender) => return Some(contender),
-                None => ahead -= block.len(),
-            }
-        }
-        None
-    }
-
-    /// Adds the contender of a key. An existing one keeps its position and gets the key's present
-    /// weight.
-    pub fn join(&mut self, kv: &KeyValue) {
-        self.insert(kv.create_revision, &kv.key, weight_of(&kv.value));
-    }
-
-    /// Adds a contender. For an existing one it changes the weight, since a rewritten key keeps its
-    /// create revision.
-    pub fn insert(&mut self, create_revision: Revision, key: &[u8], weight: u32) {
-        let position = (create_revision, key);
-        let contender = || Contender {
-            create_revision,
-            key: Bytes::copy_from_slice(key),
-            weight,
+    /// The oldest messages without a hold, as many as one command examines.
+    fn open_messages<L: Ledger>(&self, ledger: &mut L) -> Result<Vec<Bytes>, L::Fault> {
+        // Another client may have given its message any name. One that is too long for the other
+        // keys is never taken.
+        let fits = |name: &[u8]| {
+            [&self.holds, &self.dead, &self.unhandled]
+                .iter()
+                .all(|at| check_key(&below(at, name)).is_ok())
         };
-        let index = self.block_of(position);
-        let Some(block) = self.blocks.get_mut(index) else {
-            return self.push(contender());
+        let available = ledger
+            .available_messages(&self.messages, &self.holds)?
+            .iter();
+        let open = available.filter(|message| fits(&message.key[self.messages.len()..]));
+        Ok(open
+            .take(DEAD_AT_ONCE + 1)
+            .map(|message| message.key.clone())
+            .collect())
+    }
+}
+
+/// A message that was taken. Its content is not copied: while the delivery lasts, its key has it.
+pub(crate) struct StoredDelivery {
+    message: Bytes,
+    hold: Bytes,
+    token: Revision,
+    attempt: u64,
+}
+
+wire!(StoredDelivery {
+    message,
+    hold,
+    token,
+    attempt
+});
+
+impl StoresOutcome for Take {
+    type Outcome = TakeOutcome;
+    type Stored = StoredDelivery;
+
+    fn store(outcome: &TakeOutcome) -> Option<StoredDelivery> {
+        let TakeOutcome::Taken {
+            message,
+            hold,
+            attempt,
+        } = outcome
+        else {
+            return None;
         };
-        match block.binary_search_by(|other| other.position().cmp(&position)) {
-            Ok(at) => {
-                let old = std::mem::replace(&mut block[at].weight, weight);
-                self.weights[index] = self.weights[index] - u64::from(old) + u64::from(weight);
+        Some(StoredDelivery {
+            message: message.key.clone(),
+            hold: hold.key.clone(),
+            token: hold.create_revision,
+            attempt: *attempt,
+        })
+    }
+
+    fn restore<L: Ledger>(stored: StoredDelivery, ledger: &L) -> Result<TakeOutcome, L::Fault> {
+        let hold = ledger
+            .get(&stored.hold)?
+            .filter(|hold| hold.create_revision == stored.token);
+        Ok(match ledger.get(&stored.message)?.zip(hold) {
+            Some((message, hold)) => TakeOutcome::Taken {
+                message,
+                hold,
+                attempt: stored.attempt,
+            },
+            None => TakeOutcome::Over,
+        })
+    }
+
+    fn fits(&self, stored: &StoredDelivery) -> bool {
+        stored.message.starts_with(&self.messages) && stored.hold.starts_with(&self.holds)
+    }
+
+    fn lease(&self) -> Option<LeaseId> {
+        Some(self.session.lease())
+    }
+}
+
+/// The number of a message's attempts: each one rewrites it.
+pub(crate) fn times_taken(message: &KeyValue) -> u64 {
+    u64::try_from(message.version - 1).unwrap_or(0)
+}
+
+impl Settle {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::Metadata(ResourceKind::Queues, &self.hold),
+            proposer: Proposer::Client,
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check_key(&self.message)?;
+        check_key(&self.hold)?;
+        if self.message == self.hold {
+            return Err(Invalid::RecordContends);
+        }
+        match &self.verdict {
+            Verdict::Done => Ok(()),
+            Verdict::Unhandled { mark } if [&self.message, &self.hold].contains(&mark) => {
+                Err(Invalid::RecordContends)
             }
-            Err(at) => {
-                block.insert(at, contender());
-                self.weights[index] += u64::from(weight);
-                self.len += 1;
-                if block.len() > BLOCK {
-                    let upper = block.split_off(BLOCK / 2);
-                    let weight = weight_of_block(&upper);
-                    self.weights[index] -= weight;
-                    self.blocks.insert(index + 1, upper);
-                    self.weights.insert(index + 1, weight);
+            Verdict::Unhandled { mark } => check_key(mark),
+            Verdict::Return { delay } => delay_is_plain(delay.as_ref()),
+        }
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        RequiredPermission::new(Owner::OfKey(&self.hold))
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SettleOutcome, L::Fault> {
+        let hold = ledger.get(&self.hold)?;
+        let Some(hold) =
+            hold.filter(|hold| hold.create_revision == self.token && hold.value != DELAY)
+        else {
+            return Ok(SettleOutcome::Lost);
+        };
+        match &self.verdict {
+            Verdict::Done => {
+                let is_there = ledger.get(&self.message)?.is_some();
+                ledger.delete(&hold.key)?;
+                if is_there {
+                    ledger.delete(&self.message)?;
                 }
             }
-        }
-    }
-
-    /// Adds a contender that comes after all others.
-    fn push(&mut self, contender: Contender) {
-        let weight = u64::from(contender.weight);
-        match (self.blocks.last_mut(), self.weights.last_mut()) {
-            (Some(last), Some(sum)) if last.len() < BLOCK => {
-                last.push(contender);
-                *sum += weight;
+            Verdict::Return { delay: Some(delay) } if ledger.lease_ttl(delay.lease).is_none() => {
+                delay.write(Some(&hold.key), ledger)?;
+                ledger.put(hold.key, Bytes::from_static(DELAY), delay.lease)?;
             }
-            _ => {
-                self.blocks.push(vec![contender]);
-                self.weights.push(weight);
+            Verdict::Return { .. } => ledger.delete(&hold.key)?,
+            Verdict::Unhandled { mark } => {
+                if ledger.has_space() && ledger.get(&self.message)?.is_some() {
+                    ledger.put(mark.clone(), Bytes::new(), LeaseId::NONE)?;
+                }
+                ledger.delete(&hold.key)?;
             }
         }
-        self.len += 1;
-    }
-
-    /// Removes a contender, if it exists.
-    pub fn remove(&mut self, create_revision: Revision, key: &[u8]) {
-        let position = (create_revision, key);
-        let index = self.block_of(position);
-        let Some(block) = self.blocks.get_mut(index) else {
-            return;
-        };
-        let Ok(at) = block.binary_search_by(|other| other.position().cmp(&position)) else {
-            return;
-        };
-        let gone = block.remove(at);
-        self.weights[index] -= u64::from(gone.weight);
-        self.len -= 1;
-        if block.is_empty() {
-            self.blocks.remove(index);
-            self.weights.remove(index);
-        } else {
-            self.merge_with_next(index);
-            self.merge_with_next(index.saturating_sub(1));
-        }
-    }
-
-    /// The first block that ends at or after `position`; past the last one when none does.
-    fn block_of(&self, position: (Revision, &[u8])) -> usize {
-        self.blocks
-            .partition_point(|block| block.last().is_some_and(|last| last.position() < position))
-    }
-
-    /// Merges two blocks that together fill at most half of one.
-    fn merge_with_next(&mut self, index: usize) {
-        if let [block, next, ..] = &mut self.blocks[index..]
-            && block.len() + next.len() <= BLOCK / 2
-        {
-            block.append(next);
-            self.blocks.remove(index + 1);
-            self.weights[index] += self.weights.remove(index + 1);
-        }
+        Ok(SettleOutcome::Settled)
     }
 }
-
-/// Builds a queue from contenders with different keys, in any order. One sort is faster than a
-/// search for each position.
-impl From<Vec<Contender>> for Queue {
-    fn from(mut contenders: Vec<Contender>) -> Self {
-        // A scan returns them by key. So this sort finds their order without comparing long keys,
-        // and the next one only checks it.
-        contenders.sort_by_key(|contender| contender.create_revision);
-        contenders.sort_unstable();
-        let mut queue = Self::default();
-        for contender in contenders {
-            queue.push(contender);
-        }
-        queue
-    }
-}
-
-fn weight_of_block(block: &[Contender]) -> u64 {
-    block
-        .iter()
-        .map(|contender| u64::from(contender.weight))
-        .sum()
-}
-
-#[cfg(test)]
-mod tests;

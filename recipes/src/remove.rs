@@ -7,6 +7,7 @@ use model::{KeyRange, Right, wire};
 
 use crate::Ledger;
 use crate::config::timer_key;
+use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 
@@ -25,7 +26,7 @@ pub struct Remove {
     pub users: Option<Bytes>,
     /// Prefix of a configuration whose timer ends too.
     pub timer_of: Option<Bytes>,
-    /// Whether the right to take part suffices.
+    /// Whether the right to participate suffices.
     pub is_for_participants: bool,
 }
 
@@ -48,6 +49,17 @@ pub enum RemoveOutcome {
 }
 
 impl Remove {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        let is_wide = self.keys.iter().any(KeyRange::is_wide);
+        Facts {
+            work: if is_wide { Work::Long } else { Work::Short },
+            ranges: self.ranges(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         let timer = self.timer_of.as_deref().map(timer_key);
         self.keys
@@ -59,15 +71,15 @@ impl Remove {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of_any(if self.is_for_participants {
-            Right::TakePart
+        RequiredPermission::any_owner(if self.is_for_participants {
+            Right::Participate
         } else {
             Right::Write
         })
     }
 
     /// The ranges that the command scans.
-    pub(crate) fn ranges(&self) -> Vec<KeyRange> {
+    fn ranges(&self) -> Vec<KeyRange> {
         let users = self.users.clone().map(KeyRange::prefix);
         self.keys
             .iter()

@@ -13,7 +13,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::namespace_of;
 
-use crate::{ResourceKind, SESSION_RECORDS};
+use crate::ResourceKind;
+use crate::resource_kind::Layout;
+use crate::session::SESSION_RECORDS;
 
 /// Numbers of resources in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,12 +106,10 @@ fn owner_of(key: &[u8]) -> Option<Owner> {
     // The key of a claim or a candidate has a session after the name.
     parts.next()?;
     let wait_queue = key.len() - rest.len() + folder.len() + 1 + name.len();
-    match ResourceKind::of_folder(folder)? {
-        ResourceKind::Locks | ResourceKind::RwLocks | ResourceKind::Semaphores => {
-            Some(Owner::Lock(wait_queue))
-        }
-        ResourceKind::Elections => Some(Owner::Election(wait_queue)),
-        _ => None,
+    match ResourceKind::from_folder(folder)?.layout() {
+        Layout::Mutex | Layout::ReadWrite | Layout::Semaphore => Some(Owner::Lock(wait_queue)),
+        Layout::Election => Some(Owner::Election(wait_queue)),
+        Layout::LockSet | Layout::NoClaims => None,
     }
 }
 

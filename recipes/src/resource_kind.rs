@@ -8,9 +8,24 @@ use model::namespace_of;
 use crate::config::TIMERS;
 use crate::names::Namespace;
 
+/// Where the claims on a resource have their keys. `resource.rs` shows each form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    Mutex,
+    LockSet,
+    ReadWrite,
+    Semaphore,
+    Election,
+    /// Sessions do not claim the resource, so their streams do not report on it.
+    NoClaims,
+}
+
 macro_rules! resource_kinds {
     (
-        $($(#[doc = $doc:literal])+ $kind:ident $folder:literal: $name:literal for $need:literal,)+
+        $(
+            $(#[doc = $doc:literal])+
+            $kind:ident $folder:literal $layout:ident: $name:literal for $need:literal,
+        )+
     ) => {
         /// A kind of resource.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +42,12 @@ macro_rules! resource_kinds {
             pub const fn folder(self) -> &'static str {
                 match self {
                     $(Self::$kind => $folder,)+
+                }
+            }
+
+            pub(crate) const fn layout(self) -> Layout {
+                match self {
+                    $(Self::$kind => Layout::$layout,)+
                 }
             }
 
@@ -52,45 +73,49 @@ macro_rules! resource_kinds {
 resource_kinds! {
     /// Locks with one holder at a time. Clients wait in a queue, and each holder has a higher
     /// fencing token. The keys are those of etcd's locks, so `etcdctl lock` takes the same locks.
-    Locks "locks": "a lock" for "one client at a time: a job, a migration, a file",
+    Locks "locks" Mutex: "a lock" for "one client at a time: a job, a migration, a file",
     /// Sets of locks that a client takes in one step, all or none. So two sets never deadlock.
-    LockSets "lock-sets": "a lock set" for "several locks at once, all or none, without a deadlock",
+    LockSets "lock-sets" LockSet: "a lock set"
+        for "several locks at once, all or none, without a deadlock",
     /// Read-write locks with one writer or many readers, in the order of their arrival.
-    RwLocks "rw-locks": "a read-write lock" for "many readers or one writer",
+    RwLocks "rw-locks" ReadWrite: "a read-write lock" for "many readers or one writer",
     /// Semaphores with a limited number of permits. The server keeps the limit.
-    Semaphores "semaphores": "a semaphore"
+    Semaphores "semaphores" Semaphore: "a semaphore"
         for "at most N clients at a time: connections, licences, downloads",
     /// Elections with one leader at a time, who has a fencing token. The oldest candidate leads
     /// next. `etcdctl elect` takes part in them.
-    Elections "elections": "an election" for "one replica that works, and that all others can find",
+    Elections "elections" Election: "an election"
+        for "one replica that works, and that all others can find",
     /// Queues that give each message to one worker at a time, at least once. After too many
     /// attempts, a message becomes a dead letter.
-    Queues "queues": "a queue"
+    Queues "queues" NoClaims: "a queue"
         for "to share out work, and to give it to another worker if one dies",
     /// Schedules that put a message into a queue whenever it is due, once for all replicas of a
     /// service.
-    Schedules "schedules": "a schedule" for "a job that runs at fixed times, once for all replicas",
+    Schedules "schedules" NoClaims: "a schedule"
+        for "a job that runs at fixed times, once for all replicas",
     /// Groups of clients. A member belongs to its group for as long as its session lives.
-    Groups "groups": "a group" for "a list of the clients that are running",
+    Groups "groups" NoClaims: "a group" for "a list of the clients that are running",
     /// Barriers at which clients wait until another client opens the barrier.
-    Barriers "barriers": "a barrier" for "many clients to wait for an event, such as a new schema",
+    Barriers "barriers" NoClaims: "a barrier"
+        for "many clients to wait for an event, such as a new schema",
     /// Double barriers at which clients wait until all parties have entered, and again until all
     /// have left.
-    DoubleBarriers "double-barriers": "a double barrier"
+    DoubleBarriers "double-barriers" NoClaims: "a double barrier"
         for "N clients to begin together and to end together",
     /// Cyclic barriers at which all parties wait for each other in every round.
-    CyclicBarriers "cyclic-barriers": "a cyclic barrier"
+    CyclicBarriers "cyclic-barriers" NoClaims: "a cyclic barrier"
         for "N clients to meet again in each round",
     /// Latches that count down. Clients wait until the count is 0.
-    Latches "latches": "a latch" for "to know when N things are done",
+    Latches "latches" NoClaims: "a latch" for "to know when N things are done",
     /// Counters that change in one step, within bounds.
-    Counters "counters": "a counter" for "a number that many clients change",
+    Counters "counters" NoClaims: "a counter" for "a number that many clients change",
 }
 
 impl ResourceKind {
     /// The kind with this folder.
     #[must_use]
-    pub fn of_folder(folder: &str) -> Option<Self> {
+    pub fn from_folder(folder: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.folder() == folder)
     }
 
@@ -119,10 +144,9 @@ impl ResourceKind {
     /// Prefix of the keys that name a namespace's resources of this kind.
     #[must_use]
     pub fn names_in(self, namespace: &Namespace) -> String {
-        let meta = if matches!(self, Self::Semaphores | Self::LockSets) {
-            "_meta/"
-        } else {
-            ""
+        let meta = match self.layout() {
+            Layout::Semaphore | Layout::LockSet => "_meta/",
+            Layout::Mutex | Layout::ReadWrite | Layout::Election | Layout::NoClaims => "",
         };
         format!("/{}/{meta}{}/", namespace.as_str(), self.folder())
     }
@@ -140,7 +164,7 @@ pub fn is_managed(key: &[u8]) -> bool {
     matches!(
         folder,
         "_sessions" | "_requests" | "_notices" | "_meta" | "config"
-    ) || ResourceKind::of_folder(folder).is_some()
+    ) || ResourceKind::from_folder(folder).is_some()
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@
 //! propose once for many requests.
 
 use bytes::Bytes;
-use model::wire;
+use model::{KeyRange, wire};
 
 use crate::Ledger;
+use crate::facts::{Facts, Proposer, Records, Work};
 use crate::invalid::{Invalid, check_key};
 
 /// Maximum number of responses that one command deletes.
@@ -24,6 +25,16 @@ pub struct TrimResponses {
 wire!(TrimResponses { folder, keep });
 
 impl TrimResponses {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Long,
+            ranges: vec![KeyRange::prefix(self.folder.clone())],
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_key(&self.folder)
     }

@@ -10,10 +10,9 @@ use model::{LeaseId, Revision};
 
 use super::*;
 use crate::config::*;
-use crate::{
-    ClaimTarget, Enqueue, GUARDS_MAX, Guard, Session, SessionRecord, ValueMetadata, decode_guards,
-    encode_guards,
-};
+use crate::election::ValueMetadata;
+use crate::lock::{ClaimTarget, Enqueue, GUARDS_MAX, Guard, decode_guards, encode_guards};
+use crate::session::{Session, SessionRecord};
 
 fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..40).prop_map(Bytes::from)
@@ -118,35 +117,34 @@ fn version() -> impl Strategy<Value = u64> {
 }
 
 fn publish() -> impl Strategy<Value = Publish> {
-    let target = prop_oneof![
-        Just(Target::Kept),
-        bytes().prop_map(Target::Label),
-        (bytes(), plan(), option::of(version())).prop_map(|(label, plan, begins_at_ms)| {
-            Target::Rollout {
-                label,
-                plan,
-                begins_at_ms,
-            }
-        }),
-    ];
+    let rollout = option::of(plan());
     let draft = option::of(any::<i64>().prop_map(Revision::new));
     let versions = [(); 4].map(|()| option::of(version()));
-    (bytes(), bytes(), bytes(), writes(), draft, versions, target).prop_map(
-        |(set, content, about, writes, draft, [base, rollback_to, expect, aborts], target)| {
-            Publish {
-                set,
-                content,
-                about,
-                base,
-                writes,
-                rollback_to,
-                draft,
-                expect,
-                aborts,
-                target,
-            }
-        },
+    (
+        bytes(),
+        bytes(),
+        bytes(),
+        writes(),
+        draft,
+        versions,
+        rollout,
     )
+        .prop_map(
+            |(set, content, about, writes, draft, [base, rollback_to, expect, aborts], rollout)| {
+                Publish {
+                    set,
+                    content,
+                    about,
+                    base,
+                    writes,
+                    rollback_to,
+                    draft,
+                    expect,
+                    aborts,
+                    rollout,
+                }
+            },
+        )
 }
 
 fn acknowledge() -> impl Strategy<Value = Acknowledge> {
@@ -178,15 +176,9 @@ fn configuration() -> impl Strategy<Value = Command> {
             draft,
         },
     );
-    let label = (
-        bytes(),
-        bytes(),
-        option::of(version()),
-        option::of(expect()),
-    )
-        .prop_map(|(set, label, version, expect)| MoveLabel {
+    let label =
+        (bytes(), version(), option::of(expect())).prop_map(|(set, version, expect)| MoveLabel {
             set,
-            label,
             version,
             expect,
         });
@@ -264,7 +256,7 @@ fn once() -> impl Strategy<Value = Command> {
 }
 
 fn command() -> impl Strategy<Value = Command> {
-    let release = (bytes(), option::of(any::<i64>())).prop_map(|(key, token)| Release {
+    let release = (bytes(), option::of(any::<i64>())).prop_map(|(key, token)| Unlock {
         key,
         token: token.map(Revision::new),
     });
@@ -272,7 +264,7 @@ fn command() -> impl Strategy<Value = Command> {
         open().prop_map(Command::OpenSession),
         open().prop_map(|open| OpenChosenSession { open }.into()),
         claim().prop_map(Command::Claim),
-        release.prop_map(Command::Release),
+        release.prop_map(Command::Unlock),
         configuration(),
         campaign().prop_map(Command::Campaign),
         proclaim().prop_map(Command::Proclaim),
@@ -374,7 +366,7 @@ fn the_binary_form_is_fixed() {
     ] {
         assert_eq!(enqueue.encode(), form);
     }
-    let released = Command::Release(Release {
+    let released = Command::Unlock(Unlock {
         key: "l/1".into(),
         token: Some(Revision::new(5)),
     });
@@ -395,12 +387,12 @@ fn a_false_length_asks_for_no_memory() {
 
 #[test]
 fn decoding_shares_memory() {
-    let encoded = Command::Release(Release {
+    let encoded = Command::Unlock(Unlock {
         key: vec![7; 100].into(),
         token: None,
     })
     .encode();
-    let Command::Release(decoded) = Command::decode(encoded.clone()).unwrap() else {
+    let Command::Unlock(decoded) = Command::decode(encoded.clone()).unwrap() else {
         panic!("a release")
     };
     assert!(encoded.as_ptr_range().contains(&decoded.key.as_ptr()));

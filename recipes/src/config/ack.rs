@@ -9,6 +9,7 @@ use bytes::Bytes;
 use model::{LeaseId, Revision, Right, wire};
 
 use super::keys::{acks_prefix, below, check_name, check_set, release_key};
+use super::part;
 use super::rollout::{Rollout, RolloutUpdate};
 use crate::Ledger;
 use crate::invalid::Invalid;
@@ -105,7 +106,7 @@ impl Acknowledge {
         if ledger.get(&release_key(&self.set, self.version))?.is_none() {
             return Ok(AckOutcome::NoSuchRelease);
         }
-        let key = below(&self.set, &[b"clients/", &*self.client].concat());
+        let key = below(&self.set, [part::CLIENTS.as_bytes(), &self.client].concat());
         let before = ledger.get(&key)?;
         // A key that another client wrote without a lease belongs to no session.
         if let Some(other) = before

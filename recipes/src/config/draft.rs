@@ -8,7 +8,8 @@ use model::{KeyRange, Revision};
 
 use super::item::{Content, Item, ItemMeta, TakenBack};
 use super::keys::{BYTES_MAX, ITEMS_MAX, REVERTED_MAX, below, release_key};
-use super::write::{REMOVED, Write};
+use super::part;
+use super::write::Write;
 use crate::Ledger;
 
 /// Longest name of an item that a command reverts, in bytes. Only other clients write longer names.
@@ -21,7 +22,7 @@ pub(super) fn is_unchanged<L: Ledger>(
     set: &[u8],
     since: Revision,
 ) -> Result<bool, L::Fault> {
-    for key in [&b"schema"[..], REMOVED] {
+    for key in [part::SCHEMA, part::REMOVED] {
         if ledger
             .get(&below(set, key))?
             .is_some_and(|kv| kv.mod_revision > since)
@@ -30,7 +31,7 @@ pub(super) fn is_unchanged<L: Ledger>(
         }
     }
     let mut bytes = 0;
-    for folder in [&b"items/"[..], b"meta/"] {
+    for folder in [part::ITEMS, part::META] {
         let keys = ledger.read(
             &KeyRange::prefix(below(set, folder)),
             ITEMS_MAX + 1,
@@ -62,7 +63,7 @@ impl DraftPart {
     /// A part without items.
     pub(super) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Self, L::Fault> {
         let schema = ledger
-            .get(&below(set, b"schema"))?
+            .get(&below(set, part::SCHEMA))?
             .and_then(|kv| String::from_utf8(kv.value.into()).ok());
         let content = Content {
             schema,
@@ -116,16 +117,16 @@ impl DraftPart {
         if !self.known.insert(key.to_owned()) {
             return Ok(());
         }
-        let item = ledger.get(&below(set, format!("items/{key}").as_bytes()))?;
+        let item = ledger.get(&below(set, part::item(key)))?;
         // Metadata without an item counts too, because a write reads the value that it replaces.
-        let meta = ledger.get(&below(set, format!("meta/{key}").as_bytes()))?;
+        let meta = ledger.get(&below(set, part::meta(key)))?;
         self.bytes += item
             .iter()
             .chain(&meta)
             .map(|kv| kv.value.len())
             .sum::<usize>();
         if let Some(item) = item {
-            let item = Item::of(&item, meta.as_ref());
+            let item = Item::from_kvs(&item, meta.as_ref());
             self.before.items.insert(key.to_owned(), item.clone());
             self.after.items.insert(key.to_owned(), item);
         }

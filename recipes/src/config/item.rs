@@ -18,6 +18,7 @@ use model::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use super::keys::ITEMS_MAX;
+use super::part;
 use super::write::Write;
 use crate::RecordBound;
 
@@ -142,7 +143,7 @@ impl ItemMeta {
     /// The metadata of `item`. A record that is older than the item describes a former item and
     /// counts as none.
     #[must_use]
-    pub fn of(item: &KeyValue, meta: Option<&KeyValue>) -> Option<Self> {
+    pub fn parse(item: &KeyValue, meta: Option<&KeyValue>) -> Option<Self> {
         let meta = meta.filter(|meta| meta.mod_revision >= item.create_revision)?;
         Some(META_BOUND.read(&meta.value).unwrap_or_default())
     }
@@ -157,8 +158,8 @@ impl ItemMeta {
 impl Item {
     /// The item of a draft in these two keys.
     #[must_use]
-    pub fn of(item: &KeyValue, meta: Option<&KeyValue>) -> Self {
-        let content_type = ItemMeta::of(item, meta).and_then(|meta| meta.content_type);
+    pub fn from_kvs(item: &KeyValue, meta: Option<&KeyValue>) -> Self {
+        let content_type = ItemMeta::parse(item, meta).and_then(|meta| meta.content_type);
         Self {
             value: item.value.clone(),
             content_type,
@@ -179,11 +180,11 @@ impl Write {
         };
         [
             Self {
-                key: format!("items/{key}").into(),
+                key: part::item(key).into(),
                 value: Some(item.value.clone()),
             },
             Self {
-                key: format!("meta/{key}").into(),
+                key: part::meta(key).into(),
                 value: Some(meta.write()),
             },
         ]
@@ -192,7 +193,7 @@ impl Write {
     /// The writes that delete an item from a draft.
     #[must_use]
     pub fn no_item(key: &str) -> [Self; 2] {
-        [format!("items/{key}"), format!("meta/{key}")].map(|key| Self {
+        [part::item(key), part::meta(key)].map(|key| Self {
             key: key.into(),
             value: None,
         })
@@ -227,7 +228,7 @@ impl Content {
         let mut writes: Vec<Write> = changed.collect();
         if self.schema != after.schema {
             writes.push(Write {
-                key: "schema".into(),
+                key: part::SCHEMA.into(),
                 value: after.schema.clone().map(Bytes::from),
             });
         }
@@ -306,19 +307,19 @@ mod tests {
             5,
         );
         assert_eq!(
-            Item::of(&kv("1", 5, 5), Some(&meta))
+            Item::from_kvs(&kv("1", 5, 5), Some(&meta))
                 .content_type
                 .as_deref(),
             Some("text/plain")
         );
         assert_eq!(
-            Item::of(&kv("2", 5, 6), Some(&meta))
+            Item::from_kvs(&kv("2", 5, 6), Some(&meta))
                 .content_type
                 .as_deref(),
             Some("text/plain")
         );
         assert_eq!(
-            Item::of(&kv("3", 7, 7), Some(&meta)).content_type,
+            Item::from_kvs(&kv("3", 7, 7), Some(&meta)).content_type,
             None,
             "it was deleted and made again"
         );

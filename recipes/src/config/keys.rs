@@ -1,15 +1,18 @@
 //! Keys of a configuration, and the limits on a command's writes.
 
 use bytes::Bytes;
+use model::KeyRange;
 
+use super::part;
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
+use crate::names::Namespace;
 
 /// Maximum number of writes of one command.
 pub const WRITES_MAX: usize = 20_000;
 
-/// Maximum number of items of a draft that can be published. Other commands wait while the draft is
-/// compared.
+/// Maximum number of items of a release, and of a draft that can be published. Other commands wait
+/// while the draft is compared.
 pub const ITEMS_MAX: usize = WRITES_MAX / 2;
 
 /// Maximum sum of the sizes of a draft's values in bytes.
@@ -19,11 +22,43 @@ pub const BYTES_MAX: usize = 16 * 1024 * 1024;
 /// while the draft loses these changes.
 pub const REVERTED_MAX: usize = 2000;
 
-/// The default label, which clients follow if they name none.
-pub const LIVE: &str = "live";
-
 /// Prefix of the keys of all timers; the set's or the schedule's key follows.
 pub const TIMERS: &[u8] = b"/_timers";
+
+/// The prefix of all sets of a namespace.
+#[must_use]
+pub fn all_sets(namespace: &Namespace) -> String {
+    format!("/{}/config/", namespace.as_str())
+}
+
+/// The prefix of the sets of an application.
+#[must_use]
+pub fn app_prefix(namespace: &Namespace, app: &str) -> String {
+    all_sets(namespace) + app + "/"
+}
+
+/// The prefix of the keys of a set.
+#[must_use]
+pub fn set_prefix(namespace: &Namespace, app: &str, env: &str) -> Bytes {
+    (app_prefix(namespace, app) + env + "/").into()
+}
+
+/// Splits a key below [`all_sets`] into application, environment and part.
+#[must_use]
+pub fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
+    let (app, rest) = rest.split_once('/')?;
+    let (env, part) = rest.split_once('/')?;
+    Some((app, env, part))
+}
+
+/// The keys of `set` that its followers read: the label, the releases and the rollout.
+#[must_use]
+pub fn followed_range(set: &[u8]) -> KeyRange {
+    KeyRange::Span {
+        start: below(set, part::LIVE),
+        end: below(&below(set, part::ROLLOUT), b"\0"),
+    }
+}
 
 /// The key of the release with that number in `set`.
 #[must_use]
@@ -34,7 +69,7 @@ pub fn release_key(set: &[u8], version: u64) -> Bytes {
 /// The key of the metadata of the release with that number in `set`.
 #[must_use]
 pub fn about_key(set: &[u8], version: u64) -> Bytes {
-    below(set, format!("about/{version:016}").as_bytes())
+    below(set, format!("{}{version:016}", part::ABOUT))
 }
 
 /// The number of the release to which a key belongs, in any set.
@@ -44,7 +79,7 @@ pub fn version_of_release(key: &[u8]) -> Option<u64> {
     number(&key[start..])
 }
 
-/// The decimal number in the value of a label or of `latest`. A number that another client wrote
+/// The decimal number in the value of the label or of `latest`. A number that another client wrote
 /// may exceed all releases.
 #[must_use]
 pub fn number(value: &[u8]) -> Option<u64> {
@@ -53,12 +88,8 @@ pub fn number(value: &[u8]) -> Option<u64> {
 }
 
 /// `set`, followed by `rest`.
-pub(super) fn below(set: &[u8], rest: &[u8]) -> Bytes {
-    [set, rest].concat().into()
-}
-
-pub(super) fn label_key(set: &[u8], label: &[u8]) -> Bytes {
-    below(set, &[b"labels/", label].concat())
+pub(super) fn below(set: &[u8], rest: impl AsRef<[u8]>) -> Bytes {
+    [set, rest.as_ref()].concat().into()
 }
 
 /// The key of the timer of a set or a schedule.
@@ -71,30 +102,15 @@ pub(super) fn acks_prefix(set: &[u8], version: u64) -> Bytes {
     below(set, format!("acks/{version:016}/").as_bytes())
 }
 
-/// The base of a new release for `label`: the release that the label names, or else `live`.
-pub(super) fn base<L: Ledger>(
-    ledger: &L,
-    set: &[u8],
-    label: Option<&Bytes>,
-) -> Result<Option<u64>, L::Fault> {
-    for label in label
-        .map(|label| &label[..])
-        .into_iter()
-        .chain([LIVE.as_bytes()])
-    {
-        if let Some(version) = ledger
-            .get(&label_key(set, label))?
-            .and_then(|kv| number(&kv.value))
-        {
-            return Ok(Some(version));
-        }
-    }
-    Ok(None)
+/// The live release's number.
+pub(super) fn live<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<u64>, L::Fault> {
+    let found = ledger.get(&below(set, part::LIVE))?;
+    Ok(found.and_then(|kv| number(&kv.value)))
 }
 
 /// The newest release's number; 0 when there is none.
 pub(super) fn latest<L: Ledger>(ledger: &L, set: &[u8]) -> Result<u64, L::Fault> {
-    let found = ledger.get(&below(set, b"latest"))?;
+    let found = ledger.get(&below(set, part::LATEST))?;
     Ok(found.and_then(|kv| number(&kv.value)).unwrap_or(0))
 }
 
@@ -106,10 +122,10 @@ pub(super) fn check_set(set: &Bytes) -> Result<(), Invalid> {
     check_key(&timer_key(set))
 }
 
-/// A name of a label or a client, which is one part of a path.
+/// The name of a client, which is one part of a path.
 pub(super) fn check_name(set: &[u8], folder: &[u8], name: &[u8]) -> Result<(), Invalid> {
     if name.is_empty() || name.contains(&b'/') {
         return Err(Invalid::BadName);
     }
-    check_key(&below(set, &[folder, name].concat()))
+    check_key(&below(set, [folder, name].concat()))
 }

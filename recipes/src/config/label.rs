@@ -1,30 +1,28 @@
-//! Labels: movable names for releases.
+//! The label `live`, which names the release that clients get.
 
 use bytes::Bytes;
 use model::{LeaseId, Revision, wire};
 
-use super::keys::{check_name, check_set, label_key, release_key};
+use super::keys::{below, check_set, release_key};
+use super::part;
 use super::rollout::Rollout;
 use super::write::Expect;
 use crate::Ledger;
 use crate::invalid::Invalid;
 
-/// Moves a label to another release, or deletes it.
+/// Moves the label to another release. The draft stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveLabel {
     /// Prefix of the set's keys; ends with a slash.
     pub set: Bytes,
-    /// The label.
-    pub label: Bytes,
-    /// The release; `None` deletes the label.
-    pub version: Option<u64>,
+    /// The release.
+    pub version: u64,
     /// Condition on the label's key.
     pub expect: Option<Expect>,
 }
 
 wire!(MoveLabel {
     set,
-    label,
     version,
     expect
 });
@@ -32,7 +30,7 @@ wire!(MoveLabel {
 /// Outcome of [`MoveLabel`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LabelOutcome {
-    /// The label names the release, or is deleted.
+    /// The label names the release.
     Moved {
         /// Whether the label is new.
         is_new: bool,
@@ -44,7 +42,7 @@ pub enum LabelOutcome {
         /// Revision of its last move; zero if it does not exist.
         current: Revision,
     },
-    /// A rollout for this label is active. Nothing was written.
+    /// A rollout is active. Nothing was written.
     RolloutActive {
         /// The release of that rollout.
         version: u64,
@@ -53,12 +51,11 @@ pub enum LabelOutcome {
 
 impl MoveLabel {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
-        check_set(&self.set)?;
-        check_name(&self.set, b"labels/", &self.label)
+        check_set(&self.set)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LabelOutcome, L::Fault> {
-        let key = label_key(&self.set, &self.label);
+        let key = below(&self.set, part::LIVE);
         let present = ledger.get(&key)?;
         let written = present.as_ref().map(|kv| kv.mod_revision);
         if self
@@ -71,23 +68,19 @@ impl MoveLabel {
             });
         }
         let rollout = Rollout::read(ledger, &self.set)?;
-        if let Some(rollout) = rollout
-            .filter(|rollout| rollout.state.is_active() && rollout.label.as_bytes() == self.label)
-        {
+        if let Some(rollout) = rollout.filter(|rollout| rollout.state.is_active()) {
             return Ok(LabelOutcome::RolloutActive {
                 version: rollout.version,
             });
         }
+        if ledger.get(&release_key(&self.set, self.version))?.is_none() {
+            return Ok(LabelOutcome::NoSuchRelease);
+        }
         let is_new = present.is_none();
-        match self.version {
-            Some(version) if ledger.get(&release_key(&self.set, version))?.is_none() => {
-                return Ok(LabelOutcome::NoSuchRelease);
-            }
-            // A repeated request is safe and changes nothing.
-            Some(version) if present.is_some_and(|kv| kv.value == version.to_string()) => {}
-            Some(version) => ledger.put(key, version.to_string().into(), LeaseId::NONE)?,
-            None if is_new => {}
-            None => ledger.delete(&key)?,
+        let value = self.version.to_string();
+        // A repeated request is safe and changes nothing.
+        if present.is_none_or(|kv| kv.value != value) {
+            ledger.put(key, value.into(), LeaseId::NONE)?;
         }
         Ok(LabelOutcome::Moved { is_new })
     }

@@ -1,14 +1,15 @@
-//! Configuration: sets of items with drafts, releases, labels and rollouts, stored as keys.
+//! Configuration: sets of items with drafts, releases and rollouts, stored as keys. The prefix of
+//! a set is `/<namespace>/config/<app>/<env>/`.
 //!
 //! ```text
-//! <set>items/<key>                  the draft: raw bytes, written by any client, with or without this recipe
+//! <set>items/<key>                  an item of the draft: raw bytes
 //! <set>meta/<key>                   metadata of an item
 //! <set>schema                       the draft's schema
 //! <set>removed                      empty; written whenever a command deletes something from the draft
 //! <set>releases/<16 digits>         a release: its items and its schema, written once
 //! <set>about/<16 digits>            metadata of a release
 //! <set>latest                       the number of the newest release, in decimal
-//! <set>labels/<label>               the number of the release that a label names, in decimal
+//! <set>labels/live                  the number of the live release, in decimal
 //! <set>rollout                      the newest rollout, a JSON document
 //! <set>acks/<16 digits>/<client>    a client's result with the release of that rollout: `applied` or `failed`
 //! <set>clients/<client>             the last report of a client, while its session lives
@@ -21,7 +22,7 @@
 //! - Items, release, label and rollout change in one revision, so clients that follow the set see
 //!   all of a change or nothing.
 //! - The proposer composes the metadata of releases and clients, which is not interpreted here.
-//!   Numbers, labels and the state of a rollout are decided here, from the keys alone. There is no
+//!   Numbers, the label and a rollout's state are decided here, from the keys alone. There is no
 //!   clock: a rollout advances when clients report, when an operator resumes it, or when the leader
 //!   proposes that a time has passed.
 //! - A reverted release also leaves the draft, in the same revision (`draft.rs`).
@@ -30,9 +31,11 @@ mod ack;
 mod draft;
 mod edit;
 mod end_rollout_wait;
+mod facts;
 mod item;
 mod keys;
 mod label;
+pub mod part;
 mod publish;
 mod retention;
 mod rollout;
@@ -46,15 +49,15 @@ pub use end_rollout_wait::{EndWait, WaitOutcome};
 pub use item::{Content, Item, ItemMeta, TakenBack};
 pub(crate) use keys::timer_key;
 pub use keys::{
-    BYTES_MAX, ITEMS_MAX, LIVE, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, number, release_key,
-    version_of_release,
+    BYTES_MAX, ITEMS_MAX, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, all_sets, app_prefix,
+    followed_range, number, parts_of, release_key, set_prefix, version_of_release,
 };
 pub use label::{LabelOutcome, MoveLabel};
-pub use publish::{Publish, PublishOutcome, Target};
+pub use publish::{Publish, PublishOutcome, ReleaseLimit};
 pub use retention::RemoveRelease;
-pub use rollout::{OnFailure, Plan, Rollout, RolloutState, Scope, Step};
+pub use rollout::{BAKE_MS_MAX, OnFailure, Plan, Rollout, RolloutState, STEPS_MAX, Scope, Step};
 pub use rollout_control::{ControlOutcome, ControlRollout, RolloutAction};
-pub use rollout_timer::{Timer, Wait};
+pub use rollout_timer::Timer;
 pub use write::{Condition, Expect, Write};
 
 #[cfg(test)]

@@ -9,10 +9,13 @@ use bytes::Bytes;
 use model::{LeaseId, Revision, Right, wire};
 
 use super::draft::{DraftPart, is_unchanged};
-use super::keys::{about_key, base, below, check_name, check_set, label_key, latest, release_key};
+use super::item::Content;
+use super::keys::{
+    ITEMS_MAX, REVERTED_MAX, about_key, below, check_set, latest, live, release_key,
+};
 use super::rollout::{Plan, Rollout, RolloutState};
 use super::write::{Write, check_writes, write_all};
-use super::{retention, rollout_timer};
+use super::{part, retention, rollout_timer};
 use crate::Ledger;
 use crate::invalid::Invalid;
 use crate::permission::RequiredPermission;
@@ -28,12 +31,12 @@ const SKIPPED_MAX: usize = 1000;
 pub struct Publish {
     /// Prefix of the set's keys; ends with a slash.
     pub set: Bytes,
-    /// The content, encoded by [`Content::write`](super::Content::write).
+    /// The content, encoded by [`Content::write`].
     pub content: Bytes,
     /// Metadata of the release; not interpreted here.
     pub about: Bytes,
-    /// The release that its changes are against: the one that its label names, or else `live`. If
-    /// that is another one by now, the command is refused.
+    /// The live release, which its changes are against. If another one is live by now, the command
+    /// is refused.
     pub base: Option<u64>,
     /// Changes of the draft in the same revision.
     pub writes: Vec<Write>,
@@ -45,8 +48,8 @@ pub struct Publish {
     pub expect: Option<u64>,
     /// Aborts the active rollout if it is of this release.
     pub aborts: Option<u64>,
-    /// Use of the release.
-    pub target: Target,
+    /// The steps by which clients get the release; `None` makes it live at once.
+    pub rollout: Option<Plan>,
 }
 
 wire!(Publish {
@@ -59,32 +62,16 @@ wire!(Publish {
     draft,
     expect,
     aborts,
-    target
+    rollout
 });
 
-/// Use of a new release.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
-    /// The release is only stored.
-    Kept,
-    /// The label names it from now on.
-    Label(Bytes),
-    /// The label will name it when enough clients have applied it.
-    Rollout {
-        /// The label.
-        label: Bytes,
-        /// The steps.
-        plan: Plan,
-        /// Start time in milliseconds since 1970; `None` begins at once. Only with a start time may
-        /// the plan have no steps.
-        begins_at_ms: Option<u64>,
-    },
-}
-
-wire! { Target:
-    0 => Kept,
-    1 label => Label(label),
-    2 label plan begins_at_ms => Rollout { label, plan, begins_at_ms },
+/// A limit of releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReleaseLimit {
+    /// A release has at most [`ITEMS_MAX`] items.
+    Items,
+    /// A rollout or a rollback changes at most [`REVERTED_MAX`] items.
+    Changes,
 }
 
 /// Outcome of [`Publish`].
@@ -102,31 +89,24 @@ pub enum PublishOutcome {
     },
     /// The draft has changed, or another release is the base. Nothing was written.
     Outdated,
-    /// A rollout for this label is active. Nothing was written.
+    /// The release exceeds a limit. Nothing was written.
+    TooLarge(ReleaseLimit),
+    /// A rollout is active. Nothing was written.
     RolloutActive {
         /// The release of that rollout.
         version: u64,
     },
 }
 
-impl Target {
-    pub(super) const fn label(&self) -> Option<&Bytes> {
-        match self {
-            Self::Kept => None,
-            Self::Label(label) | Self::Rollout { label, .. } => Some(label),
-        }
-    }
-
-    /// Whether an active rollout prevents it. There is at most one rollout at a time, and only the
-    /// rollout moves its label.
+impl ReleaseLimit {
+    /// The limit that a release of `content` exceeds, if any. `base` is the live release if the new
+    /// one is a rollout or a rollback, whose changes a command reverts in the draft.
     #[must_use]
-    pub fn waits_for(&self, rollout: &Rollout) -> bool {
-        let is_conflicting = match self {
-            Self::Kept => false,
-            Self::Label(label) => rollout.label.as_bytes() == label,
-            Self::Rollout { .. } => true,
-        };
-        is_conflicting && rollout.state.is_active()
+    pub fn exceeded_by(content: &Content, base: Option<&Content>) -> Option<Self> {
+        if content.items.len() > ITEMS_MAX {
+            return Some(Self::Items);
+        }
+        (content.difference(base?).len() > REVERTED_MAX).then_some(Self::Changes)
     }
 }
 
@@ -134,22 +114,11 @@ impl Publish {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_set(&self.set)?;
         check_writes(&self.set, &self.writes)?;
-        if let Some(label) = self.target.label() {
-            check_name(&self.set, b"labels/", label)?;
-        }
-        match &self.target {
-            Target::Rollout {
-                plan,
-                begins_at_ms: None,
-                ..
-            } if plan.steps.is_empty() => Err(Invalid::BadPlan),
-            Target::Rollout { plan, .. } => plan.check(),
-            Target::Kept | Target::Label(_) => Ok(()),
-        }
+        self.rollout.as_ref().map_or(Ok(()), Plan::check)
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of_any(Right::Publish)
+        RequiredPermission::any_owner(Right::Publish)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<PublishOutcome, L::Fault> {
@@ -177,8 +146,8 @@ impl Publish {
         if self.expect.is_some_and(|expected| expected != latest) {
             return Ok(Some(PublishOutcome::Conflict { latest }));
         }
-        let conflicting = earlier.filter(|rollout| self.target.waits_for(rollout));
-        if let Some(rollout) = conflicting.filter(|rollout| self.aborts != Some(rollout.version)) {
+        let active = earlier.filter(|rollout| rollout.state.is_active());
+        if let Some(rollout) = active.filter(|rollout| self.aborts != Some(rollout.version)) {
             return Ok(Some(PublishOutcome::RolloutActive {
                 version: rollout.version,
             }));
@@ -187,8 +156,27 @@ impl Publish {
             Some(since) => is_unchanged(ledger, &self.set, since)?,
             None => true,
         };
-        let is_current = is_unchanged && base(ledger, &self.set, self.target.label())? == self.base;
-        Ok((!is_current).then_some(PublishOutcome::Outdated))
+        let is_current = is_unchanged && live(ledger, &self.set)? == self.base;
+        #[cfg(feature = "seeded-bugs")]
+        let is_current = is_current || model::seeded_bug("publish that loses a concurrent change");
+        if !is_current {
+            return Ok(Some(PublishOutcome::Outdated));
+        }
+        Ok(self.exceeded_limit(ledger)?.map(PublishOutcome::TooLarge))
+    }
+
+    fn exceeded_limit<L: Ledger>(&self, ledger: &L) -> Result<Option<ReleaseLimit>, L::Fault> {
+        // The parser stops at a bound that only too many items reach.
+        let Some(content) = Content::read(&self.content) else {
+            return Ok(Some(ReleaseLimit::Items));
+        };
+        let may_revert = self.rollout.is_some() || self.rollback_to.is_some();
+        let base = match self.base.filter(|_| may_revert) {
+            Some(base) => ledger.get(&release_key(&self.set, base))?,
+            None => None,
+        };
+        let base = base.and_then(|kv| Content::read(&kv.value));
+        Ok(ReleaseLimit::exceeded_by(&content, base.as_ref()))
     }
 
     fn publish<L: Ledger>(
@@ -203,7 +191,7 @@ impl Publish {
             .as_ref()
             .map(|rollout| rollout.forgotten.clone())
             .unwrap_or_default();
-        let mut aborted = earlier.filter(|rollout| self.target.waits_for(rollout));
+        let mut aborted = earlier.filter(|rollout| rollout.state.is_active());
         if let Some(rollout) = &mut aborted {
             (rollout.state, rollout.is_baking) = (RolloutState::Aborted, false);
             rollout.leave(ledger, set, &mut draft)?;
@@ -212,7 +200,11 @@ impl Publish {
             draft.revert(ledger, set, base, version)?;
         }
         let writes = draft.writes(ledger, set, &self.writes)?;
-        let mut rollout = self.rollout(version, forgotten).or(aborted);
+        let begun = self.rollout.clone().map(|plan| Rollout {
+            forgotten,
+            ..Rollout::new(version, self.base, plan)
+        });
+        let mut rollout = begun.or(aborted);
         let forgotten = match &mut rollout {
             Some(rollout) => rollout.forget(ledger, set, FORGOTTEN_MAX)?,
             None => Vec::new(),
@@ -227,9 +219,9 @@ impl Publish {
             LeaseId::NONE,
         )?;
         ledger.put(about_key(set, version), self.about.clone(), LeaseId::NONE)?;
-        ledger.put(below(set, b"latest"), decimal.clone(), LeaseId::NONE)?;
-        if let Target::Label(label) = &self.target {
-            ledger.put(label_key(set, label), decimal, LeaseId::NONE)?;
+        ledger.put(below(set, part::LATEST), decimal.clone(), LeaseId::NONE)?;
+        if self.rollout.is_none() {
+            ledger.put(below(set, part::LIVE), decimal, LeaseId::NONE)?;
         }
         forgotten
             .iter()
@@ -239,23 +231,5 @@ impl Publish {
             rollout.write(ledger, set, timer.as_ref())?;
         }
         Ok(())
-    }
-
-    /// The rollout that begins with the release `version`, if there is one.
-    fn rollout(&self, version: u64, forgotten: String) -> Option<Rollout> {
-        let Target::Rollout {
-            label,
-            plan,
-            begins_at_ms,
-        } = &self.target
-        else {
-            return None;
-        };
-        let label = String::from_utf8_lossy(label).into_owned();
-        let rollout = Rollout::new(version, label, self.base, plan.clone(), *begins_at_ms);
-        Some(Rollout {
-            forgotten,
-            ..rollout
-        })
     }
 }

@@ -1,14 +1,13 @@
 //! Deletion of releases: on request, and of the oldest ones with each new release.
 //!
-//! A release stays while a label names it, or while an active rollout needs it.
+//! The live release and the newest one stay. An active rollout needs only these two.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use model::{KeyRange, wire};
 
-use super::keys::{about_key, below, check_set, latest, number, release_key, version_of_release};
-use super::rollout::Rollout;
+use super::keys::{about_key, check_set, latest, live, release_key, version_of_release};
 use crate::invalid::Invalid;
 use crate::{Ledger, RemoveOutcome};
 
@@ -25,13 +24,10 @@ const KEPT_BYTES: usize = 4 << 20;
 /// Maximum number of releases that a new one deletes. More than one, so that their number can fall.
 const EXPIRED_AT_ONCE: usize = 4;
 
-/// Maximum number of labels that a command reads. With more, all releases count as in use.
-const LABELS_MAX: usize = 10_000;
-
-/// Size in bytes at which a read of labels or metadata ends. Other clients can write large values.
+/// Size in bytes at which a read of metadata ends. Other clients can write large values.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// Deletes a release, unless it is in use or the newest one.
+/// Deletes a release, unless it is the live or the newest one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveRelease {
     /// Prefix of the set's keys; ends with a slash.
@@ -50,7 +46,7 @@ impl RemoveRelease {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<RemoveOutcome, L::Fault> {
         let keys = keys_of(ledger, &self.set, self.version)?;
         let is_needed = self.version == latest(ledger, &self.set)?
-            || in_use(ledger, &self.set)?.is_none_or(|used| used.contains(&self.version));
+            || Some(self.version) == live(ledger, &self.set)?;
         if is_needed && !keys.is_empty() {
             return Ok(RemoveOutcome::InUse);
         }
@@ -71,39 +67,21 @@ pub(super) fn expired<L: Ledger>(
     if version <= kept {
         return Ok(keys);
     }
-    let Some(used) = in_use(ledger, set)? else {
-        return Ok(keys);
-    };
+    let live = live(ledger, set)?;
     let oldest_kept = version - kept + 1;
     let older = KeyRange::Span {
         start: about_key(set, 0),
         end: about_key(set, oldest_kept),
     };
-    let older = ledger.read(&older, used.len() + EXPIRED_AT_ONCE, READ_BYTES_MAX)?;
+    let older = ledger.read(&older, EXPIRED_AT_ONCE + 1, READ_BYTES_MAX)?;
     let unused = older
         .iter()
         .filter_map(|kv| version_of_release(&kv.key))
-        .filter(|old| *old < oldest_kept && !used.contains(old));
+        .filter(|old| *old < oldest_kept && Some(*old) != live);
     for old in unused.take(EXPIRED_AT_ONCE) {
         keys.extend(keys_of(ledger, set, old)?);
     }
     Ok(keys)
-}
-
-/// The releases that labels and the rollout need; `None` if there are too many labels to tell.
-fn in_use<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<BTreeSet<u64>>, L::Fault> {
-    let labels = KeyRange::prefix(below(set, b"labels/"));
-    let labels = ledger.read(&labels, LABELS_MAX + 1, READ_BYTES_MAX)?;
-    let bytes: usize = labels.iter().map(|kv| kv.value.len()).sum();
-    if labels.len() > LABELS_MAX || bytes > READ_BYTES_MAX {
-        return Ok(None);
-    }
-    let mut used: BTreeSet<u64> = labels.iter().filter_map(|kv| number(&kv.value)).collect();
-    if let Some(rollout) = Rollout::read(ledger, set)?.filter(|rollout| rollout.state.is_active()) {
-        used.insert(rollout.version);
-        used.extend(rollout.base);
-    }
-    Ok(Some(used))
 }
 
 /// The existing keys of a release.

@@ -13,14 +13,21 @@ use serde::{Deserialize, Serialize};
 
 use super::draft::DraftPart;
 use super::item::TakenBack;
-use super::keys::{acks_prefix, below, label_key};
-use super::rollout_timer::{self, Timer, Wait};
+use super::keys::{acks_prefix, below};
+use super::part;
+use super::rollout_timer::{self, Timer};
 use super::write::{Write, write_all};
 use crate::invalid::Invalid;
 use crate::{Ledger, RecordBound};
 
-/// Maximum number of a plan's steps, and of a step's labels.
-const PARTS_MAX: usize = 64;
+/// Maximum number of a plan's steps.
+pub const STEPS_MAX: usize = 64;
+
+/// Longest bake time of a step in milliseconds: 30 days.
+pub const BAKE_MS_MAX: u32 = 30 * 24 * 3_600_000;
+
+/// Maximum number of a step's labels.
+const LABELS_MAX: usize = 64;
 
 /// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each
 /// stream then parses it.
@@ -37,8 +44,8 @@ const FORGOTTEN_MAX: usize = 2;
 /// can write large ones.
 const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
 
-/// Maximum size of the fields before a rollout's `step`. The label is the only long one.
-const HEAD_BYTES_MAX: usize = 2048;
+/// Maximum size of the fields before a rollout's `step`.
+const HEAD_BYTES_MAX: usize = 128;
 
 /// Bound of a rollout. The largest one has 64 steps with their selectors, and the keys of the items
 /// of two releases.
@@ -50,9 +57,8 @@ const ROLLOUT_BOUND: RecordBound = RecordBound {
 /// Plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The steps in order; each adds its clients to those of the earlier ones. Without steps the
-    /// label moves at once. If no step reaches all clients, the rollout is ready after the last
-    /// one, and waits for an operator.
+    /// The steps in order; each adds its clients to those of the earlier ones. If no step reaches
+    /// all clients, the rollout is ready after the last one, and waits for an operator.
     pub steps: Vec<Step>,
     /// Reaction to too many failures.
     pub on_failure: OnFailure,
@@ -129,13 +135,9 @@ pub enum RolloutState {
 pub struct Rollout {
     /// The release.
     pub version: u64,
-    /// The label that will name it.
-    pub label: String,
     /// The release that its changes are against; `None` if it was the first. Clients use it until
     /// the rollout reaches them.
     pub base: Option<u64>,
-    /// Start time in milliseconds since 1970; `None` when it has begun.
-    pub begins_at_ms: Option<u64>,
     /// Its state.
     pub state: RolloutState,
     /// The present step, counted from 0.
@@ -250,9 +252,9 @@ impl Plan {
         let fits = |step: &Step| {
             let scope = match &step.scope {
                 Scope::Percent(percent) => (1..=100).contains(percent),
-                Scope::Selector(labels) => (1..=PARTS_MAX).contains(&labels.len()),
+                Scope::Selector(labels) => (1..=LABELS_MAX).contains(&labels.len()),
             };
-            scope && step.min_acks >= 1
+            scope && step.min_acks >= 1 && step.bake_ms <= BAKE_MS_MAX
         };
         let size = |step: &Step| match &step.scope {
             Scope::Percent(_) => 0,
@@ -262,7 +264,8 @@ impl Plan {
                 .sum(),
         };
         let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
-        let is_plan = self.steps.len() <= PARTS_MAX && is_small && self.steps.iter().all(fits);
+        let is_plan =
+            (1..=STEPS_MAX).contains(&self.steps.len()) && is_small && self.steps.iter().all(fits);
         if is_plan {
             Ok(())
         } else {
@@ -271,27 +274,17 @@ impl Plan {
     }
 
     fn reaches_all(&self) -> bool {
-        self.steps.is_empty()
-            || self
-                .steps
-                .iter()
-                .any(|step| step.scope == Scope::Percent(100))
+        self.steps
+            .iter()
+            .any(|step| step.scope == Scope::Percent(100))
     }
 }
 
 impl Rollout {
-    pub(crate) fn new(
-        version: u64,
-        label: String,
-        base: Option<u64>,
-        plan: Plan,
-        begins_at_ms: Option<u64>,
-    ) -> Self {
+    pub(crate) fn new(version: u64, base: Option<u64>, plan: Plan) -> Self {
         Self {
             version,
-            label,
             base,
-            begins_at_ms,
             state: RolloutState::Running,
             step: 0,
             is_baking: false,
@@ -309,24 +302,23 @@ impl Rollout {
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
         let rollout: Self = ROLLOUT_BOUND.read(value)?;
-        let is_at_a_step = rollout.step < rollout.plan.steps.len().max(1);
+        let is_at_a_step = rollout.step < rollout.plan.steps.len();
         (rollout.plan.check().is_ok() && is_at_a_step).then_some(rollout)
     }
 
     /// The steps whose clients have access to the release.
     #[must_use]
     pub fn steps_begun(&self) -> &[Step] {
-        let has_begun = self.state.is_active() && self.begins_at_ms.is_none();
         self.plan
             .steps
             .get(..=self.step)
-            .filter(|_| has_begun)
+            .filter(|_| self.state.is_active())
             .unwrap_or_default()
     }
 
     pub(crate) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Option<Self>, L::Fault> {
         Ok(ledger
-            .get(&below(set, b"rollout"))?
+            .get(&below(set, part::ROLLOUT))?
             .and_then(|kv| Self::parse(&kv.value)))
     }
 
@@ -337,7 +329,7 @@ impl Rollout {
             .into()
     }
 
-    /// Writes the rollout, its label if it has just been completed, and its timer, which was
+    /// Writes the rollout, the label if it has just been completed, and its timer, which was
     /// `timer`.
     pub(super) fn write<L: Ledger>(
         &self,
@@ -345,11 +337,11 @@ impl Rollout {
         set: &[u8],
         timer: Option<&KeyValue>,
     ) -> Result<(), L::Fault> {
-        ledger.put(below(set, b"rollout"), self.write_out(), LeaseId::NONE)?;
+        ledger.put(below(set, part::ROLLOUT), self.write_out(), LeaseId::NONE)?;
         rollout_timer::write(ledger, set, timer, self.timer())?;
         match self.state {
             RolloutState::Completed => {
-                let label = label_key(set, self.label.as_bytes());
+                let label = below(set, part::LIVE);
                 ledger.put(label, self.version.to_string().into(), LeaseId::NONE)
             }
             RolloutState::Running
@@ -407,41 +399,26 @@ impl Rollout {
 
     /// The timer that it needs, if it waits for a time.
     pub(super) fn timer(&self) -> Option<Timer> {
-        let is_running = self.state == RolloutState::Running;
-        let bake = || {
-            self.plan
-                .steps
-                .get(self.step)
-                .filter(|_| self.is_baking)
-                .map(|step| Wait::ForMs(step.bake_ms))
-        };
-        let wait = self
-            .begins_at_ms
-            .map(Wait::UntilMs)
-            .or_else(bake)
-            .filter(|_| is_running)?;
-        Some(Timer {
+        let step = self.plan.steps.get(self.step)?;
+        (self.state == RolloutState::Running && self.is_baking).then_some(Timer {
             version: self.version,
             step: self.step,
-            wait,
+            for_ms: step.bake_ms,
         })
     }
 
     /// Ends its wait.
     pub(super) fn end_wait(&mut self) {
-        if self.begins_at_ms.take().is_none() {
-            self.end_step();
-        }
+        self.end_step();
         self.advance();
     }
 
     /// Advances as far as the reports allow, if it is running.
     pub(super) fn advance(&mut self) {
         self.is_baking = false;
-        while self.state == RolloutState::Running && self.begins_at_ms.is_none() {
-            let Some(step) = self.plan.steps.get(self.step) else {
-                return self.end_step();
-            };
+        while self.state == RolloutState::Running
+            && let Some(step) = self.plan.steps.get(self.step)
+        {
             if self.failed.saturating_sub(self.ignored_failures) > step.max_failures {
                 self.state = match self.plan.on_failure {
                     OnFailure::Halt => RolloutState::Halted,

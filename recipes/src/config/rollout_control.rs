@@ -64,7 +64,7 @@ impl ControlRollout {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of_any(Right::Publish)
+        RequiredPermission::any_owner(Right::Publish)
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ControlOutcome, L::Fault> {
@@ -90,10 +90,8 @@ impl ControlRollout {
             state: wanted,
             ..before
         };
-        match self.action {
-            RolloutAction::Resume => rollout.ignored_failures = rollout.failed,
-            RolloutAction::Promote => rollout.begins_at_ms = None,
-            RolloutAction::Pause | RolloutAction::Abort => {}
+        if self.action == RolloutAction::Resume {
+            rollout.ignored_failures = rollout.failed;
         }
         rollout.advance();
         let moved = RolloutUpdate::read(rollout, ledger, &self.set)?;

@@ -1,7 +1,7 @@
 //! Timers: the times for which rollouts wait.
 //!
 //! ```text
-//! /_timers<set>    {"version":42,"step":1,"for_ms":600000}         or "until_ms", since 1970; steps are counted from 0
+//! /_timers<set>    {"version":42,"step":1,"for_ms":600000}         steps are counted from 0
 //! ```
 //!
 //! Recipes have no clock. A waiting rollout writes a timer beside those of all other sets, where
@@ -23,19 +23,8 @@ pub struct Timer {
     pub version: u64,
     /// The present step of the rollout.
     pub step: usize,
-    /// The time.
-    #[serde(flatten)]
-    pub wait: Wait,
-}
-
-/// A time to wait for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Wait {
-    /// A time of day, in milliseconds since 1970.
-    UntilMs(u64),
-    /// A duration in milliseconds, beginning when the timer was set.
-    ForMs(u32),
+    /// The bake time in milliseconds, beginning when the timer was set.
+    pub for_ms: u32,
 }
 
 impl Timer {

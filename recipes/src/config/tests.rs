@@ -60,7 +60,7 @@ pub(super) fn content(items: &[(&str, &str)]) -> Content {
 }
 
 /// A release without items, based on the live release of these tests' stores.
-pub(super) fn release(target: Target) -> Publish {
+pub(super) fn release(rollout: Option<Plan>) -> Publish {
     Publish {
         set: set(),
         content: content(&[]).write(),
@@ -71,7 +71,7 @@ pub(super) fn release(target: Target) -> Publish {
         draft: None,
         expect: None,
         aborts: None,
-        target,
+        rollout,
     }
 }
 
@@ -111,12 +111,11 @@ pub(super) fn control(
 
 pub(super) fn move_label(
     store: &mut MemoryLedger,
-    version: Option<u64>,
+    version: u64,
     expect: Option<Expect>,
 ) -> LabelOutcome {
     let label = MoveLabel {
         set: set(),
-        label: "live".into(),
         version,
         expect,
     };
@@ -144,11 +143,7 @@ pub(super) fn plan(on_failure: OnFailure) -> Plan {
 }
 
 pub(super) fn to_rollout(on_failure: OnFailure) -> Publish {
-    release(Target::Rollout {
-        label: "live".into(),
-        plan: plan(on_failure),
-        begins_at_ms: None,
-    })
+    release(Some(plan(on_failure)))
 }
 
 /// The timer of the set, and the revision at which it was set.
@@ -180,7 +175,7 @@ fn live_with(items: &[(&str, &str)]) -> MemoryLedger {
         content: content(items).write(),
         base: None,
         writes: writes.collect(),
-        ..release(Target::Label("live".into()))
+        ..release(None)
     };
     assert_eq!(
         publish(&mut store, first),
@@ -204,6 +199,73 @@ fn roll_out(store: &mut MemoryLedger, on_failure: OnFailure, items: &[(&str, &st
         publish(store, release),
         PublishOutcome::Published { .. }
     ));
+}
+
+/// Adds a release that never becomes live.
+fn publish_aborted(store: &mut MemoryLedger, items: &[(&str, &str)]) {
+    roll_out(store, OnFailure::Halt, items);
+    let version = rollout(store).version;
+    control(store, version, RolloutAction::Abort);
+}
+
+/// The encoded content of a release with this many items.
+fn numbered_content(count: usize) -> Bytes {
+    let names: Vec<_> = (0..count).map(|number| number.to_string()).collect();
+    let items: Vec<_> = names.iter().map(|name| (name.as_str(), "1")).collect();
+    content(&items).write()
+}
+
+#[test]
+fn the_command_refuses_a_release_beyond_its_limits() {
+    let rollback = Publish {
+        rollback_to: Some(1),
+        ..release(None)
+    };
+    for (command, count_max, limit) in [
+        (release(None), ITEMS_MAX, ReleaseLimit::Items),
+        (
+            to_rollout(OnFailure::Halt),
+            REVERTED_MAX,
+            ReleaseLimit::Changes,
+        ),
+        (rollback, REVERTED_MAX, ReleaseLimit::Changes),
+    ] {
+        let with_items = |count| Publish {
+            content: numbered_content(count),
+            ..command.clone()
+        };
+        let mut store = live();
+        assert_eq!(
+            publish(&mut store, with_items(count_max + 1)),
+            PublishOutcome::TooLarge(limit)
+        );
+        assert_eq!(store, live());
+        assert_eq!(
+            publish(&mut store, with_items(count_max)),
+            PublishOutcome::Published { version: 2 }
+        );
+    }
+}
+
+#[test]
+fn only_the_live_release_and_the_newest_one_cannot_be_deleted() {
+    let mut store = live();
+    publish_aborted(&mut store, &[]);
+    publish(&mut store, to_rollout(OnFailure::Halt));
+    let outcomes = [1, 2, 3].map(|version| {
+        store.run(RemoveRelease {
+            set: set(),
+            version,
+        })
+    });
+    assert_eq!(
+        outcomes,
+        [
+            RemoveOutcome::InUse,
+            RemoveOutcome::Removed,
+            RemoveOutcome::InUse
+        ]
+    );
 }
 
 #[test]
@@ -326,8 +388,8 @@ fn a_release_is_a_key_written_once() {
     // Another client lowers `latest`.
     store.put_all([(below(SET, b"latest"), "0".into(), LeaseId::NONE)]);
     let again = Publish {
-        content: "other".into(),
-        ..release(Target::Kept)
+        content: content(&[("other", "1")]).write(),
+        ..release(None)
     };
     assert_eq!(
         publish(&mut store, again),
@@ -335,16 +397,12 @@ fn a_release_is_a_key_written_once() {
     );
     assert_eq!(value(&store, "releases/0000000000000001"), first);
     assert_eq!(value(&store, "latest").as_deref(), Some("2"));
-    assert_eq!(
-        value(&store, "labels/live").as_deref(),
-        Some("1"),
-        "a release that is only kept moves no label"
-    );
+    move_label(&mut store, 1, None);
     store.put_all(
         (3..=1003).map(|version| (release_key(SET, version), Bytes::new(), LeaseId::NONE)),
     );
     assert_eq!(
-        publish(&mut store, release(Target::Kept)),
+        publish(&mut store, release(None)),
         PublishOutcome::Conflict { latest: 2 }
     );
 }
@@ -358,7 +416,7 @@ fn a_release_and_all_that_belongs_to_it_is_one_revision() {
         &mut store,
         Publish {
             writes,
-            ..release(Target::Label("live".into()))
+            ..release(None)
         },
     );
     assert_eq!(store.latest(), before.next());
@@ -390,7 +448,7 @@ fn the_published_content_is_the_validated_one() {
     );
     let of_draft = Publish {
         draft: Some(store.latest()),
-        ..release(Target::Kept)
+        ..release(None)
     };
     let mut untouched = store.clone();
     assert_eq!(
@@ -422,7 +480,7 @@ fn the_published_content_is_the_validated_one() {
         assert_eq!(changed, before);
     }
     let mut moved = store.clone();
-    publish(&mut moved, release(Target::Label("live".into())));
+    publish(&mut moved, release(None));
     assert_eq!(
         publish(&mut moved, of_draft),
         PublishOutcome::Outdated,
@@ -442,7 +500,7 @@ fn a_draft_with_too_many_items_cannot_be_published() {
             store,
             Publish {
                 draft,
-                ..release(Target::Kept)
+                ..release(None)
             },
         )
     };
@@ -450,6 +508,7 @@ fn a_draft_with_too_many_items_cannot_be_published() {
         publish_now(&mut store),
         PublishOutcome::Published { version: 2 }
     );
+    move_label(&mut store, 1, None);
     store.put_all([(below(SET, b"items/more"), Bytes::new(), LeaseId::NONE)]);
     assert_eq!(publish_now(&mut store), PublishOutcome::Outdated);
 }
@@ -471,7 +530,7 @@ fn a_draft_whose_items_and_metadata_are_too_large_together_cannot_be_published()
         ]);
         let of_draft = Publish {
             draft: Some(store.latest()),
-            ..release(Target::Kept)
+            ..release(None)
         };
         assert_eq!(publish(&mut store, of_draft), outcome);
     }
@@ -482,7 +541,7 @@ fn a_release_follows_the_one_that_was_meant() {
     let mut store = live();
     let after = |expect| Publish {
         expect: Some(expect),
-        ..release(Target::Kept)
+        ..release(None)
     };
     assert_eq!(
         publish(&mut store, after(0)),
@@ -501,34 +560,26 @@ fn a_release_follows_the_one_that_was_meant() {
 #[test]
 fn a_label_names_an_existing_release() {
     let mut store = live();
-    publish(&mut store, release(Target::Kept));
-    assert_eq!(
-        move_label(&mut store, Some(3), None),
-        LabelOutcome::NoSuchRelease
-    );
+    publish_aborted(&mut store, &[]);
+    assert_eq!(move_label(&mut store, 3, None), LabelOutcome::NoSuchRelease);
     let moved = store.latest();
     assert_eq!(
-        move_label(&mut store, Some(2), Some(Expect::Absent)),
+        move_label(&mut store, 2, Some(Expect::Absent)),
         LabelOutcome::Conflict {
             current: Revision::new(2)
         }
     );
     assert_eq!(
-        move_label(&mut store, Some(2), Some(Expect::Present)),
+        move_label(&mut store, 2, Some(Expect::Present)),
         LabelOutcome::Moved { is_new: false }
     );
     assert_eq!(store.latest(), moved.next());
     let moved = store.latest();
     assert_eq!(
-        move_label(&mut store, Some(2), None),
+        move_label(&mut store, 2, None),
         LabelOutcome::Moved { is_new: false }
     );
     assert_eq!(store.latest(), moved, "a repetition changes nothing");
-    assert_eq!(
-        move_label(&mut store, None, None),
-        LabelOutcome::Moved { is_new: false }
-    );
-    assert_eq!(value(&store, "labels/live"), None);
 }
 
 #[test]
@@ -542,6 +593,8 @@ fn invalid_commands_are_refused_in_any_state() {
         }],
         on_failure: OnFailure::Halt,
     };
+    let mut endless = plan(OnFailure::Halt);
+    endless.steps[0].bake_ms = BAKE_MS_MAX + 1;
     let no_labels = Scope::Selector(std::collections::BTreeMap::new());
     for plan in [
         Plan {
@@ -552,26 +605,16 @@ fn invalid_commands_are_refused_in_any_state() {
         plan_of(Scope::Percent(101), 1),
         plan_of(Scope::Percent(1), 0),
         plan_of(no_labels, 1),
+        endless,
     ] {
-        let publish = release(Target::Rollout {
-            label: "live".into(),
-            plan,
-            begins_at_ms: None,
-        });
+        let publish = release(Some(plan));
         assert_eq!(publish.check(), Err(Invalid::BadPlan));
-    }
-    for label in ["", "a/b"] {
-        assert_eq!(
-            release(Target::Label(label.into())).check(),
-            Err(Invalid::BadName),
-            "{label}"
-        );
     }
     for set in ["", "no-slash"] {
         assert!(
             Publish {
                 set: set.into(),
-                ..release(Target::Kept)
+                ..release(None)
             }
             .check()
             .is_err(),
@@ -619,21 +662,19 @@ fn releases(store: &MemoryLedger) -> Vec<u64> {
 }
 
 #[test]
-fn a_set_keeps_its_newest_releases_and_those_in_use() {
+fn a_set_keeps_its_newest_releases_and_the_live_one() {
     let mut store = live();
-    publish(&mut store, to_rollout(OnFailure::Halt));
-    for _ in 3..=150 {
-        publish(&mut store, release(Target::Kept));
+    for _ in 2..=150 {
+        publish_aborted(&mut store, &[]);
     }
-    assert_eq!(releases(&store), Vec::from_iter((1..=2).chain(51..=150)));
+    assert_eq!(
+        releases(&store),
+        Vec::from_iter([1].into_iter().chain(51..=150))
+    );
 
-    control(&mut store, 2, RolloutAction::Abort);
-    let large = Publish {
-        content: vec![0; 1 << 20].into(),
-        ..release(Target::Kept)
-    };
+    let large = "x".repeat(1 << 19);
     for _ in 151..=190 {
-        publish(&mut store, large.clone());
+        publish_aborted(&mut store, &[("a", &large)]);
     }
     assert_eq!(
         releases(&store),
@@ -642,46 +683,12 @@ fn a_set_keeps_its_newest_releases_and_those_in_use() {
 }
 
 #[test]
-fn all_releases_stay_while_the_labels_are_too_many_or_too_large_to_read() {
-    let label = |name: usize, value: Bytes| {
-        let key = below(SET, format!("labels/{name}").as_bytes());
-        (key, value, LeaseId::NONE)
-    };
-    // The label `live` adds one label and one byte.
-    let many: Vec<_> = (0..10_000).map(|name| label(name, "1".into())).collect();
-    let large = vec![
-        label(0, vec![b'x'; (4 << 20) - 1].into()),
-        label(1, "1".into()),
-    ];
-    for labels in [many, large] {
-        let mut store = live();
-        for _ in 2..=102 {
-            publish(&mut store, release(Target::Kept));
-        }
-        assert_eq!(releases(&store)[..3], [1, 3, 4]);
-        store.put_all(labels);
-        let remove = || RemoveRelease {
-            set: set(),
-            version: 50,
-        };
-        assert_eq!(store.run(remove()), RemoveOutcome::InUse);
-        publish(&mut store, release(Target::Kept));
-        assert_eq!(releases(&store)[..3], [1, 3, 4]);
-
-        store.delete_all(&[below(SET, b"labels/1")]);
-        assert_eq!(store.run(remove()), RemoveOutcome::Removed);
-        publish(&mut store, release(Target::Kept));
-        assert_eq!(releases(&store)[..3], [1, 5, 6]);
-    }
-}
-
-#[test]
 fn a_foreign_key_among_old_metadata_does_not_expire_a_new_release() {
     let mut store = live();
     let foreign = below(&about_key(SET, 1), b"/100");
     store.put_all([(foreign, Bytes::new(), LeaseId::NONE)]);
     for _ in 2..=102 {
-        publish(&mut store, release(Target::Kept));
+        publish_aborted(&mut store, &[]);
     }
     assert_eq!(
         releases(&store),

@@ -6,12 +6,9 @@ use bytes::Bytes;
 use model::{LeaseId, Revision, wire};
 
 use super::keys::{WRITES_MAX, below};
+use super::part;
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
-
-/// The key that is written whenever a command deletes something from a draft, so that its revision
-/// shows the deletion.
-pub(super) const REMOVED: &[u8] = b"removed";
 
 /// A change of one key of a draft: an item, its metadata, or the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,10 +69,10 @@ impl Expect {
 
 /// Checks that a key belongs to the draft; an edit may write nothing else of a set.
 pub(super) fn check_draft_key(set: &[u8], key: &Bytes) -> Result<(), Invalid> {
-    let is_item = [&b"items/"[..], b"meta/"]
+    let is_item = [part::ITEMS, part::META]
         .iter()
-        .any(|folder| key.starts_with(folder) && key.len() > folder.len());
-    if !is_item && key != "schema" {
+        .any(|folder| key.starts_with(folder.as_bytes()) && key.len() > folder.len());
+    if !is_item && key != part::SCHEMA {
         return Err(Invalid::BadName);
     }
     check_key(&below(set, key))
@@ -115,7 +112,7 @@ pub(super) fn write_all<'w, L: Ledger>(
     // A deletion that frees space is not refused because of this note. Nothing can be published
     // meanwhile.
     if has_deleted && ledger.has_space() {
-        ledger.put(below(set, REMOVED), Bytes::new(), LeaseId::NONE)?;
+        ledger.put(below(set, part::REMOVED), Bytes::new(), LeaseId::NONE)?;
     }
     Ok(())
 }

@@ -7,8 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::lock::{Unlock, UnlockOutcome};
+use crate::session::{OpenSession, SessionRecord};
 use crate::testing::{MemoryLedger, plain};
-use crate::{OpenSession, Release, ReleaseOutcome, SessionRecord};
 
 const ELECTION: &str = "/ns/elections/shards/";
 const RECORDS: &str = "/ns/_meta/elections/shards/";
@@ -189,11 +190,11 @@ fn one_that_lost_the_election_proclaims_nothing() {
         (leader.value.as_ref(), leader.create_revision),
         (&b"uno"[..], old)
     );
-    let resign = Release {
+    let resign = Unlock {
         key: key_of(1),
         token: Some(old),
     };
-    assert_eq!(ledger.run(resign), ReleaseOutcome::Released { token: old });
+    assert_eq!(ledger.run(resign), UnlockOutcome::Unlocked { token: old });
 
     let before = ledger.clone();
     let ProclaimOutcome::NotLeader {
@@ -349,7 +350,7 @@ fn apply_to_both(step: Step, store: &mut MemoryLedger, twin: &mut MemoryLedger) 
             assert_eq!(store.run(request), expected);
         }
         Step::Resign(id) => {
-            let release = Release {
+            let release = Unlock {
                 key: key_of(id),
                 token: None,
             };

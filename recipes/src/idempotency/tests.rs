@@ -3,21 +3,18 @@
 use model::KeyRange;
 
 use super::*;
-use crate::config::{
-    ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Target, Write,
-};
-use crate::sync::{
-    Arrive, ArriveOutcome, CountDown, Enter, Increment, Join, Send, SetLatch, Settle, Take,
-    TakeOutcome, Verdict,
-};
+use crate::barrier::{Arrive, ArriveOutcome, CountDown, Enter, SetLatch};
+use crate::config::{ControlRollout, EditDraft, Plan, Publish, RolloutAction, Scope, Step, Write};
+use crate::counter::Increment;
+use crate::election::Campaign;
+use crate::group::Join;
+use crate::lock::{Claim, ClaimOutcome, ClaimTarget, Enqueue, Notice};
+use crate::queue::{Send, Settle, Take, TakeOutcome, Verdict};
+use crate::session::{Notify, OpenSession, Session, SessionRecord};
 use crate::testing::MemoryLedger;
-use crate::{
-    Campaign, Claim, ClaimOutcome, ClaimTarget, Enqueue, Notice, Notify, OpenSession, Session,
-    SessionRecord,
-};
 
 const RECORDS: &str = "/ns/_requests/";
-const KEEP: LeaseId = LeaseId::of_the_cluster(900);
+const KEEP: LeaseId = LeaseId::from_internal_number(900);
 const SESSION: LeaseId = LeaseId::new(1);
 
 fn once(name: &str, fingerprint: u8, command: Option<Command>) -> Idempotent {
@@ -109,11 +106,7 @@ fn publish() -> Command {
         draft: None,
         expect: None,
         aborts: None,
-        target: Target::Rollout {
-            label: "live".into(),
-            plan,
-            begins_at_ms: None,
-        },
+        rollout: Some(plan),
     })
 }
 
@@ -528,7 +521,7 @@ fn a_foreign_value_is_no_outcome() {
 #[test]
 fn commands_without_a_stored_outcome_are_refused() {
     let invalid = |once: Idempotent| Command::Idempotent(once).check().unwrap_err();
-    let release = Command::Release(crate::Release {
+    let release = Command::Unlock(crate::lock::Unlock {
         key: "l/1".into(),
         token: None,
     });

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::{Command, Ledger, Outcome, Queue, Recipe, apply};
+use crate::{Command, Ledger, Outcome, Recipe, WaitQueue, apply};
 
 /// Keys and leases in memory. Two stores are equal when their replicated parts are.
 #[derive(Clone, Debug)]
@@ -19,9 +19,9 @@ pub struct MemoryLedger {
     leases: BTreeMap<LeaseId, i64>,
     revision: Revision,
     /// Derived from `keys`, for each prefix that was requested.
-    queues: BTreeMap<Bytes, Queue>,
+    wait_queues: BTreeMap<Bytes, WaitQueue>,
     /// The last result about available messages.
-    available: Queue,
+    available: WaitQueue,
     /// Keys written since the last revision. Granting a lease writes no key.
     written: BTreeSet<Bytes>,
     has_granted: bool,
@@ -34,8 +34,8 @@ impl Default for MemoryLedger {
             keys: BTreeMap::new(),
             leases: BTreeMap::new(),
             revision: Revision::FIRST,
-            queues: BTreeMap::new(),
-            available: Queue::default(),
+            wait_queues: BTreeMap::new(),
+            available: WaitQueue::default(),
             written: BTreeSet::new(),
             has_granted: false,
         }
@@ -130,7 +130,7 @@ impl MemoryLedger {
     #[must_use]
     pub fn restarted(&self) -> Self {
         Self {
-            queues: BTreeMap::new(),
+            wait_queues: BTreeMap::new(),
             ..self.clone()
         }
     }
@@ -163,11 +163,11 @@ impl MemoryLedger {
         );
     }
 
-    fn queues_of(&mut self, key: &Bytes) -> impl Iterator<Item = &mut Queue> {
-        self.queues
+    fn wait_queues_of(&mut self, key: &Bytes) -> impl Iterator<Item = &mut WaitQueue> {
+        self.wait_queues
             .iter_mut()
             .filter(|(prefix, _)| key.starts_with(prefix))
-            .map(|(_, queue)| queue)
+            .map(|(_, wait_queue)| wait_queue)
     }
 }
 
@@ -187,15 +187,15 @@ impl Ledger for MemoryLedger {
         Ok(self.keys.get(key).cloned())
     }
 
-    fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, Infallible> {
+    fn contenders(&mut self, prefix: &Bytes) -> Result<&WaitQueue, Infallible> {
         self.assert_no_write_yet();
         let keys = &self.keys;
-        Ok(self.queues.entry(prefix.clone()).or_insert_with(|| {
-            let mut queue = Queue::default();
+        Ok(self.wait_queues.entry(prefix.clone()).or_insert_with(|| {
+            let mut wait_queue = WaitQueue::default();
             for kv in keys.values().filter(|kv| kv.key.starts_with(prefix)) {
-                queue.join(kv);
+                wait_queue.join(kv);
             }
-            queue
+            wait_queue
         }))
     }
 
@@ -203,10 +203,10 @@ impl Ledger for MemoryLedger {
         &mut self,
         messages: &Bytes,
         holds: &Bytes,
-    ) -> Result<&Queue, Infallible> {
+    ) -> Result<&WaitQueue, Infallible> {
         self.assert_no_write_yet();
         let is_held = |name: &[u8]| self.keys.contains_key(&Bytes::from([holds, name].concat()));
-        self.available = Queue::default();
+        self.available = WaitQueue::default();
         for kv in self
             .keys
             .values()
@@ -217,7 +217,14 @@ impl Ledger for MemoryLedger {
         Ok(&self.available)
     }
 
-    fn permit_to_take_part(&self, _: &[u8]) -> Result<(), Infallible> {
+    fn has_reached(&self, prefix: &Bytes, weight: u64) -> Result<bool, Infallible> {
+        self.assert_no_write_yet();
+        let keys = self.keys.values().filter(|kv| kv.key.starts_with(prefix));
+        let weights = keys.map(|kv| 1 + (kv.key.len() + kv.value.len()) as u64 / 1024);
+        Ok(weights.sum::<u64>() >= weight)
+    }
+
+    fn permit_participation(&self, _: &[u8]) -> Result<(), Infallible> {
         Ok(())
     }
 
@@ -248,7 +255,8 @@ impl Ledger for MemoryLedger {
             version,
             lease,
         };
-        self.queues_of(&key).for_each(|queue| queue.join(&kv));
+        self.wait_queues_of(&key)
+            .for_each(|wait_queue| wait_queue.join(&kv));
         self.keys.insert(key, kv);
         Ok(())
     }
@@ -259,8 +267,8 @@ impl Ledger for MemoryLedger {
             "{key:?} is written twice in one revision"
         );
         let before = self.keys.remove(key).expect("a key that is deleted exists");
-        self.queues_of(key)
-            .for_each(|queue| queue.remove(before.create_revision, key));
+        self.wait_queues_of(key)
+            .for_each(|wait_queue| wait_queue.remove(before.create_revision, key));
         Ok(())
     }
 

@@ -8,23 +8,23 @@
 use bytes::Bytes;
 use model::{KeyRange, KeyValue};
 
+use crate::Ledger;
+use crate::election::{Campaign, Proclaim, ProclaimOutcome};
+use crate::lock::{ClaimOutcome, ClaimStatus, Claimed, Unlock, UnlockOutcome};
+use crate::session::Session;
 use crate::testing::MemoryLedger;
-use crate::{
-    Campaign, ClaimOutcome, ClaimStatus, Claimed, Ledger, Proclaim, ProclaimOutcome, Release,
-    ReleaseOutcome, Session,
-};
 
-/// Does the same as [`Release`]: deletes the key if its create revision is the token.
-pub fn release(store: &mut MemoryLedger, release: &Release) -> ReleaseOutcome {
+/// Does the same as [`Unlock`]: deletes the key if its create revision is the token.
+pub fn release(store: &mut MemoryLedger, release: &Unlock) -> UnlockOutcome {
     let Some(claim) = read(store, &release.key) else {
-        return ReleaseOutcome::NotHeld;
+        return UnlockOutcome::NotHeld;
     };
     let current = claim.create_revision;
     if release.token.is_some_and(|token| token != current) {
-        return ReleaseOutcome::Stale { current };
+        return UnlockOutcome::Stale { current };
     }
     store.delete_range(&KeyRange::Single(release.key.clone()));
-    ReleaseOutcome::Released { token: current }
+    UnlockOutcome::Unlocked { token: current }
 }
 
 /// Does the same as [`Campaign`] without a record, like etcd's client-side election: puts the

@@ -7,11 +7,13 @@
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::testing::MemoryLedger;
-use crate::{
+use crate::Ledger;
+use crate::lock::{
     Claim, ClaimOutcome, ClaimRecord, ClaimStatus, ClaimTarget, Claimed, Enqueue, GiveUp,
-    GiveUpExtent, GiveUpOutcome, Ledger, SemaphoreLimit, Session,
+    GiveUpExtent, GiveUpOutcome, SemaphoreLimit,
 };
+use crate::session::Session;
+use crate::testing::MemoryLedger;
 
 /// Does the same as [`Claim`], for claims with one hold and without a description.
 pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
@@ -85,7 +87,7 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
         }),
         Enqueue::Enqueue {
             waiting_max: Some(max),
-        } if longest(&before, claim) >= max as usize => Some(ClaimOutcome::QueueFull {
+        } if longest(&before, claim) >= max as usize => Some(ClaimOutcome::WaitQueueFull {
             holder: holder.clone(),
         }),
         Enqueue::Enqueue { .. } => None,
@@ -102,7 +104,7 @@ pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
     let Some(kv) = read(store, &give_up.record) else {
         return GiveUpOutcome::NotHeld;
     };
-    let record = ClaimRecord::of(&kv);
+    let record = ClaimRecord::from_kv(&kv);
     let first = record
         .keys
         .first()

@@ -54,6 +54,7 @@ impl Proposal {
             auth_revision,
             grant,
             user_tenant: _,
+            is_read_only: _,
         } = &self.identity;
         let number = if grant.is_some() {
             format::GRANTED
@@ -102,6 +103,7 @@ impl Proposal {
                 auth_revision,
                 grant,
                 user_tenant: None,
+                is_read_only: false,
             },
             command,
             budget,
@@ -116,13 +118,16 @@ impl Proposal {
         is_known(*format).then(|| u64::from_le_bytes(id.try_into().expect("eight bytes")))
     }
 
-    /// Whether the proposal in `encoded` releases something that other clients may wait for: it
-    /// ends or shortens a lease, or is a recipe for which `is_release` is true. Nothing is decoded.
+    /// [`Command::frees`] for the proposal in `encoded`. Nothing is decoded.
     #[must_use]
-    pub fn is_release(encoded: &[u8], is_release: impl FnOnce(&[u8]) -> bool) -> bool {
-        match command_of(encoded).and_then(<[u8]>::split_first) {
+    pub fn frees(encoded: &[u8], recipe_frees: impl FnOnce(&[u8]) -> bool) -> bool {
+        let mut command = command_of(encoded);
+        if let Some([GUARDED, rest @ ..]) = command {
+            command = after_bytes(rest);
+        }
+        match command.and_then(<[u8]>::split_first) {
             Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_SHORTEN), _)) => true,
-            Some((&RECIPE, rest)) => rest.get(LENGTH_BYTES..).is_some_and(is_release),
+            Some((&RECIPE, rest)) => rest.get(LENGTH_BYTES..).is_some_and(recipe_frees),
             Some(_) | None => false,
         }
     }
@@ -141,6 +146,20 @@ impl Proposal {
 
 const fn is_known(format: u8) -> bool {
     matches!(format, format::PLAIN | format::GRANTED)
+}
+
+impl Command {
+    /// Whether the command frees something that other clients may wait for: it ends or shortens a
+    /// lease, or is a recipe for which `recipe_frees` is true. Guards make no difference.
+    #[must_use]
+    pub fn frees(&self, recipe_frees: fn(&[u8]) -> bool) -> bool {
+        match self {
+            Self::LeaseRevoke { .. } | Self::LeaseExpire { .. } | Self::LeaseShorten { .. } => true,
+            Self::Recipe(encoded) => recipe_frees(encoded),
+            Self::Guarded { command, .. } => command.frees(recipe_frees),
+            _ => false,
+        }
+    }
 }
 
 /// The command of the proposal in `encoded`.

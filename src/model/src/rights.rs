@@ -17,7 +17,7 @@ pub enum Right {
     /// Write and delete keys directly.
     Write = 1,
     /// Take part in recipes with one's own sessions: claims, candidacies, barriers, messages.
-    TakePart = 2,
+    Participate = 2,
     /// Acknowledge a configuration.
     Acknowledge = 3,
     /// Edit the draft of a configuration.
@@ -32,7 +32,7 @@ impl Right {
     const ALL: [Self; 7] = [
         Self::Read,
         Self::Write,
-        Self::TakePart,
+        Self::Participate,
         Self::Acknowledge,
         Self::Edit,
         Self::Publish,
@@ -47,7 +47,7 @@ pub struct RightSet(u8);
 impl RightSet {
     /// The set of `rights`.
     #[must_use]
-    pub const fn of(rights: &[Right]) -> Self {
+    pub const fn from_rights(rights: &[Right]) -> Self {
         let mut bits = 0;
         let mut at = 0;
         while at < rights.len() {
@@ -80,7 +80,7 @@ impl RightSet {
     }
 
     /// The rights that `bits` stand for; none if a bit has no meaning.
-    pub(crate) const fn of_bits(bits: u8) -> Option<Self> {
+    pub(crate) const fn from_bits(bits: u8) -> Option<Self> {
         if bits >> Right::ALL.len() == 0 {
             Some(Self(bits))
         } else {
@@ -103,7 +103,7 @@ impl Rights {
     pub fn new(is_root: bool, granted: &[(RightSet, KeyRange)]) -> Self {
         let keys_of = |right| {
             let ranges = granted.iter().filter(|(rights, _)| rights.has(right));
-            KeySet::of(ranges.map(|(_, range)| range))
+            KeySet::from_ranges(ranges.map(|(_, range)| range))
         };
         Self {
             is_root,
@@ -222,7 +222,7 @@ impl Rights {
     /// [`Rejection::PermissionDenied`]: a required right is missing. Refuse the request.
     pub fn may_participate(&self, key: &[u8]) -> Result<(), Rejection> {
         self.may_with_key(Right::Write, key)
-            .or_else(|_| self.may_with_key(Right::TakePart, key))
+            .or_else(|_| self.may_with_key(Right::Participate, key))
     }
 
     /// Checks that a client may join a queue. It must have the right to read the keys that begin

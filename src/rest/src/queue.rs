@@ -11,18 +11,21 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use coordination::{ReadAt, queue, session};
 use model::{Identity, KeyRange, PutRequest, RangeRequest, Revision};
-use node::MESSAGES_MAX;
 use recipes::names::{Namespace, SessionId};
-use recipes::sync::{
-    DEAD_SUFFIX, HOLDS, Send, Settle, SettleOutcome, Take, TakeOutcome, UNHANDLED, Verdict,
+use recipes::queue::{
+    MESSAGES_MAX, QueueKeys, Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome, Verdict,
 };
+use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use crate::deletion;
 use crate::lists::{Item, list_of};
 use crate::lock::if_lock::{Guarded, IfLock};
+use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, Json};
 use crate::request::call::Call;
@@ -32,13 +35,32 @@ use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::DeliveryPath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
+use crate::request::resource::Named;
 use crate::request::value::{Encoding, RequestedEncoding};
 use crate::request::wait;
+use crate::routes::{Route, routes};
+use crate::session::lifetime::Lifetime;
 use crate::session::new_session::open_session;
-use crate::session::record::Lifetime;
 use crate::session::settings::SessionRequest;
-use crate::state::{ReadAt, Rest};
+use crate::state::Rest;
+
+/// The operations on queues.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        list(),
+        routes! {
+            Target::Resource(ResourceKind::Queues);
+            show: Readers, Read, Nothing, scope "read", audit Read;
+            set: Writers, Write, Nothing, scope "admin", audit Change;
+            deletion::queue: Writers, Write, Nothing, scope "admin", audit Change;
+            send: Participants, Write, Nothing, scope "acquire", audit Change;
+            take: Participants, Write, Waiter, scope "acquire", audit Change;
+            ack: Owners, Free, Nothing, scope "acquire", audit Change;
+            nack: Owners, Free, Nothing, scope "acquire", audit Change;
+        },
+    ]
+    .concat()
+}
 
 /// Longest TTL of a delivery, and longest delay.
 const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -149,36 +171,6 @@ pub(crate) struct NackRequest {
     pub(crate) unhandled: Option<bool>,
 }
 
-/// Keys and prefixes of the parts of a queue.
-struct Parts {
-    messages: Bytes,
-    holds: Bytes,
-    dead: Bytes,
-    unhandled: Bytes,
-    attempts_max: Bytes,
-}
-
-impl Parts {
-    fn of(queue: &Resource) -> Self {
-        let meta = queue.meta();
-        Self {
-            messages: queue.prefix(),
-            holds: [&meta[..], HOLDS.as_bytes()].concat().into(),
-            unhandled: [&meta[..], UNHANDLED.as_bytes()].concat().into(),
-            dead: (queue.etcd_name() + DEAD_SUFFIX + "/").into(),
-            attempts_max: [&meta[..], b"max_attempts"].concat().into(),
-        }
-    }
-
-    fn message(&self, id: &str) -> Bytes {
-        [&self.messages[..], id.as_bytes()].concat().into()
-    }
-
-    fn hold(&self, id: &str) -> Bytes {
-        [&self.holds[..], id.as_bytes()].concat().into()
-    }
-}
-
 /// TTL of a lease in seconds, from the field `field`.
 fn seconds(field: &str, span: ApiDuration) -> Result<i64, Problem> {
     let span = span.within(field, Duration::from_secs(1), LEASE_MAX)?;
@@ -218,7 +210,7 @@ pub(crate) async fn set(
     Call(caller, queue): Call,
     Json(request): Json<QueueRequest>,
 ) -> Result<Response, Problem> {
-    let key = Parts::of(&queue).attempts_max;
+    let key = QueueKeys::new(&queue).attempts_max;
     match checked_attempts(request.max_attempts)? {
         Some(attempts) => {
             let put = PutRequest {
@@ -226,16 +218,19 @@ pub(crate) async fn set(
                 value: attempts.to_string().into(),
                 ..PutRequest::default()
             };
-            rest.handle
+            rest.handle()
                 .put(caller.identity(), put)
                 .await
-                .map_err(Problem::of_write)?;
+                .map_err(Problem::from_write_error)?;
         }
         None => {
-            rest.handle
-                .run(caller.identity(), recipes::Release { key, token: None })
+            rest.handle()
+                .run(
+                    caller.identity(),
+                    recipes::lock::Unlock { key, token: None },
+                )
                 .await
-                .map_err(Problem::of_write)?;
+                .map_err(Problem::from_write_error)?;
         }
     }
     state(&rest, &caller, &queue).await
@@ -262,30 +257,30 @@ pub(crate) async fn show(
 }
 
 async fn state(rest: &Rest, caller: &Identity, queue: &Resource) -> Result<Response, Problem> {
-    rest.handle
+    rest.handle()
         .confirm_reads()
         .await
-        .map_err(Problem::of_read)?;
-    let revision = rest.handle.revision();
-    let state = QueueState::of(rest.at(caller, revision), queue)
+        .map_err(Problem::from_read_error)?;
+    let revision = rest.handle().revision();
+    let state = QueueState::read(rest.coordinator.at(caller, revision), queue)
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 
 impl QueueState {
-    async fn of(at: ReadAt<'_>, queue: &Resource) -> Result<Self, node::Error> {
-        let parts = Parts::of(queue);
+    async fn read(at: ReadAt<'_>, queue: &Resource) -> Result<Self, node::Error> {
+        let parts = QueueKeys::new(queue);
         let meta = at
             .range(RangeRequest::new(KeyRange::prefix(queue.meta())))
             .await?
             .kvs;
         let holds = meta.iter().filter(|kv| kv.key.starts_with(&parts.holds));
         let (delayed, in_flight): (Vec<_>, Vec<_>) =
-            holds.partition(|kv| recipes::sync::is_delay(&kv.value));
+            holds.partition(|kv| recipes::queue::is_delay(&kv.value));
         let setting = meta.iter().find(|kv| kv.key == parts.attempts_max);
         Ok(Self {
-            named: queue.named(),
+            named: Named::new(queue),
             messages: at.count(parts.messages).await?,
             in_flight: in_flight.len(),
             delayed: delayed.len(),
@@ -298,8 +293,18 @@ impl QueueState {
 
 impl Item for QueueState {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        Self::of(at, &resource).await.map(Some)
+        Self::read(at, &resource).await.map(Some)
     }
+}
+
+/// The parameter of [`send`].
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SendParams {
+    /// Delay before the first delivery: `1s` to `168h`, raised to whole seconds and to the shortest
+    /// TTL of a session
+    #[param(value_type = Option<String>)]
+    delay: Option<ApiDuration>,
 }
 
 /// Sends a message: the bytes of the body. A repetition without an `Idempotency-Key` sends a second
@@ -316,12 +321,7 @@ impl Item for QueueState {
             description = "Its name; a slash in it is written %2F",
             example = "jobs"
         ),
-        (
-            "delay" = Option<String>,
-            Query,
-            description = "Delay before the first delivery: `1s` to `168h`, raised to whole \
-                seconds and to the shortest TTL of a session"
-        ),
+        SendParams,
         IfLock, IdempotencyKey,
     ),
     request_body(
@@ -338,32 +338,14 @@ impl Item for QueueState {
 pub(crate) async fn send(
     caller: Caller,
     queue: Resource,
-    mut query: Query,
+    Query(params): Query<SendParams>,
     Idempotent(rest, body): Idempotent<Body>,
 ) -> Result<Response, Problem> {
-    let delay = query.span("delay")?;
-    query.finish()?;
-    let delay = delay_lease(&rest, delay)?;
+    let delay = delay_lease(&rest, params.delay)?;
     let value = body::read_value(&rest, body).await?;
-    let Parts {
+    let QueueKeys {
         messages, holds, ..
-    } = Parts::of(&queue);
-    let is_full = rest.handle.queues().is_full(&messages);
-    if is_full
-        && rest
-            .handle
-            .stored_response(caller.identity())
-            .await
-            .map_err(Problem::of_write)?
-            .is_none()
-    {
-        let detail = format!(
-            "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; \
-             consumers have to settle some first",
-            queue.name
-        );
-        return Err(Problem::new(Kind::QueueFull, detail));
-    }
+    } = QueueKeys::new(&queue);
     let id_at = messages.len();
     let send = Send {
         messages,
@@ -371,11 +353,19 @@ pub(crate) async fn send(
         value,
         delay,
     };
-    let (revision, message) = rest
-        .handle
+    let (revision, outcome) = rest
+        .handle()
         .run(caller.0, send)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
+    let SendOutcome::Sent(message) = outcome else {
+        let detail = format!(
+            "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; \
+             consumers have to settle some first",
+            queue.name
+        );
+        return Err(Problem::new(Kind::QueueFull, detail));
+    };
     let message = String::from_utf8_lossy(&message[id_at..]).into_owned();
     Ok(reply(
         StatusCode::CREATED,
@@ -391,10 +381,10 @@ pub(crate) async fn send(
 fn delay_lease(
     rest: &Rest,
     delay: Option<ApiDuration>,
-) -> Result<Option<recipes::OpenSession>, Problem> {
+) -> Result<Option<recipes::session::OpenSession>, Problem> {
     let Some(delay) = delay else { return Ok(None) };
-    let lease = rest.handle.leases().plain(seconds("delay", delay)?);
-    lease.map(Some).map_err(Problem::of_write)
+    let lease = rest.handle().leases().new_lease(seconds("delay", delay)?);
+    lease.map(Some).map_err(Problem::from_write_error)
 }
 
 /// Takes the oldest available message in flight. If the consumer disconnects before the response,
@@ -429,13 +419,13 @@ pub(crate) async fn take(
     let wait = wait::in_body(request.wait)?;
     let consumer_attempts_max = checked_attempts(request.max_attempts)?;
     let session = delivery_session(&rest, &queue.namespace, request.session, request.ttl).await?;
-    let Parts {
+    let QueueKeys {
         messages,
         holds,
         dead,
         unhandled,
         attempts_max,
-    } = Parts::of(&queue);
+    } = QueueKeys::new(&queue);
     let id_at = messages.len();
     let take = Take {
         messages,
@@ -447,7 +437,7 @@ pub(crate) async fn take(
         session: session.clone(),
     };
     let taken = rest
-        .unless_stopping(rest.handle.queues().take(caller.0, take, wait))
+        .unless_stopping(queue::take(&rest.coordinator, caller.0, take, wait))
         .await?;
     let (revision, outcome) = taken.map_err(|error| match error.limit() {
         Some(limit @ (node::Limit::WaitQueueSize | node::Limit::WriteWork)) => {
@@ -457,7 +447,7 @@ pub(crate) async fn take(
             );
             Problem::new(Kind::QueueFull, detail).by_limit(limit)
         }
-        _ => Problem::of_write(error),
+        _ => Problem::from_write_error(error),
     })?;
     match outcome {
         TakeOutcome::Taken {
@@ -474,8 +464,8 @@ pub(crate) async fn take(
                 encoding: shown.encoding,
                 attempt,
                 token: hold.create_revision.get(),
-                session: SessionId::of(hold.lease).to_string(),
-                lifetime: Lifetime::of_key(&rest, &queue.namespace, &hold),
+                session: SessionId::from_lease(hold.lease).to_string(),
+                lifetime: Lifetime::from_key(&rest, &queue.namespace, &hold),
                 revision: revision.get(),
             };
             let location = format!(
@@ -505,7 +495,7 @@ async fn delivery_session(
     namespace: &Namespace,
     session: Option<String>,
     ttl: Option<ApiDuration>,
-) -> Result<recipes::Session, Problem> {
+) -> Result<recipes::session::Session, Problem> {
     let delivery_session = match (session, ttl) {
         (Some(_), Some(_)) => return Err(Problem::invalid("send either ttl or session, not both")),
         (Some(id), None) => open_session(rest, namespace, SessionId::parse(&id)?).await?,
@@ -522,10 +512,7 @@ async fn delivery_session(
             return Err(Problem::invalid(detail));
         }
     };
-    rest.handle
-        .sessions()
-        .of_request(delivery_session)
-        .map_err(Problem::of_write)
+    session::resolve(&rest.coordinator, delivery_session).map_err(Problem::from_write_error)
 }
 
 /// Acknowledges a message, which removes it from the queue.
@@ -584,7 +571,7 @@ pub(crate) async fn nack(
             return Err(Problem::invalid("send either unhandled or delay, not both"));
         }
         (true, None) => {
-            let marks = Parts::of(&delivery.resource).unhandled;
+            let marks = QueueKeys::new(&delivery.resource).unhandled;
             let mark = [&marks[..], delivery.message.as_bytes()].concat().into();
             Verdict::Unhandled { mark }
         }
@@ -606,7 +593,7 @@ async fn settle(
         message,
         token,
     } = delivery;
-    let parts = Parts::of(&queue);
+    let parts = QueueKeys::new(&queue);
     let settle = Settle {
         message: parts.message(&message),
         hold: parts.hold(&message),
@@ -614,10 +601,10 @@ async fn settle(
         verdict,
     };
     let (_, outcome): (Revision, _) = rest
-        .handle
+        .handle()
         .run(caller.0, settle)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     match outcome {
         SettleOutcome::Settled => Ok(StatusCode::NO_CONTENT.into_response()),
         SettleOutcome::Lost => Err(Problem::new(

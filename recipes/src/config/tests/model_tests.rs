@@ -28,7 +28,7 @@ enum Step {
 #[derive(Clone, Copy, Debug)]
 struct ReleaseOptions {
     source: Source,
-    /// Use: stored only, a label, a rollout, or a rollout with a start time and bake times.
+    /// 0: live at once; 1: a rollout; 2: a rollout with bake times.
     target: u8,
     /// Whether it names the newest release as the expected one.
     newest: bool,
@@ -54,7 +54,7 @@ fn release_options() -> impl Strategy<Value = ReleaseOptions> {
         1 => (0..3_u64).prop_map(Source::Rollback),
     ];
     let weighted = proptest::bool::weighted;
-    (source, 0..4_u8, weighted(0.8), weighted(0.8), weighted(0.3)).prop_map(
+    (source, 0..3_u8, weighted(0.8), weighted(0.8), weighted(0.3)).prop_map(
         |(source, target, newest, fresh, aborts)| ReleaseOptions {
             source,
             target,
@@ -99,8 +99,6 @@ struct Rolling {
     step: usize,
     acks: BTreeMap<u8, bool>,
     ignored_failures: u32,
-    /// Whether it has a start time that has not passed.
-    is_scheduled: bool,
     /// Whether steps have a bake time.
     bakes: bool,
     is_baking: bool,
@@ -114,7 +112,7 @@ impl Rolling {
     /// Follows the plan of all rollouts here: one acknowledgement, then three; at most one failure.
     fn advance(&mut self) {
         self.is_baking = false;
-        while self.state == RolloutState::Running && !self.is_scheduled {
+        while self.state == RolloutState::Running {
             if self.count(false) - self.ignored_failures > 1 {
                 self.state = match self.on_failure {
                     OnFailure::Halt => RolloutState::Halted,
@@ -140,7 +138,7 @@ impl Rolling {
     }
 
     fn waits(&self) -> bool {
-        self.state == RolloutState::Running && (self.is_scheduled || self.is_baking)
+        self.state == RolloutState::Running && self.is_baking
     }
 }
 
@@ -234,19 +232,15 @@ impl Model {
 
     /// Creates a release of `content`; afterwards the draft has these items.
     fn publish(&mut self, target: u8, content: Values, draft: Values) {
-        if target > 0
-            && let Some(rolling) = self.active()
-        {
+        if let Some(rolling) = self.active() {
             (rolling.state, rolling.is_baking) = (RolloutState::Aborted, false);
         }
         self.set_items(draft);
         self.releases.push(content);
         let version = self.latest();
         match target {
-            0 => {}
-            1 => self.live = Some(version),
+            0 => self.live = Some(version),
             _ => {
-                let takes_time = target == 3;
                 self.rolling = Some(Rolling {
                     version,
                     base: self.live,
@@ -255,8 +249,7 @@ impl Model {
                     step: 0,
                     acks: BTreeMap::new(),
                     ignored_failures: 0,
-                    is_scheduled: takes_time,
-                    bakes: takes_time,
+                    bakes: target == 2,
                     is_baking: false,
                 });
             }
@@ -308,9 +301,7 @@ impl Model {
         let Some(rolling) = self.active().filter(|rolling| rolling.waits()) else {
             return;
         };
-        if !std::mem::take(&mut rolling.is_scheduled) {
-            rolling.end_step();
-        }
+        rolling.end_step();
         self.advance();
     }
 
@@ -358,16 +349,7 @@ impl Model {
             });
             expected.extend(acks);
             let found = rollout(store);
-            assert_eq!(
-                (
-                    found.is_baking,
-                    found.begins_at_ms.is_some() && found.state.is_active()
-                ),
-                (
-                    rolling.is_baking,
-                    rolling.is_scheduled && rolling.state.is_active()
-                )
-            );
+            assert_eq!(found.is_baking, rolling.is_baking);
             assert_eq!(
                 (
                     found.version,
@@ -457,7 +439,7 @@ impl Pair {
             Step::Label(version) => {
                 let may =
                     self.model.active().is_none() && (1..=self.model.latest()).contains(&version);
-                let outcome = move_label(&mut self.store, Some(version), None);
+                let outcome = move_label(&mut self.store, version, None);
                 assert_eq!(
                     matches!(outcome, LabelOutcome::Moved { .. }),
                     may,
@@ -503,11 +485,7 @@ impl Pair {
         }: ReleaseOptions,
     ) {
         let latest = self.model.latest();
-        let obstacle = self
-            .model
-            .active()
-            .map(|rolling| rolling.version)
-            .filter(|_| target > 0);
+        let obstacle = self.model.active().map(|rolling| rolling.version);
         let present = match obstacle {
             Some(_) if aborts => self.model.items_without_rollout(),
             _ => self.model.items.clone(),
@@ -570,7 +548,7 @@ impl Pair {
             draft: Some(since),
             expect: Some(if newest { latest } else { latest + 1 }),
             aborts: obstacle.filter(|_| aborts),
-            ..release(target_of(target, latest + 1))
+            ..release(plan_of(target, latest + 1))
         };
         let outcome = publish(&mut self.store, publish_this);
         let may = newest && is_still && (obstacle.is_none() || aborts);
@@ -586,26 +564,12 @@ impl Pair {
     }
 }
 
-fn target_of(target: u8, version: u64) -> Target {
-    let plan = plan(on_failure(version));
-    match target {
-        0 => Target::Kept,
-        1 => Target::Label("live".into()),
-        2 => Target::Rollout {
-            label: "live".into(),
-            plan,
-            begins_at_ms: None,
-        },
-        _ => {
-            let mut plan = plan;
-            plan.steps.iter_mut().for_each(|step| step.bake_ms = 1);
-            Target::Rollout {
-                label: "live".into(),
-                plan,
-                begins_at_ms: Some(1),
-            }
-        }
+fn plan_of(target: u8, version: u64) -> Option<Plan> {
+    let mut plan = plan(on_failure(version));
+    if target == 2 {
+        plan.steps.iter_mut().for_each(|step| step.bake_ms = 1);
     }
+    (target > 0).then_some(plan)
 }
 
 proptest! {

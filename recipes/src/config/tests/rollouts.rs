@@ -2,6 +2,16 @@
 
 use super::*;
 
+/// A store whose rollout waits for the bake time of its first step.
+fn baking() -> MemoryLedger {
+    let mut store = live();
+    let mut plan = plan(OnFailure::Halt);
+    plan.steps[0].bake_ms = 7;
+    publish(&mut store, release(Some(plan)));
+    ack(&mut store, "a", 2, AckStatus::Applied);
+    store
+}
+
 #[test]
 fn a_rollout_moves_on_with_the_reports() {
     let mut store = live();
@@ -17,11 +27,11 @@ fn a_rollout_moves_on_with_the_reports() {
         "a repeated report counts once"
     );
     assert_eq!(
-        move_label(&mut store, Some(1), None),
+        move_label(&mut store, 1, None),
         LabelOutcome::RolloutActive { version: 2 }
     );
     assert_eq!(
-        publish(&mut store, release(Target::Label("live".into()))),
+        publish(&mut store, release(None)),
         PublishOutcome::RolloutActive { version: 2 }
     );
     ack(&mut store, "b", 2, AckStatus::Applied);
@@ -89,8 +99,8 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
 
 #[test]
 fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
-    let kv = |label: &str, rest: &str| {
-        let value = format!(r#"{{"version":2,"label":"{label}","state":"paused","step":{rest}"#);
+    let kv = |other: &str, rest: &str| {
+        let value = format!(r#"{{"version":2,"other":"{other}","state":"paused","step":{rest}"#);
         KeyValue {
             key: below(SET, b"rollout"),
             value: value.into(),
@@ -106,10 +116,10 @@ fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
     };
     let long = "x".repeat(100_000);
     let paused = Some(RolloutState::Paused);
-    assert_eq!(reached(None, kv("live", &long)), paused);
-    assert_eq!(reached(Some(kv("live", &long)), kv("live", "0}")), None);
+    assert_eq!(reached(None, kv("", &long)), paused);
+    assert_eq!(reached(Some(kv("", &long)), kv("", "0}")), None);
     assert_eq!(
-        reached(Some(kv(&long, "0}")), kv("live", "0}")),
+        reached(Some(kv(&long, "0}")), kv("", "0}")),
         paused,
         "the earlier value is foreign"
     );
@@ -299,7 +309,9 @@ fn an_abort_reverts_only_a_release_within_the_bounds() {
     for (names, is_reverted) in cases {
         let mut store = live();
         let items: Vec<_> = names.iter().map(|name| (name.as_str(), "1")).collect();
-        roll_out(&mut store, OnFailure::Halt, &items);
+        roll_out(&mut store, OnFailure::Halt, &items[..1]);
+        // Another client replaces the release.
+        store.put_all([(release_key(SET, 2), content(&items).write(), LeaseId::NONE)]);
         control(&mut store, 2, RolloutAction::Abort);
         assert_eq!(rollout(&store).state, RolloutState::Aborted);
         assert_eq!(
@@ -375,14 +387,14 @@ fn a_rollback_reverts_the_release_and_keeps_later_edits() {
             write("items/b", Some("2")),
             write("schema", Some("{}")),
         ],
-        ..release(Target::Label("live".into()))
+        ..release(None)
     };
     publish(&mut store, second);
     edit(&mut store, vec![write("items/b", Some("3"))], vec![]);
     let back = Publish {
         base: Some(2),
         rollback_to: Some(1),
-        ..release(Target::Label("live".into()))
+        ..release(None)
     };
     assert_eq!(
         publish(&mut store, back),
@@ -409,7 +421,7 @@ fn a_release_can_replace_a_rollout() {
     let urgent = |aborts| Publish {
         writes: vec![write("items/b", Some("3"))],
         aborts,
-        ..release(Target::Label("live".into()))
+        ..release(None)
     };
     for other in [None, Some(1)] {
         assert_eq!(
@@ -441,14 +453,7 @@ fn a_step_ends_when_its_clients_have_stood_by_it_for_a_while() {
     let mut store = live();
     let mut baking = plan(OnFailure::Halt);
     baking.steps[0].bake_ms = 60_000;
-    publish(
-        &mut store,
-        release(Target::Rollout {
-            label: "live".into(),
-            plan: baking,
-            begins_at_ms: None,
-        }),
-    );
+    publish(&mut store, release(Some(baking)));
     assert_eq!(timer(&store), None, "it waits for clients, not for time");
     ack(&mut store, "a", 2, AckStatus::Applied);
     let (first, wait) = timer(&store).expect("a timer");
@@ -457,7 +462,7 @@ fn a_step_ends_when_its_clients_have_stood_by_it_for_a_while() {
         Timer {
             version: 2,
             step: 0,
-            wait: Wait::ForMs(60_000)
+            for_ms: 60_000
         }
     );
     assert_eq!((rollout(&store).step, rollout(&store).is_baking), (0, true));
@@ -493,14 +498,7 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
     let mut some = plan(OnFailure::Rollback);
     some.steps.truncate(1);
     some.steps[0].bake_ms = 60_000;
-    publish(
-        &mut store,
-        release(Target::Rollout {
-            label: "live".into(),
-            plan: some,
-            begins_at_ms: None,
-        }),
-    );
+    publish(&mut store, release(Some(some)));
     ack(&mut store, "a", 2, AckStatus::Applied);
     assert!(!rollout(&store).is_ready, "its bake time has not passed");
     let (written, _) = timer(&store).expect("a timer");
@@ -536,13 +534,6 @@ fn a_rollout_to_some_clients_waits_for_an_operator() {
 
 #[test]
 fn a_promotion_ends_a_rollout_in_any_state() {
-    let mut scheduled = live();
-    let at = Target::Rollout {
-        label: "live".into(),
-        plan: plan(OnFailure::Halt),
-        begins_at_ms: Some(7),
-    };
-    publish(&mut scheduled, release(at));
     let mut halted = live();
     publish(&mut halted, to_rollout(OnFailure::Halt));
     let mut paused = halted.clone();
@@ -550,12 +541,12 @@ fn a_promotion_ends_a_rollout_in_any_state() {
     for client in ["a", "b"] {
         ack(&mut halted, client, 2, AckStatus::Failed);
     }
-    for mut store in [scheduled, halted, paused] {
+    for mut store in [baking(), halted, paused] {
         assert!(matches!(
             control(&mut store, 2, RolloutAction::Promote),
             ControlOutcome::Done(_)
         ));
-        assert_eq!((rollout(&store).begins_at_ms, timer(&store)), (None, None));
+        assert_eq!(timer(&store), None);
         assert_eq!(value(&store, "labels/live").as_deref(), Some("2"));
         let promoted = store.clone();
         control(&mut store, 2, RolloutAction::Promote);
@@ -564,65 +555,8 @@ fn a_promotion_ends_a_rollout_in_any_state() {
 }
 
 #[test]
-fn a_release_takes_effect_at_its_time() {
-    let mut store = live();
-    let no_steps = Plan {
-        steps: vec![],
-        on_failure: OnFailure::Halt,
-    };
-    let at = |begins_at_ms| Target::Rollout {
-        label: "live".into(),
-        plan: no_steps.clone(),
-        begins_at_ms,
-    };
-    assert_eq!(release(at(None)).check(), Err(Invalid::BadPlan));
-    publish(&mut store, release(at(Some(7))));
-    let (written, wait) = timer(&store).expect("a timer");
-    assert_eq!(
-        wait,
-        Timer {
-            version: 2,
-            step: 0,
-            wait: Wait::UntilMs(7)
-        }
-    );
-    assert_eq!(value(&store, "labels/live").as_deref(), Some("1"));
-    assert!(rollout(&store).steps_begun().is_empty());
-    assert_eq!(
-        publish(&mut store, to_rollout(OnFailure::Halt)),
-        PublishOutcome::RolloutActive { version: 2 }
-    );
-    let mut cancelled = store.clone();
-    control(&mut cancelled, 2, RolloutAction::Abort);
-    assert_eq!(
-        (timer(&cancelled), end_wait(&mut cancelled, written)),
-        (None, WaitOutcome::Obsolete)
-    );
-    control(&mut store, 2, RolloutAction::Pause);
-    assert_eq!(timer(&store), None);
-    control(&mut store, 2, RolloutAction::Resume);
-    let (written, _) = timer(&store).expect("a timer");
-    let before = store.latest();
-    assert_eq!(end_wait(&mut store, written), WaitOutcome::Ended);
-    assert_eq!(
-        (store.latest(), rollout(&store).state),
-        (before.next(), RolloutState::Completed)
-    );
-    assert_eq!(
-        (value(&store, "labels/live").as_deref(), timer(&store)),
-        (Some("2"), None)
-    );
-}
-
-#[test]
 fn a_timer_without_its_rollout_goes() {
-    let mut store = live();
-    let at = Target::Rollout {
-        label: "live".into(),
-        plan: plan(OnFailure::Halt),
-        begins_at_ms: Some(7),
-    };
-    publish(&mut store, release(at));
+    let mut store = baking();
     store.delete_all(&[below(SET, b"rollout")]);
     let (written, _) = timer(&store).expect("a timer");
     assert_eq!(end_wait(&mut store, written), WaitOutcome::Obsolete);

@@ -27,18 +27,18 @@ pub(crate) enum ProposalKind {
     /// A proposal that may use only the ordinary permits.
     Ordinary,
     /// A proposal that releases something, so it may also use the reserve.
-    Release,
+    Freeing,
     /// A proposal that a keepalive or a login waits for, so it may use both reserves.
     Critical,
 }
 
 impl ProposalKind {
     /// Returns the kind of an encoded proposal.
-    pub(crate) fn of(payload: &[u8]) -> Self {
+    pub(crate) fn from_payload(payload: &[u8]) -> Self {
         if model::Proposal::is_critical(payload) {
             Self::Critical
-        } else if state::is_release(payload) {
-            Self::Release
+        } else if state::proposal_frees(payload) {
+            Self::Freeing
         } else {
             Self::Ordinary
         }
@@ -49,7 +49,7 @@ impl ProposalKind {
         let reserve = max / RESERVE_PART + 1;
         match self {
             Self::Ordinary => max,
-            Self::Release => max.saturating_add(reserve),
+            Self::Freeing => max.saturating_add(reserve),
             Self::Critical => max.saturating_add(2 * reserve),
         }
     }
@@ -86,7 +86,7 @@ impl Admission {
     }
 
     /// Returns a permit for a proposal of `bytes` bytes. One always fits if no other is in
-    /// progress: the crate `api` has limited its size.
+    /// progress: the crate `server` has limited its size.
     ///
     /// # Errors
     ///
@@ -181,7 +181,7 @@ mod tests {
         };
         let ordinary = fill(ProposalKind::Ordinary);
         assert_eq!(ordinary.len(), 5);
-        let releasing = fill(ProposalKind::Release);
+        let releasing = fill(ProposalKind::Freeing);
         assert_eq!(releasing.len(), 2, "a fifth of five, and one");
         assert_eq!(
             fill(ProposalKind::Critical).len(),
@@ -205,8 +205,8 @@ mod tests {
         let admission = Admission::new(100, 1_000);
         let _full = admission.admit(1_000, ProposalKind::Ordinary).unwrap();
         assert!(admission.admit(1, ProposalKind::Ordinary).is_err());
-        assert!(admission.admit(200, ProposalKind::Release).is_ok());
-        assert!(admission.admit(202, ProposalKind::Release).is_err());
+        assert!(admission.admit(200, ProposalKind::Freeing).is_ok());
+        assert!(admission.admit(202, ProposalKind::Freeing).is_err());
     }
 
     #[tokio::test]

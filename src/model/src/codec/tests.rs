@@ -184,11 +184,11 @@ fn quota() -> impl Strategy<Value = Quota> {
 
 fn grant() -> impl Strategy<Value = Arc<Grant>> {
     let part = (0u8..128, bytes())
-        .prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("seven rights"), prefix));
+        .prop_map(|(rights, prefix)| (RightSet::from_bits(rights).expect("seven rights"), prefix));
     let parts = vec(part, 0..5).prop_map(|parts| Grant::new(parts).expect("little"));
     let with_tenant = |(grant, has_tenant): (Grant, bool)| {
         if has_tenant {
-            grant.of_tenant("issuer", "a")
+            grant.with_tenant("issuer", "a")
         } else {
             grant
         }
@@ -219,10 +219,14 @@ fn cluster_record() -> impl Strategy<Value = ClusterRecord> {
                 name,
                 restore: Some(ClusterId::new(term)),
                 directories: vec![index],
+                former_voters: term,
+                is_confirmed: index > term,
                 ..Succession::default()
             })
         });
-    prop_oneof![removal, succession]
+    let confirmation = any::<u64>().prop_map(|id| ClusterRecord::Confirmation(ClusterId::new(id)));
+    let floor = any::<i64>().prop_map(|floor| ClusterRecord::RevisionFloor(Revision::new(floor)));
+    prop_oneof![removal, succession, confirmation, floor]
 }
 
 fn proposal() -> impl Strategy<Value = Proposal> {
@@ -292,6 +296,7 @@ fn proposal() -> impl Strategy<Value = Proposal> {
                 auth_revision,
                 grant,
                 user_tenant: None,
+                is_read_only: false,
             },
             command,
         },
@@ -302,6 +307,15 @@ proptest! {
     #[test]
     fn decoding_inverts_encoding(proposal in proposal()) {
         prop_assert_eq!(Proposal::decode(proposal.encode()), Ok(proposal));
+    }
+
+    #[test]
+    fn a_command_frees_the_same_in_both_forms(proposal in proposal()) {
+        let recipe_frees = |recipe: &[u8]| recipe.len().is_multiple_of(2);
+        prop_assert_eq!(
+            Proposal::frees(&proposal.encode(), recipe_frees),
+            proposal.command.frees(recipe_frees)
+        );
     }
 
     #[test]
@@ -419,10 +433,10 @@ fn a_release_is_recognised_without_decoding() {
     };
     let is_three = |recipe: &[u8]| recipe == [3];
     let grant = Grant::new(vec![(RightSet::default(), "prefix".into())]).expect("little");
-    let subject = Identity::of_subject("sub".to_owned(), Arc::new(grant));
+    let subject = Identity::from_subject("sub".to_owned(), Arc::new(grant));
     for user in [
         &Identity::default(),
-        &Identity::of_user("alice".to_owned(), 7),
+        &Identity::from_user("alice".to_owned(), 7),
         &subject,
     ] {
         let revoke = of(
@@ -431,7 +445,7 @@ fn a_release_is_recognised_without_decoding() {
                 id: LeaseId::new(6),
             },
         );
-        assert!(Proposal::is_release(&revoke, |_| false));
+        assert!(Proposal::frees(&revoke, |_| false));
         let checkpoint = LeaseCheckpoint {
             id: LeaseId::new(6),
             remaining: 0,
@@ -452,15 +466,15 @@ fn a_release_is_recognised_without_decoding() {
         );
         for cut in 0..revoke.len() {
             assert!(
-                !Proposal::is_release(&revoke[..cut.min(revoke.len() - 9)], |_| true),
+                !Proposal::frees(&revoke[..cut.min(revoke.len() - 9)], |_| true),
                 "cut at {cut}"
             );
         }
-        assert!(Proposal::is_release(
+        assert!(Proposal::frees(
             &of(user, Command::Recipe(vec![3].into())),
             is_three
         ));
-        assert!(!Proposal::is_release(
+        assert!(!Proposal::frees(
             &of(user, Command::Recipe(vec![4].into())),
             is_three
         ));
@@ -472,7 +486,7 @@ fn a_release_is_recognised_without_decoding() {
                 is_chosen: false,
             },
         );
-        assert!(!Proposal::is_release(&grant, |_| true));
+        assert!(!Proposal::frees(&grant, |_| true));
     }
 }
 

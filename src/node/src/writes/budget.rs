@@ -26,7 +26,7 @@ impl Budget {
     pub(super) fn first(command: &Command, wanted: u32, max: u32) -> Self {
         let last = match command {
             Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => Proposal::UNLIMITED,
-            _ if is_release(command) => max.saturating_mul(2),
+            _ if state::frees(command) => max.saturating_mul(2),
             _ => max,
         };
         Self {
@@ -53,16 +53,6 @@ impl Budget {
     }
 }
 
-/// Whether a command releases something that other clients may wait for.
-pub(super) fn is_release(command: &Command) -> bool {
-    match command {
-        Command::LeaseRevoke { .. } | Command::LeaseExpire { .. } => true,
-        Command::Recipe(encoded) => recipes::Command::is_release(encoded),
-        Command::Guarded { command, .. } => is_release(command),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use model::{LeaseId, PutRequest};
@@ -85,7 +75,7 @@ mod tests {
 
     #[test]
     fn the_last_attempt_of_a_release_gets_more_than_the_maximum() {
-        let release = recipes::Command::Release(recipes::Release {
+        let release = recipes::Command::Unlock(recipes::lock::Unlock {
             key: "k".into(),
             token: None,
         });

@@ -9,6 +9,7 @@ use model::{
     Command, Compare, Identity, KeyRange, LeaseId, Op, Operand, PutRequest, RangeRequest, Revision,
     Right, SortOrder, TxnRequest,
 };
+use recipes::Work;
 use state::{DataSize, Reader, price};
 
 use crate::error::Error;
@@ -50,7 +51,7 @@ pub(super) struct Estimate {
 
 impl Estimate {
     /// Estimates a command whose rights were checked. `recipe` is its decoded form, if it has one.
-    pub(super) fn of(
+    pub(super) fn new(
         reader: &Reader,
         identity: &Identity,
         is_trusted: bool,
@@ -86,14 +87,14 @@ impl Estimate {
         Ok(())
     }
 
-    fn of_work(work: u64) -> Self {
+    fn from_work(work: u64) -> Self {
         Self {
             work,
             ..Self::default()
         }
     }
 
-    fn of_bytes(bytes: usize) -> Self {
+    fn from_bytes(bytes: usize) -> Self {
         Self {
             bytes,
             ..Self::default()
@@ -151,10 +152,10 @@ impl Estimator<'_> {
                 delay.work = delay.work.min(price::LOCK_DELAY_WORK_MAX);
                 self.end_of_lease(*id) + delay
             }
-            Command::Recipe(encoded) => Estimate::of_bytes(encoded.len()),
+            Command::Recipe(encoded) => Estimate::from_bytes(encoded.len()),
             Command::Guarded { guards, command } => {
-                Estimate::of_bytes(guards.len())
-                    + self.wait_queues(|| recipes::guarded_ranges(guards))
+                Estimate::from_bytes(guards.len())
+                    + self.wait_queues(|| recipes::lock::guarded_ranges(guards))
                     + self.command(command)
             }
             _ => Estimate::default(),
@@ -162,13 +163,25 @@ impl Estimator<'_> {
     }
 
     fn recipe(&self, recipe: &recipes::Command) -> Estimate {
-        let writes = recipe.draft_writes() as u64 * price::write(SMALL_KEY);
-        let unnamed = if recipe.may_take_long() {
-            UNNAMED_RANGES
-        } else {
-            price::OPEN
+        let facts = recipe.facts();
+        let work = match facts.work {
+            Work::Short => Estimate::from_work(price::OPEN),
+            Work::Measures(prefix, weight) => self.measure(prefix, weight),
+            Work::Long => Estimate::from_work(UNNAMED_RANGES),
+            Work::Bulk(writes) => {
+                Estimate::from_work(UNNAMED_RANGES + writes as u64 * price::write(SMALL_KEY))
+            }
         };
-        Estimate::of_work(writes + unnamed) + self.wait_queues(|| recipe.indexed_ranges())
+        work + self.wait_queues(|| facts.ranges)
+    }
+
+    /// The state machine reads the edges of a prefix only if the prefix is close to `weight`.
+    fn measure(&self, prefix: &bytes::Bytes, weight: u64) -> Estimate {
+        let range = KeyRange::prefix(prefix.clone());
+        if price::read(self.reader.size_around(&range)) < weight {
+            return Estimate::from_work(price::OPEN);
+        }
+        self.open(&range, self.reader.size_within(&range)) + Estimate::from_work(price::COUNT)
     }
 
     fn txn(&self, txn: &TxnRequest) -> Estimate {
@@ -191,8 +204,8 @@ impl Estimator<'_> {
         } else {
             put.lease
         };
-        let mut estimate = Estimate::of_bytes(put.key.len() + put.value.len());
-        estimate.work = price::write(DataSize::of_put(&put.key, &put.value));
+        let mut estimate = Estimate::from_bytes(put.key.len() + put.value.len());
+        estimate.work = price::write(DataSize::from_put(&put.key, &put.value));
         if lease.is_some() {
             estimate.work += 2 * price::ATTACH;
             estimate.kib_on_lease = self.reader.size_on_lease(lease).kib;
@@ -205,7 +218,7 @@ impl Estimator<'_> {
         // A range without a whole block counts as empty. If it has many keys, the retry costs
         // little beside their puts.
         let deleted = if certain.keys == 0 { certain } else { possible };
-        self.open(range, certain) + Estimate::of_work(price::write(deleted))
+        self.open(range, certain) + Estimate::from_work(price::write(deleted))
     }
 
     fn compare(&self, compare: &Compare) -> Estimate {
@@ -215,15 +228,15 @@ impl Estimator<'_> {
         };
         let (certain, possible) = self.sizes(&compare.range);
         self.open(&compare.range, certain)
-            + Estimate::of_work(price::read(possible))
-            + Estimate::of_bytes(bytes)
+            + Estimate::from_work(price::read(possible))
+            + Estimate::from_bytes(bytes)
     }
 
     fn range(&self, request: &RangeRequest) -> Estimate {
         let range = &request.range;
         // The member reads past revisions after the commit.
         if request.revision > Revision::ZERO {
-            return Estimate::of_bytes(bytes_of(range));
+            return Estimate::from_bytes(bytes_of(range));
         }
         let (certain, possible) = self.sizes(range);
         let is_sorted = request.order != SortOrder::None;
@@ -239,12 +252,12 @@ impl Estimator<'_> {
         if range.is_wide() && limit < possible.keys {
             work = work.saturating_add(price::COUNT);
         }
-        self.open(range, first_keys(certain, limit)) + Estimate::of_work(work)
+        self.open(range, first_keys(certain, limit)) + Estimate::from_work(work)
     }
 
     fn end_of_lease(&self, id: LeaseId) -> Estimate {
         let keys = price::end_of_lease(self.reader.size_on_lease(id));
-        Estimate::of_work(keys.saturating_add(END_OF_LEASE))
+        Estimate::from_work(keys.saturating_add(END_OF_LEASE))
     }
 
     /// Skips the wait queues that the client may not read, as the state machine does.
@@ -258,7 +271,7 @@ impl Estimator<'_> {
         };
         let read = |range: &KeyRange| {
             let work = price::read(self.size_with_margin(range));
-            self.open(range, DataSize::default()) + Estimate::of_work(work)
+            self.open(range, DataSize::default()) + Estimate::from_work(work)
         };
         ranges()
             .iter()
@@ -269,7 +282,7 @@ impl Estimator<'_> {
 
     /// The cost of a range, without the work for its keys. The write holds `data` of it in memory.
     fn open(&self, range: &KeyRange, data: DataSize) -> Estimate {
-        let mut estimate = Estimate::of_bytes(bytes_of(range));
+        let mut estimate = Estimate::from_bytes(bytes_of(range));
         if range.is_wide() {
             estimate.work = price::OPEN;
             estimate.kib_in_ranges = data.kib;

@@ -2,11 +2,12 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use recipes::Resource;
 
 use crate::problem::Problem;
 use crate::request::caller::Caller;
+use crate::request::path::Params;
 use crate::request::query::Query;
-use crate::request::resource::Resource;
 use crate::state::Rest;
 
 /// A call of an operation without query parameters: its caller, and the part of its path that names
@@ -19,7 +20,15 @@ impl<T: FromRequestParts<Rest, Rejection = Problem> + Send> FromRequestParts<Res
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
         let caller = Caller::from_request_parts(parts, rest).await?;
         let target = T::from_request_parts(parts, rest).await?;
-        Query::from_request_parts(parts, rest).await?.finish()?;
+        Query::<()>::from_request_parts(parts, rest).await?;
         Ok(Self(caller, target))
+    }
+}
+
+impl FromRequestParts<Rest> for Resource {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
+        Params::extract(parts, rest).await?.resource()
     }
 }

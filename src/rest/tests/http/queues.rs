@@ -417,20 +417,18 @@ async fn a_full_queue_refuses_new_messages_but_serves_repetitions_and_consumers(
             .await
     };
     let sent = send_once("first").await.expect(201);
-    // Each KiB counts as another message, and the size of a queue is an estimate.
+    // Each KiB counts as another message, so 100 of these fill the queue.
     let large = bytes::Bytes::from(vec![b'x'; 1000 * 1024]);
-    let mut accepted = 0;
-    let refused = loop {
-        let response = client
-            .call(Method::POST, &messages, &[], large.clone())
-            .await;
-        if response.status != 201 || accepted == 110 {
-            break response;
-        }
-        accepted += 1;
-    };
-    refused.problem(409, "queue-full");
-    assert!(accepted >= 100, "{accepted}");
+    let send_large = || client.call(Method::POST, &messages, &[], large.clone());
+    for _ in 0..97 {
+        send_large().await.expect(201);
+    }
+    let mut refused = futures::future::join_all((0..12).map(|_| send_large())).await;
+    refused.retain(|response| response.status != 201);
+    assert_eq!(refused.len(), 9, "concurrent senders share the last places");
+    for response in refused {
+        response.problem(409, "queue-full");
+    }
     send_once("second").await.problem(409, "queue-full");
     assert_eq!(send_once("first").await.expect(201), sent);
     assert_eq!(

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use model::{Event, EventKind, KeyValue, Rejection};
 use parking_lot::RwLock;
-use recipes::{Campaign, Command, GiveUpExtent, Proclaim, ResourceKind};
+use recipes::Command;
 
 use super::role::Role;
 use super::{Caller, LeaseAction, permit_if};
@@ -42,7 +42,7 @@ pub(crate) fn permit_events(
                 .granted
                 .iter()
                 .find(|granted| granted.id == kv.lease);
-            let may_write = |version: &KeyValue| match Role::of(version) {
+            let may_write = |version: &KeyValue| match Role::from_kv(version) {
                 Role::Ordinary => true,
                 Role::Session => granted.is_some_and(|granted| opens_session(event, granted)),
                 role => recipe.is_some_and(|recipe| is_responsible(recipe, role, &kv.key)),
@@ -51,7 +51,7 @@ pub(crate) fn permit_events(
             permit_if(!attaches_key(event) || fits_namespace(kv, granted, &leases.read()))?;
         } else if let Some(deleted) = previous
             && !ended.contains(&deleted.lease)
-            && Role::of(deleted) == Role::Session
+            && Role::from_kv(deleted) == Role::Session
         {
             // Nobody can renew a session without its record.
             caller.may(LeaseAction::Manage, deleted.lease, leases, meter)?;
@@ -69,27 +69,11 @@ fn opens_session(event: &Event, granted: &Granted) -> bool {
 /// Whether `recipe` writes `key` as a record with this role. The kind of command is not always
 /// enough, because etcd's API takes any prefix as the name of a lock or an election.
 fn is_responsible(recipe: &Command, role: Role, key: &Bytes) -> bool {
-    use ResourceKind::{Elections, LockSets, Queues, RwLocks};
-    match (role, recipe) {
-        (Role::Response, Command::Idempotent(once)) => once.record == key,
-        (_, Command::Idempotent(once)) => {
-            let inner = once.command.as_deref();
-            inner.is_some_and(|inner| is_responsible(inner, role, key))
-        }
-        (Role::Notice, Command::Notify(_)) => true,
-        (Role::Notice, Command::GiveUp(give_up)) => {
-            matches!(give_up.extent, GiveUpExtent::Broken(_))
-        }
-        (Role::Metadata(RwLocks | LockSets), Command::Claim(claim)) => claim.record.is_some(),
-        (Role::Metadata(RwLocks | LockSets), Command::Amend(_) | Command::GiveUp(_)) => true,
-        (
-            Role::Metadata(Elections),
-            Command::Campaign(Campaign { about, .. }) | Command::Proclaim(Proclaim { about, .. }),
-        ) => about
-            .as_ref()
-            .is_some_and(|about| key.starts_with(&about.prefix)),
-        (Role::Metadata(Queues), Command::Send(_) | Command::Take(_) | Command::Settle(_)) => true,
-        _ => false,
+    match role {
+        Role::Response => matches!(recipe, Command::Idempotent(once) if once.record == key),
+        Role::Notice => recipe.facts().records.has_notice(),
+        Role::Metadata(kind) => recipe.facts().records.has_metadata(kind, key),
+        Role::Ordinary | Role::Session => false,
     }
 }
 

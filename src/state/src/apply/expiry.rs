@@ -1,6 +1,6 @@
 //! The end of a lease. All its keys are deleted in one revision. A lease that was granted for one
 //! key ends when that key is deleted. When a session expires, the locks that it held stay taken for
-//! the lock delay in the session's record (`recipes::LockDelay`), on a lease of their own.
+//! the lock delay in the session's record (`recipes::lock::LockDelay`), on a lease of their own.
 //!
 //! Such a lock's key is rewritten, not deleted, so all clients that wait for its deletion keep
 //! waiting. Everything is decided when the end is applied, so a claim that was made just before
@@ -10,10 +10,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Rejection, namespace_of};
-use recipes::{ClaimRecord, LockDelay, ResourceKind};
+use recipes::ResourceKind;
+use recipes::lock::{ClaimRecord, LockDelay};
 
 use crate::access::{Caller, LeaseAction};
-use crate::apply::queues::Queues;
+use crate::apply::wait_queues::WaitQueues;
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
 use crate::{Fault, ReadError, price};
@@ -100,7 +101,7 @@ pub(crate) fn end_without_key(
 /// `stay`.
 pub(crate) fn expire(
     batch: &mut WriteBatch<'_>,
-    queues: &mut Queues,
+    wait_queues: &mut WaitQueues,
     (lease, stay): (LeaseId, LeaseId),
     attached: &BTreeSet<Bytes>,
 ) -> Result<(), ReadError> {
@@ -112,7 +113,7 @@ pub(crate) fn expire(
         keys.push(kv);
         Ok(())
     })?;
-    let staying = held(batch, queues, &delay, lease, &keys)?;
+    let staying = held(batch, wait_queues, &delay, lease, &keys)?;
     if !staying.is_empty() {
         if batch.lease_ttl(stay).is_some() {
             return Err(Rejection::LeaseExists.into());
@@ -131,7 +132,7 @@ pub(crate) fn expire(
     for kv in keys {
         if staying.contains(&kv.key) {
             value_bytes += kv.value.len();
-            let value = recipes::ended(if value_bytes <= DELAYED_VALUE_BYTES_MAX {
+            let value = recipes::lock::ended(if value_bytes <= DELAYED_VALUE_BYTES_MAX {
                 &kv.value
             } else {
                 b""
@@ -151,7 +152,7 @@ fn lock_delay(
 ) -> Result<Option<LockDelay>, Fault> {
     let records = keys
         .iter()
-        .filter(|key| recipes::is_session_record(key, lease));
+        .filter(|key| recipes::session::is_session_record(key, lease));
     for key in records.take(SESSION_RECORDS_MAX) {
         let record = batch.get(key)?;
         if let Some(delay) = record.and_then(|record| LockDelay::read(key, &record.value)) {
@@ -166,7 +167,7 @@ fn lock_delay(
 /// queue or its record is too long to read.
 fn held(
     batch: &WriteBatch<'_>,
-    queues: &mut Queues,
+    wait_queues: &mut WaitQueues,
     delay: &LockDelay,
     lease: LeaseId,
     keys: &[KeyValue],
@@ -184,12 +185,12 @@ fn held(
     let mut work_left = price::LOCK_DELAY_WORK_MAX;
     for (key, prefix) in claims {
         let wait_queue = match work_left.checked_sub(price::OPEN) {
-            Some(size_max) => queues.open(batch, &prefix, size_max)?,
+            Some(size_max) => wait_queues.open(batch, &prefix, size_max)?,
             None => None,
         };
         work_left = wait_queue.map_or(0, |found| work_left - price::OPEN - found.size);
         if wait_queue
-            .is_none_or(|wait_queue| wait_queue.queue.head().is_some_and(|head| head.key == key))
+            .is_none_or(|wait_queue| wait_queue.order.head().is_some_and(|head| head.key == key))
         {
             held.insert(key.clone());
         }

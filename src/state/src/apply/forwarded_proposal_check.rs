@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use model::{AuthCommand, ClusterRecord, Command, Proposal};
+use recipes::Proposer;
 use thiserror::Error;
 
 /// Reason why a forwarded proposal is not logged.
@@ -27,7 +28,7 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
     let proposal = Proposal::decode(encoded.clone()).map_err(|error| malformed(&error))?;
     let command = match &proposal.command {
         Command::Guarded { guards, command } => {
-            recipes::decode_guards(guards.clone()).map_err(|error| malformed(&error))?;
+            recipes::lock::decode_guards(guards.clone()).map_err(|error| malformed(&error))?;
             &**command
         }
         command => command,
@@ -41,10 +42,9 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
     let is_a_followers = match command {
         // Gives up a position whose client never learned of it or has lost the right to it, or
         // deletes a stored response.
-        Command::Recipe(_) => matches!(
-            recipe,
-            Some(recipes::Command::TakeBack(_) | recipes::Command::GiveUp(_))
-        ),
+        Command::Recipe(_) => {
+            recipe.is_some_and(|recipe| recipe.facts().proposer == Proposer::AnyMember)
+        }
         // A stream that has closed ends its session at once or soon; a disk is full; a user's
         // password was right; an operator removes a member.
         Command::LeaseExpire { .. }
@@ -56,8 +56,12 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         Command::LeaseCheckpoint(checkpoints) => checkpoints.is_empty(),
         _ => false,
     };
-    // No client requests it, and an unsupported cluster version would stop all members.
-    let is_the_leaders = matches!(command, Command::RaiseClusterVersion(_));
+    // No client requests these. An unsupported cluster version, or a revision that overflows,
+    // would stop all members.
+    let is_the_leaders = matches!(
+        command,
+        Command::RaiseClusterVersion(_) | Command::Cluster(ClusterRecord::RevisionFloor(_))
+    );
     let is_refused = is_the_leaders || proposal.identity.is_cluster() && !is_a_followers;
     if is_refused {
         Err(ForwardError::OfTheCluster)

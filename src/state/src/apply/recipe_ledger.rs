@@ -3,8 +3,8 @@
 //!
 //! The ledger checks the user's permissions for each key that a recipe touches: to read the keys
 //! that it reads, because the outcome may show them, and to write the keys that it writes. So
-//! recipes need no checks of their own. An access token may grant a right to take part without the
-//! right to write keys directly; then the recipe has to act for a session of the token's own
+//! recipes need no checks of their own. An access token may grant a right to participate without
+//! the right to write keys directly; then the recipe has to act for a session of the token's own
 //! subject.
 //!
 //! Recipes interpret keys that any client may have written. An operation that no client could
@@ -16,20 +16,21 @@ use model::{
     FixedBound, Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right,
     Rights,
 };
-use recipes::{Ledger, Owner, Queue, contender_key};
+use recipes::lock::contender_key;
+use recipes::{Ledger, Owner, WaitQueue};
 
 use crate::access::{Caller, LeaseAction};
-use crate::apply::queues::Queues;
+use crate::apply::wait_queues::WaitQueues;
 use crate::apply::write_batch::WriteBatch;
 use crate::metadata::auth::Auth;
 use crate::{ReadError, price};
 
-const QUEUE_TOO_LARGE: Rejection = Rejection::TooLarge(FixedBound::WaitQueueSize);
+const WAIT_QUEUE_TOO_LARGE: Rejection = Rejection::TooLarge(FixedBound::WaitQueueSize);
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) batch: &'a mut WriteBatch<'d>,
-    pub(crate) queues: &'a mut Queues,
+    pub(crate) wait_queues: &'a mut WaitQueues,
     pub(crate) auth: &'a Auth,
     pub(crate) caller: Caller<'a>,
     /// The right that suffices to write keys.
@@ -82,26 +83,34 @@ impl Ledger for BatchLedger<'_, '_> {
         Ok(self.batch.read_ahead(keys)?)
     }
 
-    fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, ReadError> {
+    fn contenders(&mut self, prefix: &Bytes) -> Result<&WaitQueue, ReadError> {
         self.caller
             .rights
             .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         let found = self
-            .queues
+            .wait_queues
             .open(self.batch, prefix, price::WAIT_QUEUE_SIZE_MAX)?;
-        Ok(&found.ok_or(QUEUE_TOO_LARGE)?.queue)
+        Ok(&found.ok_or(WAIT_QUEUE_TOO_LARGE)?.order)
     }
 
-    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, ReadError> {
+    fn available_messages(
+        &mut self,
+        messages: &Bytes,
+        holds: &Bytes,
+    ) -> Result<&WaitQueue, ReadError> {
         for prefix in [messages, holds] {
             self.caller
                 .rights
                 .may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         }
         let found = self
-            .queues
+            .wait_queues
             .available_messages(self.batch, messages, holds)?;
-        Ok(found.ok_or(QUEUE_TOO_LARGE)?)
+        Ok(found.ok_or(WAIT_QUEUE_TOO_LARGE)?)
+    }
+
+    fn has_reached(&self, prefix: &Bytes, weight: u64) -> Result<bool, ReadError> {
+        self.wait_queues.has_reached(self.batch, prefix, weight)
     }
 
     /// Refuses a foreign session to every client. A user whose rights are only to read and to write
@@ -113,7 +122,8 @@ impl Ledger for BatchLedger<'_, '_> {
             return Ok(self.may(LeaseAction::Use, lease)?);
         }
         let Caller { identity, rights } = self.caller;
-        if rights.is_all() || (identity.grant.is_none() && !rights.has_granted(Right::TakePart)) {
+        if rights.is_all() || (identity.grant.is_none() && !rights.has_granted(Right::Participate))
+        {
             return Ok(());
         }
         let first;
@@ -136,7 +146,7 @@ impl Ledger for BatchLedger<'_, '_> {
                 return Ok(self.permit_lease(lease)?);
             }
             Owner::OfKey(key) => key,
-            Owner::FirstInQueue(prefix) => {
+            Owner::FirstInWaitQueue(prefix) => {
                 let Some(contender) = self.contenders(prefix)?.head() else {
                     return Ok(());
                 };
@@ -151,7 +161,7 @@ impl Ledger for BatchLedger<'_, '_> {
         }
     }
 
-    fn permit_to_take_part(&self, key: &[u8]) -> Result<(), ReadError> {
+    fn permit_participation(&self, key: &[u8]) -> Result<(), ReadError> {
         Ok(self.caller.rights.may_participate(key)?)
     }
 

@@ -12,7 +12,6 @@ use model::{Event, EventKind, KeyRange, Revision};
 use parking_lot::Mutex;
 use recipes::{Contender, WaitQueue};
 
-use crate::read::count;
 use crate::apply::available_messages::AvailableMessages;
 use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
@@ -20,6 +19,7 @@ use crate::apply::prefix_map::{PrefixMap, memory_of_key};
 use crate::apply::wait_queue_summaries::{WaitQueueSummaries, WaitQueueSummary};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
+use crate::read::count;
 use crate::read::range::cost;
 use crate::{Fault, Options, ReadError, price};
 

@@ -5,9 +5,13 @@ use model::{
     Command, FixedBound, Identity, LeaseId, Op, OpResponse, Proposal, PutRequest, Rejection,
     Revision,
 };
-use recipes::config::{self, EditDraft, Publish, Target, Write};
-use recipes::sync::{Arrive, DropLatch, Join, LATCH_COUNT_MAX, Send};
-use recipes::{Claim, ClaimTarget, Enqueue, Guard, Session, TrimResponses};
+use recipes::TrimResponses;
+use recipes::barrier::{Arrive, DropLatch, LATCH_COUNT_MAX};
+use recipes::config::{self, EditDraft, Publish, Write};
+use recipes::group::Join;
+use recipes::lock::{Claim, ClaimTarget, Enqueue, Guard};
+use recipes::queue::{Send, SendOutcome};
+use recipes::session::Session;
 
 use super::grants::{ok, secured, writer_of};
 use super::harness::{
@@ -16,18 +20,24 @@ use super::harness::{
 };
 use crate::{Outcome, ReadError, price};
 
+fn send(prefix: &str, size: usize) -> Command {
+    recipe(Send {
+        messages: bytes(prefix),
+        holds: bytes("unused/"),
+        value: vec![0; (size - 1) * 1024].into(),
+        delay: None,
+    })
+}
+
 /// Adds keys with this size below `prefix`. Large ones have the price of many small ones.
 fn fill(harness: &mut Harness, prefix: &str, size: usize) {
-    let send = |size: usize| {
-        recipe(Send {
-            messages: bytes(prefix),
-            holds: bytes("unused/"),
-            value: vec![0; (size - 1) * 1024].into(),
-            delay: None,
-        })
-    };
-    harness.repeat(send(10_000), (size - 1) / 10_000);
-    harness.repeat(send((size - 1) % 10_000 + 1), 1);
+    // Each part has a longer prefix of its own, because a queue refuses more.
+    for filled in (0..size).step_by(100_000) {
+        let size = (size - filled).min(100_000);
+        let prefix = format!("{prefix}{:04}-", harness.reader().revision().get());
+        harness.repeat(send(&prefix, 10_000), (size - 1) / 10_000);
+        harness.repeat(send(&prefix, (size - 1) % 10_000 + 1), 1);
+    }
 }
 
 fn user() -> Identity {
@@ -143,7 +153,7 @@ fn the_largest_lock_set_fits_with_100_000_writers_of_one_lock() {
     };
     fill(&mut harness, "/a/locks/g/", 100_000);
     fill(&mut harness, "/a/rw-locks/0/write/", 100_000);
-    let targets = (0..recipes::TARGETS_MAX).map(|number| ClaimTarget::Writer {
+    let targets = (0..recipes::lock::TARGETS_MAX).map(|number| ClaimTarget::Writer {
         prefix: format!("/a/rw-locks/{number}/").into(),
     });
     let enqueue = Enqueue::Enqueue {
@@ -154,7 +164,7 @@ fn the_largest_lock_set_fits_with_100_000_writers_of_one_lock() {
         record: Some(bytes("/a/_meta/lock-sets/s/1")),
         ..lock("", Session::New(session("a", 1)), enqueue)
     };
-    let guards = recipes::encode_guards(&[guard]).unwrap();
+    let guards = recipes::lock::encode_guards(&[guard]).unwrap();
     fits(
         &mut harness,
         Command::Guarded {
@@ -162,6 +172,34 @@ fn the_largest_lock_set_fits_with_100_000_writers_of_one_lock() {
             command: Box::new(recipe(claim)),
         },
     );
+}
+
+#[test]
+fn a_queue_takes_exactly_100_000_messages_whether_or_not_it_is_in_memory() {
+    let messages = "/a/queues/q/";
+    for is_in_memory in [false, true] {
+        let mut harness = Harness::in_memory();
+        // These keys share blocks with the messages, or their index.
+        for other in [
+            "/a/queues/p/1",
+            "/a/queues/r/1",
+            "/a/_meta/queues/q/holds/1",
+        ] {
+            harness.put(other, "");
+        }
+        harness.repeat(send(messages, 1), 3);
+        fill(&mut harness, messages, 99_994);
+        if is_in_memory {
+            harness.ok(recipe(take(Session::New(session("a", 1)))));
+        }
+        let before = harness.reader().revision().get();
+        harness.apply(vec![send(messages, 1); 8]);
+        assert_eq!(harness.reader().revision().get(), before + 3);
+        assert!(matches!(
+            harness.ok(send(messages, 1)),
+            Outcome::Recipe(recipes::Outcome::Send(SendOutcome::Full))
+        ));
+    }
 }
 
 #[test]
@@ -244,9 +282,13 @@ fn the_largest_draft_is_written_and_published() {
         draft: None,
     };
     fits(&mut harness, recipe(edit));
+    let content = config::Content {
+        schema: Some(" ".repeat(config::BYTES_MAX)),
+        ..config::Content::default()
+    };
     let publish = Publish {
         set,
-        content: vec![0; config::BYTES_MAX].into(),
+        content: content.write(),
         about: bytes("{}"),
         base: None,
         writes: Vec::new(),
@@ -254,7 +296,7 @@ fn the_largest_draft_is_written_and_published() {
         draft: Some(harness.reader().revision()),
         expect: None,
         aborts: None,
-        target: Target::Label(bytes("live")),
+        rollout: None,
     };
     fits(&mut harness, recipe(publish));
 }

@@ -11,7 +11,7 @@ use model::{
     KeyRange, KeyValue, LeaseId, Op, OpResponse, Operand, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Rejection, Revision, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
-use recipes::{Ledger, Queue};
+use recipes::{Ledger, WaitQueue};
 
 use crate::{Outcome, Reply};
 
@@ -24,7 +24,7 @@ pub(super) struct Reference {
     bound: BTreeMap<Bytes, LeaseId>,
     versions: BTreeMap<Bytes, Vec<(Revision, Option<KeyValue>)>>,
     events: Vec<Event>,
-    queue: Queue,
+    queue: WaitQueue,
 }
 
 type ReferenceResult<T> = Result<T, Rejection>;
@@ -468,17 +468,21 @@ impl Ledger for Reference {
         Ok(self.now(key))
     }
 
-    fn contenders(&mut self, prefix: &Bytes) -> ReferenceResult<&Queue> {
-        self.queue = Queue::default();
+    fn contenders(&mut self, prefix: &Bytes) -> ReferenceResult<&WaitQueue> {
+        self.queue = WaitQueue::default();
         for kv in self.live(&KeyRange::prefix(prefix.clone()), Revision::new(i64::MAX)) {
             self.queue.join(&kv);
         }
         Ok(&self.queue)
     }
 
-    fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> ReferenceResult<&Queue> {
+    fn available_messages(
+        &mut self,
+        messages: &Bytes,
+        holds: &Bytes,
+    ) -> ReferenceResult<&WaitQueue> {
         let all = self.live(&KeyRange::prefix(messages.clone()), Revision::new(i64::MAX));
-        self.queue = Queue::default();
+        self.queue = WaitQueue::default();
         for message in all {
             if self
                 .now(&[holds, &message.key[messages.len()..]].concat())
@@ -490,7 +494,13 @@ impl Ledger for Reference {
         Ok(&self.queue)
     }
 
-    fn permit_to_take_part(&self, _: &[u8]) -> ReferenceResult<()> {
+    fn has_reached(&self, prefix: &Bytes, weight: u64) -> ReferenceResult<bool> {
+        let keys = self.live(&KeyRange::prefix(prefix.clone()), Revision::new(i64::MAX));
+        let size = keys.iter().map(crate::DataSize::from_kv).sum();
+        Ok(crate::price::read(size) >= weight)
+    }
+
+    fn permit_participation(&self, _: &[u8]) -> ReferenceResult<()> {
         Ok(())
     }
 

@@ -1,0 +1,279 @@
+//! Random histories of a mutex, a read-write lock, a semaphore and sets of them. The commands and
+//! plain transactions run side by side, and the invariants are checked after each step.
+
+use std::collections::BTreeMap;
+
+use model::KeyRange;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::{Config, RngSeed, TestRunner};
+
+use super::*;
+use crate::lock::{Amend, Amendment, GiveUp, GiveUpExtent, SetLimit};
+use crate::testing::{MemoryLedger, plain_claims};
+
+/// Number of sessions. It is small, so that they compete for the same locks.
+const SESSIONS: i64 = 5;
+
+const RW: &str = "/n/rw/";
+const LIMIT: &str = "limit";
+
+#[derive(Clone, Debug)]
+enum Step {
+    Claim(Claim),
+    GiveUp(Bytes, GiveUpExtent),
+    Amend(i64, bool),
+    Limit(u32),
+    Grant(LeaseId),
+    Revoke(LeaseId),
+    /// The member restarts.
+    Restart,
+}
+
+fn mutex(prefix: &'static str) -> ClaimTarget {
+    ClaimTarget::Mutex {
+        prefix: prefix.into(),
+    }
+}
+
+fn permits(permits: u32) -> ClaimTarget {
+    ClaimTarget::Permits {
+        prefix: "/n/s/".into(),
+        limit: LIMIT.into(),
+        permits,
+    }
+}
+
+fn targets() -> impl Strategy<Value = Vec<ClaimTarget>> {
+    prop_oneof![
+        2 => Just(vec![mutex("/n/a/")]),
+        3 => Just(vec![ClaimTarget::Writer { prefix: RW.into() }]),
+        4 => Just(vec![ClaimTarget::Reader { prefix: RW.into() }]),
+        4 => (1..4_u32).prop_map(|count| vec![permits(count)]),
+        2 => Just(vec![mutex("/n/a/"), mutex("/n/b/")]),
+        1 => Just(vec![mutex("/n/b/"), permits(1)]),
+    ]
+}
+
+fn record_of(targets: &[ClaimTarget], id: i64) -> Option<Bytes> {
+    match targets {
+        [ClaimTarget::Mutex { .. } | ClaimTarget::Permits { .. }] => None,
+        [ClaimTarget::Writer { .. } | ClaimTarget::Reader { .. }] => {
+            Some(format!("/n/_meta/rw-locks/a/{id:x}").into())
+        }
+        _ => Some(format!("/n/_meta/lock-sets/a/{id:x}").into()),
+    }
+}
+
+fn claim() -> impl Strategy<Value = Claim> {
+    let enqueue = prop_oneof![
+        1 => Just(Enqueue::TryOnly),
+        4 => Just(Enqueue::Enqueue { waiting_max: None }),
+        1 => (0..3_u32).prop_map(|max| Enqueue::Enqueue { waiting_max: Some(max) }),
+    ];
+    (1..=SESSIONS, targets(), enqueue).prop_map(|(id, targets, enqueue)| Claim {
+        session: Session::Existing(LeaseId::new(id)),
+        record: record_of(&targets, id),
+        targets,
+        enqueue,
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
+    })
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let lease = || (1..=SESSIONS).prop_map(LeaseId::new);
+    let give_up = (1..=SESSIONS, targets(), 0..3).prop_map(|(id, targets, extent)| {
+        let record = record_of(&targets, id).unwrap_or_else(|| targets[0].key(LeaseId::new(id)));
+        // Only the client knows how many permits it requested.
+        let is_known = targets
+            .iter()
+            .all(|target| !matches!(target, ClaimTarget::Permits { .. }));
+        Step::GiveUp(
+            record,
+            match extent {
+                0 => GiveUpExtent::IfUnseen,
+                1 if is_known => GiveUpExtent::IfWaiting(targets),
+                _ => GiveUpExtent::Whole,
+            },
+        )
+    });
+    prop_oneof![
+        12 => claim().prop_map(Step::Claim),
+        6 => give_up,
+        3 => (1..=SESSIONS, any::<bool>()).prop_map(|(id, down)| Step::Amend(id, down)),
+        2 => (0..6_u32).prop_map(Step::Limit),
+        4 => lease().prop_map(Step::Grant),
+        1 => lease().prop_map(Step::Revoke),
+        1 => Just(Step::Restart),
+    ]
+}
+
+/// Two equal stores: one changed by commands, the other by plain transactions.
+#[derive(Default)]
+struct Twins {
+    store: MemoryLedger,
+    twin: MemoryLedger,
+    /// The holders after the previous step: by wait queue, their keys and create revisions.
+    held: BTreeMap<usize, Vec<(Bytes, Revision)>>,
+}
+
+impl Twins {
+    fn step(&mut self, step: Step) {
+        match step {
+            Step::Claim(claim) => {
+                let expected = plain_claims::claim(&mut self.twin, &claim);
+                assert_eq!(self.store.run(claim), expected);
+            }
+            Step::GiveUp(record, extent) => {
+                let give_up = GiveUp {
+                    record,
+                    token: None,
+                    extent,
+                };
+                let expected = plain_claims::give_up(&mut self.twin, &give_up);
+                assert_eq!(self.store.run(give_up), expected);
+            }
+            Step::Amend(id, down) => {
+                let prefix = Bytes::from(RW);
+                let change = if down {
+                    Amendment::Downgrade(prefix)
+                } else {
+                    Amendment::Upgrade(prefix)
+                };
+                let amend = Amend {
+                    record: format!("/n/_meta/rw-locks/a/{id:x}").into(),
+                    token: None,
+                    change,
+                };
+                self.both(|store| drop(store.run(amend.clone())));
+            }
+            Step::Limit(limit) => {
+                let set = SetLimit {
+                    prefix: "/n/s/".into(),
+                    key: LIMIT.into(),
+                    limit,
+                };
+                self.both(|store| {
+                    store.run(set.clone());
+                });
+            }
+            Step::Grant(lease) => self.both(|store| {
+                store.grant(lease, 10);
+            }),
+            Step::Revoke(lease) => self.both(|store| store.revoke(lease)),
+            Step::Restart => self.store = self.store.restarted(),
+        }
+        assert_eq!(
+            self.store, self.twin,
+            "both paths leave the same keys, leases and revision"
+        );
+        self.check();
+    }
+
+    fn both(&mut self, change: impl Fn(&mut MemoryLedger)) {
+        change(&mut self.store);
+        change(&mut self.twin);
+    }
+
+    /// Checks counts and statuses against a scan. No holder loses its claim through another
+    /// session's step.
+    fn check(&mut self) {
+        let wait_queues = [
+            mutex("/n/a/"),
+            mutex("/n/b/"),
+            ClaimTarget::Writer { prefix: RW.into() },
+            permits(1),
+        ];
+        for (at, wait_queue) in wait_queues.iter().enumerate() {
+            let holders = plain_claims::holders(&self.twin, wait_queue);
+            let Ok(claim_counts) = wait_queue.claim_counts(&mut self.store);
+            assert_eq!(claim_counts.holders, holders.len(), "{wait_queue:?}");
+            let now: Vec<_> = holders
+                .iter()
+                .map(|kv| (kv.key.clone(), kv.create_revision))
+                .collect();
+            for before in self.held.insert(at, now.clone()).unwrap_or_default() {
+                let Ok(kv) = self.twin.get(&before.0);
+                let is_there = kv.is_some_and(|kv| kv.create_revision == before.1);
+                assert!(
+                    !is_there || now.contains(&before),
+                    "{before:?} has lost its claim"
+                );
+            }
+        }
+        let writers = self.held[&2]
+            .iter()
+            .filter(|(key, _)| key.starts_with(b"/n/rw/write/"))
+            .count();
+        assert!(writers <= 1, "two writers hold");
+        let shares = self
+            .twin
+            .range(&KeyRange::prefix("/n/rw/shared/".into()))
+            .count()
+            > 0;
+        assert!(
+            writers == 0 || shares || self.held[&2].len() == 1,
+            "a writer is not alone"
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn commands_and_plain_transactions_agree(steps in vec(step(), 1..80)) {
+        let mut twins = Twins::default();
+        for step in steps {
+            twins.step(step);
+        }
+    }
+}
+
+/// Without this test, the histories could miss the outcomes that they have to check.
+#[test]
+fn random_histories_reach_every_outcome() {
+    let mut runner = TestRunner::new(Config {
+        rng_seed: RngSeed::Fixed(2),
+        ..Config::default()
+    });
+    let mut twins = Twins::default();
+    let mut seen = BTreeMap::<String, usize>::new();
+    let mut several = 0;
+    for _ in 0..4000 {
+        let step = step().new_tree(&mut runner).unwrap().current();
+        if let Step::Claim(claim) = &step {
+            let outcome = plain_claims::claim(&mut twins.twin.clone(), claim);
+            *seen
+                .entry(
+                    format!("{outcome:?}")
+                        .split([' ', '('])
+                        .next()
+                        .unwrap()
+                        .to_owned(),
+                )
+                .or_default() += 1;
+        }
+        twins.step(step);
+        several += usize::from(twins.held[&2].len() > 2) + usize::from(twins.held[&3].len() > 2);
+    }
+    for outcome in [
+        "Claimed",
+        "Busy",
+        "WaitQueueFull",
+        "SessionExpired",
+        "OtherClaim",
+        "LimitExceeded",
+    ] {
+        assert!(
+            seen.get(outcome).is_some_and(|count| *count > 5),
+            "{outcome}: {seen:?}"
+        );
+    }
+    assert!(several > 100, "several hold: {several}");
+}

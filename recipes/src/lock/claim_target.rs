@@ -1,0 +1,366 @@
+//! Targets of claims in wait queues, and the rule that decides whether a position holds. The state
+//! machine decides by it, and members wake waiting requests by it.
+//!
+//! | wait queue | keys | holds |
+//! |---|---|---|
+//! | mutex | `<prefix><lease>` | the oldest |
+//! | read-write lock | `<prefix>read/<lease>`, `<prefix>write/<lease>` | a writer that is the oldest of all; readers older than every writer |
+//! | semaphore | `<prefix><lease>` | those at the front that fit within the limit together |
+//!
+//! The first two are the layouts of etcd's own clients, which therefore stand in the same wait
+//! queues. They order a read-write lock by mod revision, so its keys are never rewritten. A writer
+//! that lets readers in keeps its key, and so its position before waiting writers. A separate key
+//! `<prefix>shared/<lease>` marks it. etcd's readers still see a writer: they wait longer than
+//! necessary, which is safe.
+//!
+//! In every kind of wait queue the holders are at the front: no position behind a waiting one
+//! holds.
+
+use bytes::{Bytes, BytesMut};
+use model::{CodecError, LeaseId, Revision, Wire, wire};
+
+use crate::invalid::{Invalid, check_key};
+use crate::lock::SemaphoreLimit;
+use crate::lock::claim_record::TARGETS_MAX;
+use crate::{Contender, Ledger, WaitQueue};
+
+/// A target in one wait queue.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ClaimTarget {
+    /// In the wait queue of a mutex.
+    Mutex {
+        /// Prefix of its keys.
+        prefix: Bytes,
+    },
+    /// Among the writers of a read-write lock.
+    Writer {
+        /// Prefix of its keys.
+        prefix: Bytes,
+    },
+    /// Among its readers.
+    Reader {
+        /// Prefix of its keys.
+        prefix: Bytes,
+    },
+    /// In the wait queue of a semaphore.
+    Permits {
+        /// Prefix of the keys of its claims.
+        prefix: Bytes,
+        /// The key of the limit, outside the wait queue.
+        limit: Bytes,
+        /// Number of requested permits: at least one.
+        permits: u32,
+    },
+}
+
+wire! { ClaimTarget:
+    0 prefix => Mutex { prefix },
+    1 prefix => Writer { prefix },
+    2 prefix => Reader { prefix },
+    3 prefix limit permits => Permits { prefix, limit, permits },
+}
+
+/// Status of a claim or of one of its targets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ClaimStatus {
+    /// It holds.
+    Granted,
+    /// It waits.
+    Queued {
+        /// Number of positions before it in the wait queue, holders included. It is at least one,
+        /// unless a semaphore has fewer permits than requested.
+        ahead: usize,
+    },
+}
+
+/// The state that decides about positions. The state machine reads it from its ledger; members that
+/// serve waiting requests keep a copy.
+pub trait Contenders {
+    /// A local failure.
+    type Fault;
+
+    /// The keys below `prefix`.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&WaitQueue, Self::Fault>;
+
+    /// The limit of a semaphore; `None` if it was never set.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    fn limit(&mut self, key: &Bytes) -> Result<Option<SemaphoreLimit>, Self::Fault>;
+}
+
+impl<L: Ledger> Contenders for L {
+    type Fault = L::Fault;
+
+    fn wait_queue(&mut self, prefix: &Bytes) -> Result<&WaitQueue, L::Fault> {
+        self.contenders(prefix)
+    }
+
+    fn limit(&mut self, key: &Bytes) -> Result<Option<SemaphoreLimit>, L::Fault> {
+        Ok(self.get(key)?.map(|kv| SemaphoreLimit::read(&kv.value)))
+    }
+}
+
+/// The key of a session's claim: the prefix and the lease in lower-case hexadecimal without
+/// padding, as etcd's clients write it.
+#[must_use]
+pub fn contender_key(prefix: &[u8], lease: LeaseId) -> Bytes {
+    // A claim builds its key a dozen times, and `format!` would take most of that time.
+    let id = lease.get().cast_unsigned();
+    let digits = id.max(1).ilog2() as usize / 4 + 1;
+    let digit = |at: usize| b"0123456789abcdef"[((id >> (4 * at)) & 0xf) as usize];
+    let mut key = Vec::with_capacity(prefix.len() + digits);
+    key.extend_from_slice(prefix);
+    key.extend((0..digits).rev().map(digit));
+    key.into()
+}
+
+/// Prefix of the keys of a read-write lock's writers.
+#[must_use]
+pub fn writers(prefix: &[u8]) -> Bytes {
+    [prefix, b"write/"].concat().into()
+}
+
+/// Prefix of the keys of its readers.
+#[must_use]
+pub fn readers(prefix: &[u8]) -> Bytes {
+    [prefix, b"read/"].concat().into()
+}
+
+/// Prefix of the keys by which writers let readers in.
+#[must_use]
+pub fn sharers(prefix: &[u8]) -> Bytes {
+    [prefix, b"shared/"].concat().into()
+}
+
+impl ClaimTarget {
+    /// Prefix of all keys of the wait queue.
+    #[must_use]
+    pub const fn wait_queue(&self) -> &Bytes {
+        match self {
+            Self::Mutex { prefix }
+            | Self::Writer { prefix }
+            | Self::Reader { prefix }
+            | Self::Permits { prefix, .. } => prefix,
+        }
+    }
+
+    /// The key of a session's position.
+    #[must_use]
+    pub fn key(&self, lease: LeaseId) -> Bytes {
+        match self {
+            Self::Mutex { prefix } | Self::Permits { prefix, .. } => contender_key(prefix, lease),
+            Self::Writer { prefix } => contender_key(&writers(prefix), lease),
+            Self::Reader { prefix } => contender_key(&readers(prefix), lease),
+        }
+    }
+
+    /// Prefixes of all keys that decide about the target.
+    #[must_use]
+    pub fn wait_queues(&self) -> Vec<Bytes> {
+        match self {
+            Self::Mutex { prefix } | Self::Permits { prefix, .. } => vec![prefix.clone()],
+            Self::Writer { prefix } | Self::Reader { prefix } => {
+                vec![prefix.clone(), writers(prefix), sharers(prefix)]
+            }
+        }
+    }
+
+    /// The status of the position `key` with `create_revision`, or the status that it would have.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    pub fn status<L: Contenders>(
+        &self,
+        wait_queues: &mut L,
+        create_revision: Revision,
+        key: &[u8],
+    ) -> Result<ClaimStatus, L::Fault> {
+        let ahead = match self {
+            Self::Mutex { prefix } => wait_queues
+                .wait_queue(prefix)?
+                .ahead_of(create_revision, key),
+            Self::Writer { prefix } => rank(wait_queues, prefix, create_revision, key)?,
+            Self::Reader { prefix } => match barring_writer(wait_queues, prefix)? {
+                Some(writer)
+                    if (writer.create_revision, &writer.key[..]) < (create_revision, key) =>
+                {
+                    rank(wait_queues, prefix, create_revision, key)?
+                }
+                Some(_) | None => 0,
+            },
+            Self::Permits {
+                prefix,
+                limit,
+                permits,
+            } => {
+                let limit = wait_queues.limit(limit)?.unwrap_or_default();
+                let wait_queue = wait_queues.wait_queue(prefix)?;
+                let through =
+                    wait_queue.weight_ahead_of(create_revision, key) + u64::from(*permits);
+                if create_revision <= limit.settled() || through <= u64::from(limit.limit) {
+                    return Ok(ClaimStatus::Granted);
+                }
+                return Ok(ClaimStatus::Queued {
+                    ahead: wait_queue.ahead_of(create_revision, key),
+                });
+            }
+        };
+        Ok(if ahead == 0 {
+            ClaimStatus::Granted
+        } else {
+            ClaimStatus::Queued { ahead }
+        })
+    }
+
+    /// The number of positions in the wait queue, and of those that hold.
+    ///
+    /// # Errors
+    ///
+    /// The read failed or was refused. Stop, and return the error unchanged.
+    pub fn claim_counts<L: Contenders>(
+        &self,
+        wait_queues: &mut L,
+    ) -> Result<ClaimCounts, L::Fault> {
+        match self {
+            Self::Mutex { prefix } => {
+                let targets = wait_queues.wait_queue(prefix)?.len();
+                Ok(ClaimCounts {
+                    targets,
+                    holders: targets.min(1),
+                })
+            }
+            Self::Writer { prefix } | Self::Reader { prefix } => {
+                let targets = wait_queues.wait_queue(prefix)?.len()
+                    - wait_queues.wait_queue(&sharers(prefix))?.len();
+                let holders = match barring_writer(wait_queues, prefix)? {
+                    None => targets,
+                    Some(writer) => {
+                        rank(wait_queues, prefix, writer.create_revision, &writer.key)?.max(1)
+                    }
+                };
+                Ok(ClaimCounts { targets, holders })
+            }
+            Self::Permits { prefix, limit, .. } => {
+                let limit = wait_queues.limit(limit)?.unwrap_or_default();
+                let wait_queue = wait_queues.wait_queue(prefix)?;
+                Ok(ClaimCounts {
+                    targets: wait_queue.len(),
+                    holders: limit.holders(wait_queue),
+                })
+            }
+        }
+    }
+
+    pub(crate) fn check(&self, lease: LeaseId) -> Result<(), Invalid> {
+        if self.wait_queue().is_empty() {
+            return Err(Invalid::EmptyPrefix);
+        }
+        if let Self::Permits {
+            prefix,
+            limit,
+            permits,
+        } = self
+        {
+            check_key(limit)?;
+            if limit.starts_with(prefix) {
+                return Err(Invalid::RecordContends);
+            }
+            if *permits == 0 {
+                return Err(Invalid::NoPermits);
+            }
+        }
+        check_key(&self.key(lease))
+    }
+}
+
+/// The form of a claim's targets: their count is one byte.
+pub(crate) mod target_list {
+    use super::{Bytes, BytesMut, ClaimTarget, CodecError, TARGETS_MAX, Wire};
+
+    pub(crate) fn put(targets: &[ClaimTarget], out: &mut BytesMut) {
+        u8::try_from(targets.len()).unwrap_or(u8::MAX).put(out);
+        targets
+            .iter()
+            .take(u8::MAX.into())
+            .for_each(|target| target.put(out));
+    }
+
+    pub(crate) fn get(from: &mut Bytes) -> Result<Vec<ClaimTarget>, CodecError> {
+        let count = usize::from(u8::get(from)?);
+        if count > TARGETS_MAX {
+            return Err(CodecError::new("more targets than a claim has"));
+        }
+        (0..count).map(|_| ClaimTarget::get(from)).collect()
+    }
+}
+
+/// Numbers of positions in a wait queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClaimCounts {
+    /// All positions.
+    pub targets: usize,
+    /// Those that hold, at the front of the wait queue.
+    pub holders: usize,
+}
+
+impl ClaimCounts {
+    /// Number of waiting positions.
+    #[must_use]
+    pub const fn waiting(self) -> usize {
+        self.targets - self.holders
+    }
+}
+
+/// Number of positions before this one in the wait queue of a read-write lock. The keys by which
+/// writers let readers in are not positions.
+fn rank<L: Contenders>(
+    wait_queues: &mut L,
+    prefix: &Bytes,
+    create_revision: Revision,
+    key: &[u8],
+) -> Result<usize, L::Fault> {
+    let keys = wait_queues
+        .wait_queue(prefix)?
+        .ahead_of(create_revision, key);
+    let others = wait_queues
+        .wait_queue(&sharers(prefix))?
+        .ahead_of(create_revision, key);
+    Ok(keys - others)
+}
+
+/// The first writer of a read-write lock that does not let in the readers behind it.
+fn barring_writer<L: Contenders>(
+    wait_queues: &mut L,
+    prefix: &Bytes,
+) -> Result<Option<Contender>, L::Fault> {
+    let sharers = sharers(prefix);
+    let writers = writers(prefix);
+    let sharer = wait_queues
+        .wait_queue(&sharers)?
+        .head()
+        .map(|sharer| sharer.key.slice(sharers.len()..));
+    let wait_queue = wait_queues.wait_queue(&writers)?;
+    let shares = wait_queue
+        .head()
+        .is_some_and(|first| Some(&first.key[writers.len()..]) == sharer.as_deref());
+    Ok(wait_queue.nth(usize::from(shares)).cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_contender_ends_with_its_lease_in_hexadecimal() {
+        for id in [0, 1, 15, 16, 0x0123_4567_89ab_cdef, i64::MAX, i64::MIN, -1] {
+            assert_eq!(contender_key(b"a/", LeaseId::new(id)), format!("a/{id:x}"));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The facts of the commands of locks.
+
+use model::KeyRange;
+
+use super::{
+    Amend, Amendment, CancelClaim, Claim, ClaimTarget, GiveUp, GiveUpExtent, SetLimit, Unlock,
+};
+use crate::facts::{Facts, Proposer, Records, Work};
+
+fn wait_queues(targets: &[ClaimTarget]) -> Vec<KeyRange> {
+    let prefixes = targets.iter().flat_map(ClaimTarget::wait_queues);
+    prefixes.map(KeyRange::prefix).collect()
+}
+
+impl Claim {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: wait_queues(&self.targets),
+            wait_queues: self.targets.iter().map(ClaimTarget::wait_queue).collect(),
+            records: match self.record {
+                Some(_) => Records::Claim,
+                None => Records::None,
+            },
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+impl Unlock {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+impl GiveUp {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        let (ranges, records) = match &self.extent {
+            GiveUpExtent::IfWaiting(targets) => (wait_queues(targets), Records::Claim),
+            GiveUpExtent::Broken(_) => (Vec::new(), Records::ClaimAndNotice),
+            GiveUpExtent::Whole
+            | GiveUpExtent::Hold(_)
+            | GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfUncounted(_)
+            | GiveUpExtent::IfUnchangedSince(_) => (Vec::new(), Records::Claim),
+        };
+        Facts {
+            work: Work::Short,
+            ranges,
+            wait_queues: Vec::new(),
+            records,
+            proposer: Proposer::AnyMember,
+        }
+    }
+}
+
+impl CancelClaim {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: self.give_up.facts().ranges,
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::AnyMember,
+        }
+    }
+}
+
+impl Amend {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: match &self.change {
+                Amendment::Meta(_) => Vec::new(),
+                Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) => {
+                    wait_queues(&[ClaimTarget::Writer {
+                        prefix: prefix.clone(),
+                    }])
+                }
+            },
+            wait_queues: match &self.change {
+                Amendment::Meta(_) => Vec::new(),
+                Amendment::Downgrade(prefix) | Amendment::Upgrade(prefix) => vec![prefix],
+            },
+            records: Records::Claim,
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+impl SetLimit {
+    pub(crate) fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: vec![KeyRange::prefix(self.prefix.clone())],
+            wait_queues: vec![&self.prefix],
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+}

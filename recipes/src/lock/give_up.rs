@@ -1,0 +1,422 @@
+//! Giving up claims: a whole claim, one of its holds, a claim that no other request has seen, or
+//! another session's claim.
+//!
+//! All keys of a claim are deleted in one revision. Its lease stays, and with it the session's
+//! other claims, unless the lease was granted for this claim alone.
+//!
+//! *If unseen.* When a client disconnects, its request gives up the claim that it has created.
+//! Another request of the same session, at any member, may have returned the claim by then; in that
+//! case the claim stays. Each repeated request rewrites the record (`claim.rs`), so the record's
+//! version shows it. The same applies to candidacies and positions in barriers. When a round of a
+//! double barrier is ready, its parties depend on each other, so positions are given up only *if
+//! uncounted*.
+//!
+//! *If waiting.* A request that stops waiting leaves the wait queue. If the claim already holds,
+//! another request of the session may have returned that before this request's member has applied
+//! it; in that case the claim stays.
+
+use bytes::Bytes;
+use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
+
+use crate::invalid::{Invalid, check_key};
+use crate::lock::claim_record::TARGETS_MAX;
+use crate::lock::claim_target::target_list;
+use crate::lock::{ClaimRecord, ClaimStatus, ClaimTarget, lists_keys};
+use crate::names::notified_session;
+use crate::permission::{Owner, RequiredPermission};
+use crate::{Ledger, ResourceKind};
+
+/// Gives up a claim, whether it holds or waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GiveUp {
+    /// The key of the claim's record.
+    pub record: Bytes,
+    /// Only the claim with this token; `None` accepts any.
+    pub token: Option<Revision>,
+    /// The part to give up, and the conditions.
+    pub extent: GiveUpExtent,
+}
+
+wire!(GiveUp {
+    record,
+    token,
+    extent
+});
+
+/// Gives up a claim for a client that has hung up, or has lost the right to it.
+///
+/// Members propose this command with all rights. So it checks what the client's own rights would
+/// have prevented.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CancelClaim {
+    /// The claim, and the conditions.
+    pub give_up: GiveUp,
+    /// The lease of the client's request. A key on another lease is not its claim, even if the key
+    /// is named after this lease.
+    pub lease: LeaseId,
+    /// Whether the lease may end with the claim. Otherwise, such a claim stays.
+    pub may_end_lease: bool,
+}
+
+wire!(CancelClaim {
+    give_up,
+    lease,
+    may_end_lease
+});
+
+/// Part of a claim to give up, with conditions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GiveUpExtent {
+    /// The claim, with all its holds.
+    Whole,
+    /// One hold. The last one ends the claim.
+    Hold(Bytes),
+    /// The claim, unless its request was repeated.
+    IfUnseen,
+    /// A claim of any session, which is notified.
+    Broken(Notice),
+    /// The claim on these targets, unless it holds.
+    IfWaiting(Vec<ClaimTarget>),
+    /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all
+    /// positions are taken.
+    IfUncounted(Bytes),
+    /// The record, unless it was written after this revision.
+    IfUnchangedSince(Revision),
+}
+
+wire! { GiveUpExtent:
+    0 => Whole,
+    1 name => Hold(name),
+    2 => IfUnseen,
+    3 notice => Broken(notice),
+    4 targets: target_list => IfWaiting(targets),
+    5 sign => IfUncounted(sign),
+    6 revision => IfUnchangedSince(revision),
+}
+
+/// Notification of a session: a key on its lease, which its streams follow. A lease without a
+/// session gets none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// Its key.
+    pub key: Bytes,
+    /// Its value; not interpreted here.
+    pub value: Bytes,
+}
+
+wire!(Notice { key, value });
+
+/// Outcome of [`GiveUp`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GiveUpOutcome {
+    /// This command ended the claim.
+    Gone {
+        /// Its token.
+        token: Revision,
+    },
+    /// The claim stays: other holds remain, another request has seen it, or it no longer waits.
+    Stays {
+        /// Number of holds.
+        holds: usize,
+    },
+    /// There was no claim: it was already given up, or its session has ended.
+    NotHeld,
+    /// The session has a newer claim, which stays.
+    Stale {
+        /// Token of the present claim.
+        current: Revision,
+    },
+}
+
+impl GiveUp {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        match &self.extent {
+            GiveUpExtent::Broken(notice) => notice.check(&self.record)?,
+            GiveUpExtent::IfWaiting(targets)
+                if targets.is_empty() || targets.len() > TARGETS_MAX =>
+            {
+                return Err(Invalid::TargetsOutOfRange);
+            }
+            GiveUpExtent::IfWaiting(targets) => targets
+                .iter()
+                .try_for_each(|target| target.check(LeaseId::new(i64::MAX)))?,
+            GiveUpExtent::IfUncounted(sign) => check_key(sign)?,
+            GiveUpExtent::Whole
+            | GiveUpExtent::Hold(_)
+            | GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfUnchangedSince(_) => {}
+        }
+        check_key(&self.record)
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        match &self.extent {
+            // Breaking a claim needs the right to write its key, whatever session has it.
+            GiveUpExtent::Broken(_) => RequiredPermission::any_owner(Right::Write),
+            GiveUpExtent::Whole
+            | GiveUpExtent::Hold(_)
+            | GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfWaiting(_)
+            | GiveUpExtent::IfUncounted(_)
+            | GiveUpExtent::IfUnchangedSince(_) => {
+                RequiredPermission::new(Owner::OfKey(&self.record))
+            }
+        }
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
+        let Some(kv) = ledger.get(&self.record)? else {
+            return Ok(GiveUpOutcome::NotHeld);
+        };
+        ledger.permit_claim(&kv.key, || is_record(&kv))?;
+        let mut record = ClaimRecord::from_kv(&kv);
+        let token = token_of(&kv, &record, ledger)?;
+        if self.token.is_some_and(|meant| meant != token) {
+            return Ok(GiveUpOutcome::Stale { current: token });
+        }
+        let holds = record.hold_count();
+        match &self.extent {
+            GiveUpExtent::Whole | GiveUpExtent::Broken(_) => {}
+            #[cfg(feature = "seeded-bugs")]
+            GiveUpExtent::IfUnseen
+                if model::seeded_bug("abandoned claim released despite a retry") => {}
+            GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) if kv.version > 1 => {
+                return Ok(GiveUpOutcome::Stays { holds });
+            }
+            GiveUpExtent::IfUncounted(sign) if ledger.get(sign)?.is_some() => {
+                return Ok(GiveUpOutcome::Stays { holds });
+            }
+            GiveUpExtent::IfUnchangedSince(revision) if kv.mod_revision > *revision => {
+                return Ok(GiveUpOutcome::Stays { holds });
+            }
+            GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfUncounted(_)
+            | GiveUpExtent::IfUnchangedSince(_) => {}
+            GiveUpExtent::IfWaiting(targets) => match waits(targets, kv.lease, ledger)? {
+                Some(true) => {}
+                Some(false) => return Ok(GiveUpOutcome::Stays { holds }),
+                None => return Ok(GiveUpOutcome::Stale { current: token }),
+            },
+            GiveUpExtent::Hold(name) => {
+                let name = std::str::from_utf8(name).unwrap_or_default();
+                if !record.is_held_as(name) {
+                    return Ok(GiveUpOutcome::Stays { holds });
+                }
+                if record.drop_hold(name) {
+                    ledger.put(kv.key, record.write(), kv.lease)?;
+                    return Ok(GiveUpOutcome::Stays {
+                        holds: record.hold_count(),
+                    });
+                }
+            }
+        }
+        let keys = keys_of(&kv, &record, ledger)?;
+        // A notice reads, so it comes before the deletions.
+        if let GiveUpExtent::Broken(notice) = &self.extent
+            && !ledger.ends_with(kv.lease, &keys)
+        {
+            notice.write(kv.lease, ledger)?;
+        }
+        keys.iter().try_for_each(|key| ledger.delete(key))?;
+        Ok(GiveUpOutcome::Gone { token })
+    }
+}
+
+impl CancelClaim {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        self.give_up.check()
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        self.give_up.permission()
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
+        let record = ledger
+            .get(&self.give_up.record)?
+            .filter(|record| record.lease == self.lease);
+        let Some(record) = record else {
+            return Ok(GiveUpOutcome::NotHeld);
+        };
+        if !self.may_end_lease {
+            let claim = ClaimRecord::from_kv(&record);
+            if ledger.ends_with(self.lease, &keys_of(&record, &claim, ledger)?) {
+                return Ok(GiveUpOutcome::Stays {
+                    holds: claim.hold_count(),
+                });
+            }
+        }
+        self.give_up.apply(ledger)
+    }
+}
+
+impl Notice {
+    pub(crate) fn check(&self, record: &Bytes) -> Result<(), Invalid> {
+        if self.key == *record {
+            return Err(Invalid::RecordMisplaced);
+        }
+        check_key(&self.key)
+    }
+
+    /// Notifies the session of `lease`, if the key is its notice. The caller has checked the
+    /// client's right to the claim. The recipe acts as a member here, because a right to write
+    /// notices would let the client forge them.
+    pub(crate) fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
+        let Some(record) = notified_session(&self.key, lease).filter(|_| lease.is_some()) else {
+            return Ok(());
+        };
+        ledger.as_member(|ledger| {
+            let is_session = ledger
+                .get(&record)?
+                .is_some_and(|record| record.lease == lease);
+            if is_session {
+                ledger.put(self.key.clone(), self.value.clone(), lease)
+            } else {
+                Ok(())
+            }
+        })
+    }
+}
+
+/// Whether a key can be the record of a session's claim.
+pub(crate) fn is_record(kv: &KeyValue) -> bool {
+    use ResourceKind::{Elections, Locks, Semaphores};
+    let is_target = [Locks, Semaphores, Elections]
+        .iter()
+        .any(|kind| kind.admits(&kv.key));
+    kv.lease.is_some() && (is_target || lists_keys(&kv.key))
+}
+
+/// The claim's token: the create revision of its first key. If another client has deleted that key,
+/// it is the record's create revision.
+pub(crate) fn token_of<L: Ledger>(
+    kv: &KeyValue,
+    record: &ClaimRecord,
+    ledger: &L,
+) -> Result<Revision, L::Fault> {
+    let first = match record.keys.first() {
+        Some(key) => ledger.get(key.as_bytes())?,
+        None => None,
+    };
+    Ok(first
+        .filter(|first| first.lease == kv.lease)
+        .map_or(kv.create_revision, |first| first.create_revision))
+}
+
+/// Whether one of a session's positions waits; `None` if a position is missing, because the session
+/// has a different claim by now.
+fn waits<L: Ledger>(
+    targets: &[ClaimTarget],
+    lease: LeaseId,
+    ledger: &mut L,
+) -> Result<Option<bool>, L::Fault> {
+    let mut waits = false;
+    for target in targets {
+        let Some(own) = ledger.get(&target.key(lease))? else {
+            return Ok(None);
+        };
+        waits |= target.status(ledger, own.create_revision, &own.key)? != ClaimStatus::Granted;
+    }
+    Ok(Some(waits))
+}
+
+/// All existing keys of the claim.
+fn keys_of<L: Ledger>(
+    kv: &KeyValue,
+    record: &ClaimRecord,
+    ledger: &L,
+) -> Result<Vec<Bytes>, L::Fault> {
+    let mut keys = vec![kv.key.clone()];
+    for key in record.keys.iter().chain(&record.shared) {
+        let other = ledger.get(key.as_bytes())?;
+        if let Some(other) = other.filter(|other| belongs_to(other, kv))
+            && !keys.contains(&other.key)
+        {
+            keys.push(other.key);
+        }
+    }
+    Ok(keys)
+}
+
+/// Whether a key that a record lists is a part of its claim. Another client of the lock can have
+/// written the list, and must not reach the session's keys in other namespaces by it.
+fn belongs_to(listed: &KeyValue, record: &KeyValue) -> bool {
+    let [own, other] =
+        [record, listed].map(|kv| namespace_of(&kv.key).map(|(namespace, _)| namespace));
+    let is_near = listed.create_revision == record.create_revision || own == other;
+    record.lease.is_some() && listed.lease == record.lease && is_near
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::barrier::{Arrive, Enter};
+    use crate::election::{Campaign, ValueMetadata};
+    use crate::session::Session;
+    use crate::testing::MemoryLedger;
+    use crate::{Command, Outcome};
+
+    /// One command for each kind of position other than locks, and the key of the position.
+    fn targets(lease: LeaseId) -> [(Command, &'static str); 4] {
+        let session = || Session::Existing(lease);
+        let campaign = |prefix: &'static str, media_type: &'static str| {
+            let about = Some(ValueMetadata {
+                prefix: "about/".into(),
+                value: media_type.into(),
+            });
+            Command::Campaign(Campaign {
+                prefix: prefix.into(),
+                session: session(),
+                value: "v".into(),
+                about,
+            })
+        };
+        let enter = Enter {
+            prefix: "d/".into(),
+            record: "rounds".into(),
+            session: session(),
+            count: 2,
+        };
+        let arrive = Arrive {
+            prefix: "c/".into(),
+            session: session(),
+            parties: 2,
+            generation: None,
+        };
+        [
+            (campaign("e/", "text/plain"), "e/7"),
+            (campaign("plain/", ""), "plain/7"),
+            (Command::Enter(enter), "d/waiters/7"),
+            (Command::Arrive(arrive), "c/parties/7"),
+        ]
+    }
+
+    /// The client repeats its request over another connection, then closes the first.
+    #[test]
+    fn a_position_that_another_request_has_returned_is_not_given_up() {
+        for (command, key) in targets(LeaseId::new(7)) {
+            let mut ledger = MemoryLedger::default();
+            ledger.grant(LeaseId::new(7), 10);
+            let hang_up = Command::GiveUp(GiveUp {
+                record: key.into(),
+                token: None,
+                extent: GiveUpExtent::IfUnseen,
+            });
+            ledger.apply(&command);
+            assert!(
+                matches!(
+                    ledger.apply(&hang_up),
+                    Outcome::GiveUp(GiveUpOutcome::Gone { .. })
+                ),
+                "{key}"
+            );
+            ledger.apply(&command);
+            ledger.apply(&command);
+            assert_eq!(
+                ledger.apply(&hang_up),
+                Outcome::GiveUp(GiveUpOutcome::Stays { holds: 1 }),
+                "{key}"
+            );
+        }
+    }
+}

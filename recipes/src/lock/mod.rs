@@ -1,0 +1,27 @@
+//! Locks of all kinds: mutexes, read-write locks, semaphores and sets of locks. A session has a
+//! claim on each, which holds or waits.
+
+mod amend;
+pub(crate) mod claim;
+pub(crate) mod claim_record;
+pub(crate) mod claim_target;
+mod claimable;
+pub(crate) mod delay;
+mod facts;
+pub(crate) mod give_up;
+mod guard;
+mod semaphore;
+mod unlock;
+
+pub use amend::{Amend, AmendOutcome, Amendment};
+pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue, HOLD_BYTES_MAX, HOLDS_MAX};
+pub use claim_record::{ClaimRecord, TARGETS_MAX, lists_keys, weight_of};
+pub use claim_target::{
+    ClaimCounts, ClaimStatus, ClaimTarget, Contenders, contender_key, readers, sharers, writers,
+};
+pub use claimable::Claimable;
+pub use delay::{LOCK_DELAY_SECONDS_MAX, LockDelay, ended, is_ended};
+pub use give_up::{CancelClaim, GiveUp, GiveUpExtent, GiveUpOutcome, Notice};
+pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards, guarded_ranges};
+pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
+pub use unlock::{Unlock, UnlockOutcome};

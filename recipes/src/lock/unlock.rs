@@ -1,0 +1,70 @@
+//! Unlocking of a claim that consists of one key, like those of etcd's clients: the key is deleted.
+
+use bytes::Bytes;
+use model::{KeyValue, Revision, wire};
+
+use crate::invalid::{Invalid, check_key};
+use crate::permission::{Owner, RequiredPermission};
+use crate::{Ledger, ResourceKind};
+
+/// Gives up a claim, whether it holds or waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unlock {
+    /// The claim's key.
+    pub key: Bytes,
+    /// Only the claim with this token; `None` accepts any.
+    pub token: Option<Revision>,
+}
+
+wire!(Unlock { key, token });
+
+/// Outcome of [`Unlock`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnlockOutcome {
+    /// This command ended the claim.
+    Unlocked {
+        /// Its token.
+        token: Revision,
+    },
+    /// There was no claim: it was already released, or its session has ended.
+    NotHeld,
+    /// The session has a newer claim, which stays.
+    Stale {
+        /// Token of the present claim.
+        current: Revision,
+    },
+}
+
+impl Unlock {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check_key(&self.key)
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        RequiredPermission::new(Owner::OfKey(&self.key))
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<UnlockOutcome, L::Fault> {
+        let Some(claim) = ledger.get(&self.key)? else {
+            return Ok(UnlockOutcome::NotHeld);
+        };
+        ledger.permit_claim(&self.key, || is_whole_claim(&claim))?;
+        let current = claim.create_revision;
+        if self.token.is_some_and(|token| token != current) {
+            return Ok(UnlockOutcome::Stale { current });
+        }
+        ledger.delete(&self.key)?;
+        Ok(UnlockOutcome::Unlocked { token: current })
+    }
+}
+
+/// Whether the right to participate suffices to delete this key. etcd's `Unlock` and `Resign` can
+/// name any key, also a session's record or one part of a larger claim.
+fn is_whole_claim(kv: &KeyValue) -> bool {
+    use ResourceKind::{Barriers, CyclicBarriers, Elections, Groups, Locks};
+    let is_target = [Locks, Elections, Groups, CyclicBarriers]
+        .iter()
+        .any(|kind| kind.admits(&kv.key));
+    // A barrier has no session: every party may release it.
+    (kv.lease.is_some() && is_target) || Barriers.name_in(&kv.key).is_some()
+}

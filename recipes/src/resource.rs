@@ -1,0 +1,285 @@
+//! Resources with a name in a namespace, their keys and their paths.
+//!
+//! ```text
+//! lock               /<namespace>/locks/<name>/<session>
+//! read-write lock    /<namespace>/rw-locks/<name>/{read,write,shared}/<session>               /<namespace>/_meta/rw-locks/<name>/<session>
+//! semaphore          /<namespace>/semaphores/<name>/claims/<session>                          /<namespace>/_meta/semaphores/<name>
+//! set of locks       a lock's key for each                                                    /<namespace>/_meta/lock-sets/<name>/<session>
+//! election           /<namespace>/elections/<name>/<session>
+//! barrier            /<namespace>/barriers/<name>
+//! double barrier     /<namespace>/double-barriers/<name>/{waiters/<session>, ready}
+//! cyclic barrier     /<namespace>/cyclic-barriers/<name>/{parties/<session>, generation}
+//! latch, counter     /<namespace>/{latches, counters}/<name>
+//! group              /<namespace>/groups/<name>/<session>
+//! queue              /<namespace>/queues/<name>/<message>
+//! schedule           /<namespace>/schedules/<name>
+//! metadata           /<namespace>/_meta/<folder>/<name>/…
+//! ```
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use model::{KeyRange, Rejection};
+use percent_encoding::percent_decode_str;
+
+use crate::lock::Claimable;
+use crate::names::{
+    InvalidName, Namespace, SessionId, check_name, escape, escape_in_path, namespace_url,
+};
+use crate::resource_kind::{Layout, ResourceKind};
+
+/// The folder of a namespace with the metadata of its resources.
+const META: &str = "_meta/";
+
+/// A resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resource {
+    /// Its namespace.
+    pub namespace: Namespace,
+    /// Its kind.
+    pub kind: ResourceKind,
+    /// Its name, unescaped.
+    pub name: String,
+}
+
+impl Resource {
+    /// The resource `name` of a kind in a namespace.
+    ///
+    /// # Errors
+    ///
+    /// The name is invalid. Refuse the request with the error's message, which states the rule.
+    pub fn new(namespace: Namespace, kind: ResourceKind, name: &str) -> Result<Self, InvalidName> {
+        check_name(name)?;
+        if name.starts_with('/') {
+            return Err(InvalidName(
+                "a name does not begin with \"/\"; for a raw key prefix, use etcd's API under /v3"
+                    .to_owned(),
+            ));
+        }
+        Ok(Self {
+            namespace,
+            kind,
+            name: name.to_owned(),
+        })
+    }
+
+    /// The name for etcd clients.
+    #[must_use]
+    pub fn etcd_name(&self) -> String {
+        self.key("", "")
+    }
+
+    /// Prefix of its keys. A lock set has no keys of its own: its prefix is that of the records of
+    /// its claims.
+    #[must_use]
+    pub fn prefix(&self) -> Bytes {
+        match self.kind.layout() {
+            Layout::Semaphore => self.key("", "/claims/").into(),
+            Layout::LockSet => self.meta(),
+            Layout::Mutex | Layout::Election | Layout::ReadWrite | Layout::NoClaims => {
+                self.key("", "/").into()
+            }
+        }
+    }
+
+    /// Prefix of its metadata.
+    #[must_use]
+    pub fn meta(&self) -> Bytes {
+        self.key(META, "/").into()
+    }
+
+    /// `/<namespace>/<parent><folder>/<name><suffix>`.
+    fn key(&self, parent: &str, suffix: &str) -> String {
+        let namespace = self.namespace.as_str();
+        let folder = self.kind.folder();
+        let name = escape(&self.name);
+        ["/", namespace, "/", parent, folder, "/", &name, suffix].concat()
+    }
+
+    /// Tries `permit` on each range of the resource's keys and metadata, until it allows one.
+    ///
+    /// # Errors
+    ///
+    /// The last rejection, if `permit` allows no range.
+    pub fn permit_any_keys(
+        &self,
+        permit: impl Fn(KeyRange) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
+        let permit_below = |parent| {
+            permit(KeyRange::prefix(self.key(parent, "/").into()))
+                .or_else(|_| permit(KeyRange::Single(self.key(parent, "").into())))
+        };
+        permit_below("").or_else(|_| permit_below(META))
+    }
+
+    /// Key of its record: the limit of a semaphore, or the last round of a double barrier.
+    #[must_use]
+    pub fn record(&self) -> Bytes {
+        self.key(META, "").into()
+    }
+
+    /// The form that the member's functions for claims take: for locks of every kind, and for
+    /// elections.
+    #[must_use]
+    pub fn claimable(&self) -> Claimable {
+        let prefix = self.prefix();
+        match self.kind.layout() {
+            Layout::ReadWrite => Claimable::ReadWrite {
+                prefix,
+                records: self.meta(),
+            },
+            Layout::Semaphore => Claimable::Semaphore {
+                prefix,
+                limit: self.record(),
+            },
+            Layout::LockSet => Claimable::Set { records: prefix },
+            Layout::Mutex | Layout::Election | Layout::NoClaims => Claimable::Mutex { prefix },
+        }
+    }
+
+    /// Its path in the REST API. Stored notices contain it.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let namespace = namespace_url(&self.namespace);
+        let name = Cow::from(escape_in_path(&self.name));
+        [&namespace, "/", self.kind.folder(), "/", &name].concat()
+    }
+}
+
+/// The resource and the session of a claim or a candidacy in `namespace`, by its key or its record;
+/// `None` for other keys.
+#[must_use]
+pub fn claim_of_key(namespace: &Namespace, key: &[u8]) -> Option<(Resource, SessionId)> {
+    let key = std::str::from_utf8(key).ok()?;
+    let (wait_queue, session) = key.rsplit_once('/')?;
+    let session = SessionId::parse(session).ok()?;
+    let wait_queue = wait_queue
+        .strip_prefix('/')?
+        .strip_prefix(namespace.as_str())?
+        .strip_prefix('/')?;
+    let (kind, name, part) = match wait_queue.strip_prefix(META) {
+        Some(meta) => {
+            let (kind, name) = meta.split_once('/')?;
+            (kind, name, "_meta")
+        }
+        None => {
+            let (kind, rest) = wait_queue.split_once('/')?;
+            let (name, part) = rest.split_once('/').unwrap_or((rest, ""));
+            (kind, name, part)
+        }
+    };
+    let kind = ResourceKind::from_folder(kind)?;
+    let is_claim = match kind.layout() {
+        Layout::Mutex | Layout::Election => part.is_empty(),
+        Layout::ReadWrite => matches!(part, "read" | "write"),
+        Layout::Semaphore => part == "claims",
+        Layout::LockSet => part == "_meta",
+        Layout::NoClaims => false,
+    };
+    let name = percent_decode_str(name)
+        .decode_utf8()
+        .ok()
+        .filter(|_| is_claim && !name.contains('/'))?;
+    Some((
+        Resource {
+            namespace: namespace.clone(),
+            kind,
+            name: name.into_owned(),
+        },
+        session,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(namespace: &str, kind: ResourceKind, name: &str) -> Resource {
+        Resource::new(Namespace::parse(namespace).unwrap(), kind, name).unwrap()
+    }
+
+    #[test]
+    fn a_lock_has_the_key_that_etcds_clients_use() {
+        assert_eq!(
+            named("default", ResourceKind::Locks, "orders").etcd_name(),
+            "/default/locks/orders"
+        );
+        assert_eq!(
+            named("default", ResourceKind::Locks, "orders").prefix(),
+            "/default/locks/orders/"
+        );
+    }
+
+    /// A user of etcd would otherwise get another lock without noticing.
+    #[test]
+    fn a_name_that_begins_with_a_slash_is_refused() {
+        for kind in ResourceKind::ALL {
+            let error = Resource::new(Namespace::default(), kind, "/my/app").unwrap_err();
+            assert!(error.to_string().contains("/v3"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_slash_in_a_name_is_not_a_slash_in_the_key() {
+        assert_eq!(
+            named("a", ResourceKind::Locks, "x/y").etcd_name(),
+            "/a/locks/x%2Fy"
+        );
+        assert_eq!(
+            named("a", ResourceKind::Locks, "x%2Fy").etcd_name(),
+            "/a/locks/x%252Fy",
+            "different names are different locks"
+        );
+        let nested = named("pay", ResourceKind::Elections, "a/b%");
+        assert_eq!(nested.prefix(), "/pay/elections/a%2Fb%25/");
+        assert_eq!(nested.meta(), "/pay/_meta/elections/a%2Fb%25/");
+        assert_eq!(nested.url(), "/v1/ns/pay/elections/a%2Fb%25");
+    }
+
+    #[test]
+    fn a_claim_of_any_kind_is_found_by_its_key() {
+        let namespace = Namespace::default();
+        let session = SessionId::parse("1f").unwrap();
+        for (kind, key) in [
+            (ResourceKind::Locks, "/default/locks/a%2Fb/1f"),
+            (ResourceKind::RwLocks, "/default/rw-locks/a%2Fb/read/1f"),
+            (ResourceKind::RwLocks, "/default/rw-locks/a%2Fb/write/1f"),
+            (
+                ResourceKind::Semaphores,
+                "/default/semaphores/a%2Fb/claims/1f",
+            ),
+            (ResourceKind::LockSets, "/default/_meta/lock-sets/a%2Fb/1f"),
+            (ResourceKind::Elections, "/default/elections/a%2Fb/1f"),
+        ] {
+            let claim = Some((named("default", kind, "a/b"), session));
+            assert_eq!(claim_of_key(&namespace, key.as_bytes()), claim, "{key}");
+        }
+    }
+
+    #[test]
+    fn other_keys_are_no_claims() {
+        for key in [
+            "/default/locks/a",
+            "/default/locks/a/xyz",
+            "/other/locks/a/1",
+            "/default/locks/a/b/1",
+            "/default/rw-locks/a/shared/1f",
+            "/default/semaphores/a/1f",
+            "/default/_meta/rw-locks/a/1f",
+            "/default/_meta/lock-sets/a/b/1f",
+            "/default/groups/a/1f",
+            "/default/_sessions/1f",
+            "\u{0}",
+        ] {
+            assert_eq!(
+                claim_of_key(&Namespace::default(), key.as_bytes()),
+                None,
+                "{key}"
+            );
+        }
+        assert_eq!(
+            claim_of_key(&Namespace::default(), b"/default/locks/\xff/1"),
+            None
+        );
+    }
+}

@@ -1,0 +1,101 @@
+//! The facts and the stored outcomes of the commands of sessions.
+
+use model::{LeaseId, Revision, wire};
+
+use super::{Notify, NotifyOutcome, OpenChosenSession, OpenSession, SessionOutcome};
+use crate::Ledger;
+use crate::facts::{Facts, Proposer, Records, Work};
+use crate::stored_outcome::StoresOutcome;
+
+impl OpenSession {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+impl OpenChosenSession {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::None,
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+impl Notify {
+    pub(crate) const fn facts(&self) -> Facts<'_> {
+        Facts {
+            work: Work::Short,
+            ranges: Vec::new(),
+            wait_queues: Vec::new(),
+            records: Records::Notice,
+            proposer: Proposer::Client,
+        }
+    }
+}
+
+/// A session that was opened, alone or together with a position.
+pub(crate) struct StoredSession {
+    pub(crate) lease: LeaseId,
+    pub(crate) ttl: i64,
+}
+
+wire!(StoredSession { lease, ttl });
+
+impl StoresOutcome for OpenSession {
+    type Outcome = SessionOutcome;
+    type Stored = StoredSession;
+
+    fn store(outcome: &SessionOutcome) -> Option<StoredSession> {
+        let SessionOutcome::Opened { lease, ttl } = *outcome else {
+            return None;
+        };
+        Some(StoredSession { lease, ttl })
+    }
+
+    fn restore<L: Ledger>(stored: StoredSession, _: &L) -> Result<SessionOutcome, L::Fault> {
+        let StoredSession { lease, ttl } = stored;
+        Ok(SessionOutcome::Opened { lease, ttl })
+    }
+
+    fn fits(&self, _: &StoredSession) -> bool {
+        true
+    }
+
+    fn lease(&self) -> Option<LeaseId> {
+        Some(self.lease)
+    }
+}
+
+impl StoresOutcome for Notify {
+    type Outcome = NotifyOutcome;
+    type Stored = Revision;
+
+    fn store(outcome: &NotifyOutcome) -> Option<Revision> {
+        let NotifyOutcome::Notified { token } = outcome else {
+            return None;
+        };
+        Some(*token)
+    }
+
+    fn restore<L: Ledger>(token: Revision, _: &L) -> Result<NotifyOutcome, L::Fault> {
+        Ok(NotifyOutcome::Notified { token })
+    }
+
+    fn fits(&self, _: &Revision) -> bool {
+        true
+    }
+
+    fn lease(&self) -> Option<LeaseId> {
+        None
+    }
+}

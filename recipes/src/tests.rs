@@ -1,0 +1,204 @@
+//! Tests of the small recipes: each command has one binary form, and invalid commands are refused.
+
+mod barriers;
+mod counters;
+mod groups;
+mod latches;
+mod queues;
+mod schedules;
+
+use bytes::Bytes;
+use model::{KeyRange, KeyValue, LeaseId, Revision};
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use crate::barrier::*;
+use crate::counter::*;
+use crate::group::*;
+use crate::queue::*;
+use crate::schedule::*;
+use crate::session::{NoSession, OpenSession, Session, SessionRecord};
+use crate::testing::MemoryLedger;
+use crate::{Command, Invalid, Ledger, Recipe};
+
+pub(super) fn lease(id: i64) -> LeaseId {
+    LeaseId::new(id)
+}
+
+pub(super) fn existing(id: i64) -> Session {
+    Session::Existing(lease(id))
+}
+
+/// A lease that is not a session's.
+pub(super) fn opening(id: i64) -> OpenSession {
+    OpenSession {
+        lease: lease(id),
+        ttl: 10,
+        record: None,
+    }
+}
+
+/// A session that is opened with a record under this key.
+pub(super) fn with_record(id: i64, key: &str) -> Session {
+    let record = SessionRecord {
+        key: key.to_owned().into(),
+        value: Bytes::new(),
+    };
+    Session::New(OpenSession {
+        record: Some(record),
+        ..opening(id)
+    })
+}
+
+/// A store with leases 1 to `count`.
+pub(super) fn with_leases(count: i64) -> MemoryLedger {
+    let mut ledger = MemoryLedger::default();
+    assert!((1..=count).all(|id| ledger.grant(lease(id), 10)));
+    ledger
+}
+
+/// Applies a recipe, also on a member that has just started.
+pub(super) fn run<R: Recipe + Clone>(ledger: &mut MemoryLedger, recipe: R) -> R::Outcome
+where
+    R::Outcome: PartialEq + std::fmt::Debug,
+{
+    let mut restarted = ledger.restarted();
+    let outcome = ledger.run(recipe.clone());
+    assert_eq!(restarted.run(recipe), outcome);
+    assert_eq!(restarted, *ledger);
+    outcome
+}
+
+/// Names of the keys below `prefix`.
+pub(super) fn names(ledger: &MemoryLedger, prefix: &'static str) -> Vec<String> {
+    let below = KeyRange::prefix(prefix.into());
+    ledger
+        .range(&below)
+        .map(|kv| String::from_utf8(kv.key[prefix.len()..].to_vec()).unwrap())
+        .collect()
+}
+
+/// The value of a key.
+pub(super) fn value(ledger: &MemoryLedger, key: &'static str) -> Option<String> {
+    let range = KeyRange::Single(key.into());
+    ledger
+        .range(&range)
+        .next()
+        .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
+}
+
+fn bytes() -> impl Strategy<Value = Bytes> {
+    vec(any::<u8>(), 0..20).prop_map(Bytes::from)
+}
+
+fn open_strategy() -> impl Strategy<Value = OpenSession> {
+    let record = (bytes(), bytes()).prop_map(|(key, value)| SessionRecord { key, value });
+    (any::<i64>(), any::<i64>(), option::of(record)).prop_map(|(id, ttl, record)| OpenSession {
+        lease: lease(id),
+        ttl,
+        record,
+    })
+}
+
+fn session() -> impl Strategy<Value = Session> {
+    prop_oneof![
+        any::<i64>().prop_map(existing),
+        open_strategy().prop_map(Session::New)
+    ]
+}
+
+fn command() -> impl Strategy<Value = Command> {
+    prop_oneof![
+        barriers::commands(),
+        counters::commands(),
+        groups::commands(),
+        latches::commands(),
+        queues::commands(),
+        schedules::commands(),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn decoding_inverts_encoding_and_refuses_every_cut(command in command(), more: u8) {
+        let encoded = command.encode();
+        for length in 0..encoded.len() {
+            prop_assert!(Command::decode(encoded.slice(..length)).is_err());
+        }
+        prop_assert!(Command::decode([&encoded[..], &[more]].concat().into()).is_err());
+        prop_assert_eq!(Command::decode(encoded), Ok(command));
+    }
+
+    /// Any command on any state respects the ledger's checks, such as that no key is written twice.
+    #[test]
+    fn no_command_breaks_the_ledger(
+        commands in vec(command(), 1..20),
+        values in vec((bytes(), bytes()), 0..8),
+        leases in vec(any::<i64>(), 0..4),
+    ) {
+        let mut ledger = MemoryLedger::default();
+        for id in leases {
+            ledger.grant(lease(id), 10);
+        }
+        for (key, value) in values {
+            if !key.is_empty() {
+                ledger.put_all([(key, value, LeaseId::NONE)]);
+            }
+        }
+        for command in commands {
+            ledger.apply(&command);
+        }
+    }
+}
+
+/// The log keeps these bytes forever. A change needs a new tag; never adapt the expectation.
+#[test]
+fn the_binary_form_is_fixed() {
+    let form = |command: Command| command.encode();
+    let hold = Command::HoldBarrier(HoldBarrier { key: "b".into() });
+    assert_eq!(form(hold).as_ref(), b"\x19\x01\0\0\0b");
+    let enter = Enter {
+        prefix: "d/".into(),
+        record: "r".into(),
+        session: existing(7),
+        count: 3,
+    };
+    assert_eq!(
+        form(Command::Enter(enter)).as_ref(),
+        b"\x1a\x02\0\0\0d/\x01\0\0\0r\0\x07\0\0\0\0\0\0\0\x03\0\0\0"
+    );
+    let leave = Leave {
+        prefix: "d/".into(),
+        record: "r".into(),
+        lease: lease(7),
+        generation: Some(2),
+    };
+    assert_eq!(
+        form(Command::Leave(leave)).as_ref(),
+        b"\x1b\x02\0\0\0d/\x01\0\0\0r\x07\0\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0"
+    );
+    let increment = Increment {
+        key: "c".into(),
+        by: -1,
+        min: Some(0),
+        max: None,
+    };
+    assert_eq!(
+        form(Command::Increment(increment)).as_ref(),
+        b"\x20\x01\0\0\0c\xff\xff\xff\xff\xff\xff\xff\xff\x01\0\0\0\0\0\0\0\0\0"
+    );
+    let settle = Settle {
+        message: "m".into(),
+        hold: "h".into(),
+        token: Revision::new(5),
+        verdict: Verdict::Return { delay: None },
+    };
+    assert_eq!(
+        form(Command::Settle(settle)).as_ref(),
+        b"\x25\x01\0\0\0m\x01\0\0\0h\x05\0\0\0\0\0\0\0\x01\0"
+    );
+}
