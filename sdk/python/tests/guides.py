@@ -27,7 +27,7 @@ def start_leading(token: int) -> None:
 
 
 def locks(q: Quorate) -> None:
-    # guide: locks
+    # guide: recipes/lock
     with q.lock("my-job") as held:
         run_job(held.token)  # stop when held.lost is set
 
@@ -35,12 +35,12 @@ def locks(q: Quorate) -> None:
         run_job(both.token)
     # end
 
-    # guide: fencing
+    # guide: recipes/lock/fencing
     with q.lock("report") as held:
         q.kv.put("last-run", "done", fence=held)
     # end
 
-    # guide: read-write-locks
+    # guide: recipes/lock/read-write
     with q.rw_lock("catalog").read() as reader:
         run_job(reader.token)
 
@@ -48,14 +48,14 @@ def locks(q: Quorate) -> None:
         run_job(writer.token)
     # end
 
-    # guide: semaphores
+    # guide: recipes/lock/semaphore
     with q.semaphore("gpu", limit=4).acquire() as permit:
         run_job(permit.token)
     # end
 
 
 def workers(q: Quorate) -> None:
-    # guide: elections
+    # guide: recipes/election
     def lead(term: Held) -> None:
         start_leading(term.token)
         term.lost.wait()  # then stop the work
@@ -65,7 +65,7 @@ def workers(q: Quorate) -> None:
     handled.acquire()
     worker.stop()
 
-    # guide: queues
+    # guide: recipes/queue
     def send_email(message: Message) -> None:
         handle(message.text)
 
@@ -75,7 +75,7 @@ def workers(q: Quorate) -> None:
     handled.acquire()
     worker.stop()
 
-    # guide: schedules
+    # guide: recipes/schedule
     def nightly(tick: Message) -> None:
         handle(tick.text)
 
@@ -86,7 +86,7 @@ def workers(q: Quorate) -> None:
 
 
 def coordination(q: Quorate) -> None:
-    # guide: barriers
+    # guide: recipes/barrier
     barrier = q.barrier("migration")
     barrier.hold()  # before the migration
     barrier.release()  # after it
@@ -105,14 +105,14 @@ def coordination(q: Quorate) -> None:
         q.cyclic_barrier("round", parties=2).wait()
     # end
 
-    # guide: groups
+    # guide: recipes/group
     membership = q.group("api").join("10.0.0.7:8080")
     for member in q.group("api").members():
         print(member.value)
     membership.leave()
     # end
 
-    # guide: counters
+    # guide: recipes/counter
     print(q.counter("seats").add(3))
     # end
 
@@ -128,7 +128,7 @@ def values(q: Quorate) -> None:
         q.kv.delete(change.key)
     # end
 
-    # guide: configuration
+    # guide: recipes/config
     @dataclass
     class Shop:
         pool_size: int

@@ -30,7 +30,7 @@ fn start_leading(token: u64) {
 }
 
 async fn locks(q: &Quorate) -> Result<()> {
-    // guide: locks
+    // guide: recipes/lock
     let held = q.lock("my-job").await?;
     run_job(held.token()); // stop when held.lost() returns
     held.release().await?;
@@ -40,13 +40,13 @@ async fn locks(q: &Quorate) -> Result<()> {
     both.release().await?;
     // end
 
-    // guide: fencing
+    // guide: recipes/lock/fencing
     let held = q.lock("report").await?;
     q.kv().put("last-run", "done").fence(&held).await?;
     held.release().await?;
     // end
 
-    // guide: read-write-locks
+    // guide: recipes/lock/read-write
     let reader = q.rw_lock("catalog").read().await?;
     run_job(reader.token());
     reader.release().await?;
@@ -56,7 +56,7 @@ async fn locks(q: &Quorate) -> Result<()> {
     writer.release().await?;
     // end
 
-    // guide: semaphores
+    // guide: recipes/lock/semaphore
     let permit = q.semaphore("gpu", 4).acquire(1).await?;
     run_job(permit.token());
     permit.release().await?;
@@ -65,7 +65,7 @@ async fn locks(q: &Quorate) -> Result<()> {
 }
 
 async fn workers(q: &Quorate) -> Result<()> {
-    // guide: elections
+    // guide: recipes/election
     let worker = q.election("my-worker").run("10.0.0.7:8080", async |term| {
         start_leading(term.token());
         term.ended().await; // then stop the work
@@ -75,7 +75,7 @@ async fn workers(q: &Quorate) -> Result<()> {
     HANDLED.notified().await;
     worker.stop().await;
 
-    // guide: queues
+    // guide: recipes/queue
     let emails = q.queue("emails");
     emails.send("ann@example.com").await?;
 
@@ -91,7 +91,7 @@ async fn workers(q: &Quorate) -> Result<()> {
     HANDLED.notified().await;
     worker.stop().await;
 
-    // guide: schedules
+    // guide: recipes/schedule
     let worker = q
         .every("nightly", "0 3 * * *", async |tick| {
             handle(tick.text());
@@ -106,7 +106,7 @@ async fn workers(q: &Quorate) -> Result<()> {
 }
 
 async fn coordination(q: &Quorate) -> Result<()> {
-    // guide: barriers
+    // guide: recipes/barrier
     let barrier = q.barrier("migration");
     barrier.hold().await?; // before the migration
     barrier.release().await?; // after it
@@ -127,7 +127,7 @@ async fn coordination(q: &Quorate) -> Result<()> {
     }
     // end
 
-    // guide: groups
+    // guide: recipes/group
     let membership = q.group("api").join("10.0.0.7:8080").await?;
     for member in q.group("api").members().await? {
         println!("{}", String::from_utf8_lossy(member.value()));
@@ -135,7 +135,7 @@ async fn coordination(q: &Quorate) -> Result<()> {
     membership.leave().await;
     // end
 
-    // guide: counters
+    // guide: recipes/counter
     let seats = q.counter("seats").add(3).await?;
     println!("{seats}");
     // end
@@ -153,7 +153,7 @@ async fn values(q: &Quorate) -> Result<()> {
     }
     // end
 
-    // guide: configuration
+    // guide: recipes/config
     #[derive(serde::Deserialize)]
     struct Shop {
         pool_size: u32,

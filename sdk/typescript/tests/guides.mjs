@@ -25,7 +25,7 @@ function startLeading(token) {
 }
 
 async function locks(q) {
-  // guide: locks
+  // guide: recipes/lock
   await q.withLock("my-job", async (held) => {
     await runJob(held.token); // stop when held.signal aborts
   });
@@ -34,13 +34,13 @@ async function locks(q) {
   await both.run(() => runJob(both.token)); // then releases
   // end
 
-  // guide: fencing
+  // guide: recipes/lock/fencing
   await q.withLock("report", async (held) => {
     await q.kv.put("last-run", "done", { fence: held });
   });
   // end
 
-  // guide: read-write-locks
+  // guide: recipes/lock/read-write
   const reader = await q.rwLock("catalog").read();
   await reader.run(() => runJob(reader.token)); // then releases
 
@@ -48,14 +48,14 @@ async function locks(q) {
   await writer.run(() => runJob(writer.token));
   // end
 
-  // guide: semaphores
+  // guide: recipes/lock/semaphore
   const permit = await q.semaphore("gpu", 4).acquire();
   await permit.run(() => runJob(permit.token)); // then releases
   // end
 }
 
 function elections(q) {
-  // guide: elections
+  // guide: recipes/election
   const worker = q.election("my-worker").run("10.0.0.7:8080", async (term) => {
     startLeading(term.token);
     await once(term.signal, "abort"); // then stop the work
@@ -65,7 +65,7 @@ function elections(q) {
 }
 
 async function queues(q) {
-  // guide: queues
+  // guide: recipes/queue
   const emails = q.queue("emails");
   await emails.send("ann@example.com");
 
@@ -78,7 +78,7 @@ async function queues(q) {
 }
 
 async function schedules(q) {
-  // guide: schedules
+  // guide: recipes/schedule
   const nightly = (tick) => handle(tick.text);
   const worker = await q.every("nightly", "0 3 * * *", nightly, {
     timeZone: "Europe/Berlin",
@@ -88,7 +88,7 @@ async function schedules(q) {
 }
 
 async function coordination(q) {
-  // guide: barriers
+  // guide: recipes/barrier
   const barrier = q.barrier("migration");
   await barrier.hold(); // before the migration
   await barrier.release(); // after it
@@ -109,7 +109,7 @@ async function coordination(q) {
   }
   // end
 
-  // guide: groups
+  // guide: recipes/group
   const membership = await q.group("api").join("10.0.0.7:8080");
   for (const member of await q.group("api").members()) {
     console.log(member.value);
@@ -117,7 +117,7 @@ async function coordination(q) {
   await membership.leave();
   // end
 
-  // guide: counters
+  // guide: recipes/counter
   console.log(await q.counter("seats").add(3));
   // end
 }
@@ -133,7 +133,7 @@ async function values(q) {
   }
   // end
 
-  // guide: configuration
+  // guide: recipes/config
   await q.publish("shop/prod", { "pool.size": 50 });
   const settings = await q.config("shop/prod", {
     model: { poolSize: "integer" },

@@ -1,15 +1,17 @@
 """Data for the pages: their files, their settings, and the commands that cannot run here, with the reasons."""
 
+from pathlib import Path
+
 # Files that a page expects, by page.
 JOB = {"job.sh": "#!/bin/sh\necho working\n"}
 FILES = {
-    "docs/configuration.md": {"reload.sh": "#!/bin/sh\ncat\n"},
+    "docs/recipes/config.md": {"reload.sh": "#!/bin/sh\ncat\n"},
     "docs/command-line.md": JOB,
-    "docs/locks.md": JOB,
-    "docs/queues.md": JOB,
+    "docs/recipes/lock.md": JOB,
+    "docs/recipes/queue.md": JOB,
     "docs/recipes.md": JOB,
-    "docs/schedules.md": JOB,
-    "docs/shell-locks.md": JOB,
+    "docs/recipes/schedule.md": JOB,
+    "docs/recipes/lock/shell.md": JOB,
     "docs/operations/grow.md": {
         "n4.env": """ETCD_NAME="n4"
 ETCD_INITIAL_CLUSTER="n4=http://127.0.0.1:2386,n3=http://127.0.0.1:2384,n2=http://127.0.0.1:2382,n1=http://127.0.0.1:2380"
@@ -23,8 +25,6 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
 ENDPOINTS = "export ETCDCTL_ENDPOINTS=127.0.0.1:2379,127.0.0.1:2381,127.0.0.1:2383"
 CLUSTER = f"{ENDPOINTS}; deploy/local/cluster.sh start >cluster.log && quorate put greeting hello && quorate member list"
 MEMBERS = "42b4c95db84f2660, started, n3, …\n9e85cc091d4d15bb, started, n2, …\nb71f75320dc06a6c, started, n1, …"
-LOST_MAJORITY = f"""{CLUSTER} && deploy/local/cluster.sh stop n1 n2
-until command curl -s 127.0.0.1:2383/health | grep 'NO LEADER'; do sleep 0.1; done"""
 # The etcd that ../install.sh installs.
 FROM_ETCD = """member; command quorate --data-dir new --listen-client-urls http://127.0.0.2:2379 --listen-peer-urls http://127.0.0.2:2380 2>new.log &
 etcd-3.5 --data-dir old --listen-client-urls http://127.0.0.3:2379 --advertise-client-urls http://127.0.0.3:2379 --listen-peer-urls http://127.0.0.3:2380 2>old.log &
@@ -44,7 +44,37 @@ WITH_ROOT = "echo secret >password; member --initial-root-password-file password
 OPEN_PORTS = """member --name n1 --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://10.0.0.1:2380
 for port in client peer; do retry grep "every process that reaches the $port port" member.log; done"""
 WITH_USER = "member --bcrypt-cost 4 && quorate user add alice:secret && quorate role add payments && quorate user grant-role alice payments"
+# Clusters from `quorate init`. The shell gets only what the runbooks tell a reader to set.
+RUNBOOKS = Path(__file__).resolve().parents[3] / "docs/runbooks"
+RUNBOOK_SHELL = (RUNBOOKS / "README.md").read_text().split("```sh\n")[1].split("```")[0]
+INIT = """declare -A pids
+launch() { for name; do "$WORK/bin/quorate" --config-file prod/$name/quorate.yaml --bcrypt-cost 4 >$name.log 2>&1 & pids[$name]=$!; done; }
+start() { launch "$@"; for name; do retry grep -s 'ready to serve client requests' $name.log; done; }
+stop() { local signal=$1; shift; for name; do kill -$signal ${pids[$name]}; wait ${pids[$name]}; rm $name.log; done; }
+restart_all() { for each in n1 n2 n3; do stop TERM $each; start $each; done; }
+# Makes `retry` wait for a verdict, because the exit status is not 0 in an outage.
+expect_verdict() { verdict=$1; retry() { until "$@" | grep -A 99 "^$verdict"; do sleep 0.1; done; }; }
+quorate init prod --member n1=10.0.0.1"""
+INIT_ONE = f"{INIT}\n{RUNBOOK_SHELL}start n1"
+INIT_THREE = f"{INIT} --member n2=10.0.0.2 --member n3=10.0.0.3\n{RUNBOOK_SHELL}"
+NO_QUORUM = f"""{INIT_THREE}start n1 n2 n3; stop KILL n2 n3; expect_verdict 'No quorum'
+until command curl -s $MEMBER/health | grep 'NO LEADER'; do sleep 0.1; done"""
+INCIDENTS = {
+    "QuorateInsufficientMembers": f"{NO_QUORUM}; stop TERM n1; launch n1",
+    "QuorateNoLeader": NO_QUORUM,
+    "QuorateMembersDown": f"{INIT_THREE}start n1 n2 n3; stop KILL n3; expect_verdict 'Degraded: n3 does not'",
+    "QuorateBackupOverdue": f"""{INIT_THREE}for name in n1 n2; do echo "backup-to: $WORK/$name.backups" >>prod/$name/quorate.yaml; done
+start n1 n2 n3; expect_verdict 'Degraded: The backup'""",
+    "QuorateAlarm": f"""{INIT_ONE}; expect_verdict 'No space'
+curl $MEMBER/v3/maintenance/alarm -H "authorization: $(quorate token create a --scope cluster:admin)" -d '{{"action": "ACTIVATE", "alarm": "NOSPACE"}}'""",
+}
+LOST_MAJORITY = NO_QUORUM.replace("stop KILL", "quorate put greeting hello; quorate get greeting --endpoints $MEMBER; stop KILL")
+RESTORED = f"""{INIT_ONE}; quorate snapshot save backup; stop KILL n1; rm -r prod/n1/data
+quorate snapshot restore backup --config-file prod/n1/quorate.yaml && start n1"""
 SETTINGS = {
+    **{(f"docs/runbooks/{page.name}", "Diagnosis"): (INCIDENTS.get(page.stem, INIT_ONE), None) for page in RUNBOOKS.glob("Quorate*.md")},
+    ("docs/runbooks/README.md", "Prepare your shell"): (INIT, None),
+    ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {INIT_THREE}start n1 n2 n3", None),
     ("docs/operations/damage.md", "Salvage a sole member"): (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
@@ -54,13 +84,13 @@ SETTINGS = {
     ("docs/access/revoke.md", "Revoke access"): (WITH_USER, None),
     ("docs/access/root-password.md", "Reset the root password"): (WITH_ROOT, None),
     ("docs/access/root-password.md", "Without any credentials"): (f"{WITH_ROOT}; unset QUORATE_USER", None),
-    ("docs/configuration/publish.md", "Edit and publish"): (FIRST_RELEASE, None),
-    ("docs/configuration/rollouts.md", "Roll out and roll back"): (FIRST_RELEASE, None),
-    ("docs/configuration/follow.md", "Follow over HTTP"): (FIRST_RELEASE, None),
-    ("docs/configuration/schemas.md", "Validate with a schema"): (FIRST_RELEASE, None),
-    ("docs/configuration/export.md", "Export and import"): (FIRST_RELEASE, None),
-    ("docs/configuration/storage.md", "Read a configuration as keys"): (FIRST_RELEASE, None),
-    ("docs/configuration/secrets.md", "Keep a secret"): ("true", None),
+    ("docs/recipes/config/publish.md", "Edit and publish"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/rollouts.md", "Roll out and roll back"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/follow.md", "Follow over HTTP"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/schemas.md", "Validate with a schema"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/export.md", "Export and import"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/storage.md", "Read a configuration as keys"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/secrets.md", "Keep a secret"): ("true", None),
     ("docs/tutorial.md", "1. Start a member"): ("true", None),
     ("docs/backups.md", "Backups and restores"): ("member && quorate snapshot save backups/ && quorate init prod --member n1=10.0.0.1", None),
     ("docs/migration.md", "With a short pause of writes"): (MIGRATION, None),
@@ -72,8 +102,9 @@ SETTINGS = {
     ("docs/operations/shrink.md", "Remove members"): (CLUSTER, MEMBERS),
     ("docs/operations/replace.md", "Replace a member by hand"): (CLUSTER, MEMBERS),
     ("docs/operations/restart.md", "Restart without downtime"): (CLUSTER, MEMBERS),
-    ("docs/operations/lost-majority.md", "Recover from a lost majority"): (LOST_MAJORITY, MEMBERS),
-    ("docs/operations/lost-majority.md", "Continue with one member"): (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
+    ("docs/operations/lost-majority.md", "Recover from a lost majority"): (LOST_MAJORITY, None),
+    ("docs/operations/lost-majority.md", "Continue with one member"): (f"{INIT_THREE}start n1 n2 n3; stop KILL n1 n2 n3; ln -s prod/n1/data DATA", None),
+    ("docs/operations/lost-majority.md", "Confirm the recovery"): (RESTORED, None),
     ("docs/operations/peer-tls.md", "TLS between members"): (CERTIFICATES, None),
     ("docs/operations/client-tls.md", "TLS for clients"): (CERTIFICATES, None),
 }
@@ -92,10 +123,12 @@ INSTEAD = {
     "10.0.0.4:2379": "10.0.0.1:2385",
     "n4=10.0.0.4": "n4=10.0.0.1:2385",
     "quorate snapshot restore s3://my-bucket/prod": "lose_all_disks; quorate snapshot restore backups",
+    "backup-to: s3://my-bucket/prod": "backup-to: scheduled",
     "s3://my-bucket/prod": "backups",
     "s3://bucket/prod": "backups",
     "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml": "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml --yes |& stop_etcd_when_asked",
     "/var/lib/etcd": "moved.etcd",
+    "OLD_ID": "$(quorate status | grep -oP 'confirm-recovery \\K\\w+')",
     "$EDITOR": "touch",
     "quorate user add root": "quorate user add root:PASSWORD",
     "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",
@@ -115,6 +148,7 @@ INSTEAD = {
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
     # Its test write times out on a stalled machine.
     "quorate status": "retry quorate status",
+    "cluster-secret >/dev/null": "cluster-secret >/dev/null && restart_all",
     "sleep 20": "true",
     "member list": "member list | sort -t, -k3 -r",
     "quorate member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3

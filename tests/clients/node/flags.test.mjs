@@ -3,7 +3,7 @@
 //
 // flagd-core has a compiler and an interpreter. A case counts if both give the
 // same result, and neither fails in the rule. The generator avoids the
-// differences that docs/configuration/flags.md lists.
+// differences that docs/recipes/config/flags.md lists.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";

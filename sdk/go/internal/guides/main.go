@@ -49,7 +49,7 @@ func startLeading(token int64) {
 }
 
 func locks(ctx context.Context, q *quorate.Client) error {
-	// guide: locks
+	// guide: recipes/lock
 	held, err := q.Lock(ctx, "my-job")
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func locks(ctx context.Context, q *quorate.Client) error {
 }
 
 func fencing(ctx context.Context, q *quorate.Client) error {
-	// guide: fencing
+	// guide: recipes/lock/fencing
 	held, err := q.Lock(ctx, "report")
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func fencing(ctx context.Context, q *quorate.Client) error {
 }
 
 func readWriteLocks(ctx context.Context, q *quorate.Client) error {
-	// guide: read-write-locks
+	// guide: recipes/lock/read-write
 	reader, err := q.RWLock("catalog").Read(ctx)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func readWriteLocks(ctx context.Context, q *quorate.Client) error {
 }
 
 func semaphores(ctx context.Context, q *quorate.Client) error {
-	// guide: semaphores
+	// guide: recipes/lock/semaphore
 	permit, err := q.Semaphore("gpu", 4).Acquire(ctx, 1)
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func elections(ctx context.Context, q *quorate.Client) error {
 		<-handled
 		cancel()
 	}()
-	// guide: elections
+	// guide: recipes/election
 	lead := func(ctx context.Context, term quorate.Held) error {
 		startLeading(term.Token())
 		<-ctx.Done() // then stop the work
@@ -136,7 +136,7 @@ func elections(ctx context.Context, q *quorate.Client) error {
 }
 
 func queues(ctx context.Context, q *quorate.Client) error {
-	// guide: queues
+	// guide: recipes/queue
 	_, err := q.Queue("emails").Send(ctx, []byte("ann@example.com"))
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func queues(ctx context.Context, q *quorate.Client) error {
 }
 
 func schedules(ctx context.Context, q *quorate.Client) error {
-	// guide: schedules
+	// guide: recipes/schedule
 	nightly := func(ctx context.Context, tick quorate.Message) error {
 		handle(string(tick.Value))
 		return nil
@@ -171,7 +171,7 @@ func schedules(ctx context.Context, q *quorate.Client) error {
 }
 
 func barriers(ctx context.Context, q *quorate.Client) error {
-	// guide: barriers
+	// guide: recipes/barrier
 	barrier := q.Barrier("migration")
 	if err := barrier.Hold(ctx); err != nil { // before the migration
 		return err
@@ -213,7 +213,7 @@ func barriers(ctx context.Context, q *quorate.Client) error {
 }
 
 func groups(ctx context.Context, q *quorate.Client) error {
-	// guide: groups
+	// guide: recipes/group
 	membership, err := q.Group("api").Join(ctx, "10.0.0.7:8080")
 	if err != nil {
 		return err
@@ -232,7 +232,7 @@ func groups(ctx context.Context, q *quorate.Client) error {
 }
 
 func counters(ctx context.Context, q *quorate.Client) error {
-	// guide: counters
+	// guide: recipes/counter
 	seats, err := q.Counter("seats").Add(ctx, 3)
 	if err != nil {
 		return err
@@ -266,7 +266,7 @@ func keys(ctx context.Context, q *quorate.Client) error {
 }
 
 func configuration(ctx context.Context, q *quorate.Client) error {
-	// guide: configuration
+	// guide: recipes/config
 	type Shop struct{ PoolSize int }
 
 	_, err := q.Publish(ctx, "shop/prod", map[string]any{"pool.size": 50})

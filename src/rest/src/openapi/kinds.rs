@@ -49,14 +49,15 @@ mod tests {
             let (name, need) = kind.name_and_need();
             let (article, name) = name.split_once(' ').unwrap();
             let (page, anchor) = match kind {
-                ResourceKind::LockSets => ("locks", "#lock-sets"),
-                ResourceKind::RwLocks => ("read-write-locks", ""),
-                ResourceKind::DoubleBarriers => ("barriers", "#double-barrier"),
-                ResourceKind::CyclicBarriers => ("barriers", "#cyclic-barrier"),
-                ResourceKind::Latches => ("barriers", "#countdown-latch"),
-                _ => (kind.folder(), ""),
+                ResourceKind::LockSets => ("lock", "#lock-sets"),
+                ResourceKind::RwLocks => ("lock/read-write", ""),
+                ResourceKind::Semaphores => ("lock/semaphore", ""),
+                ResourceKind::DoubleBarriers => ("barrier", "#double-barrier"),
+                ResourceKind::CyclicBarriers => ("barrier", "#cyclic-barrier"),
+                ResourceKind::Latches => ("barrier", "#countdown-latch"),
+                _ => (name, ""),
             };
-            let page = format!("{page}.md");
+            let page = format!("recipes/{page}.md");
             let address = if docs.join(&page).exists() {
                 format!(" ([{page}]({page}{anchor}))")
             } else {

@@ -57,7 +57,7 @@ final class Guides {
   }
 
   private static void locks(Quorate q) {
-    // guide: locks
+    // guide: recipes/lock
     try (Held held = q.lock("my-job")) {
       runJob(held.token()); // stop when held.lost() completes
     }
@@ -67,13 +67,13 @@ final class Guides {
     }
     // end
 
-    // guide: fencing
+    // guide: recipes/lock/fencing
     try (Held held = q.lock("report")) {
       q.kv().put("last-run", "done".getBytes(UTF_8), WriteOptions.DEFAULT.withFence(held));
     }
     // end
 
-    // guide: read-write-locks
+    // guide: recipes/lock/read-write
     try (Held reader = q.rwLock("catalog").read()) {
       runJob(reader.token());
     }
@@ -83,7 +83,7 @@ final class Guides {
     }
     // end
 
-    // guide: semaphores
+    // guide: recipes/lock/semaphore
     try (Held permit = q.semaphore("gpu", 4).acquire()) {
       runJob(permit.token());
     }
@@ -91,7 +91,7 @@ final class Guides {
   }
 
   private static Worker elections(Quorate q) {
-    // guide: elections
+    // guide: recipes/election
     Handler<Election.Term> lead =
         term -> {
           startLeading(term.token());
@@ -105,7 +105,7 @@ final class Guides {
   }
 
   private static Worker queues(Quorate q) {
-    // guide: queues
+    // guide: recipes/queue
     q.queue("emails").send("ann@example.com");
 
     var options = WorkOptions.DEFAULT.withWorkers(4).withMaxAttempts(5);
@@ -115,7 +115,7 @@ final class Guides {
   }
 
   private static Worker schedules(Quorate q) {
-    // guide: schedules
+    // guide: recipes/schedule
     Handler<Message> nightly = tick -> handle(tick.text());
     var zone = ZoneId.of("Europe/Berlin");
     Worker worker = q.every("nightly", "0 3 * * *", nightly, zone, WorkOptions.DEFAULT);
@@ -124,7 +124,7 @@ final class Guides {
   }
 
   private static void coordination(Quorate q) {
-    // guide: barriers
+    // guide: recipes/barrier
     var barrier = q.barrier("migration");
     barrier.hold(); // before the migration
     barrier.release(); // after it
@@ -146,7 +146,7 @@ final class Guides {
     }
     // end
 
-    // guide: groups
+    // guide: recipes/group
     var membership = q.group("api").join("10.0.0.7:8080");
     for (var member : q.group("api").members()) {
       System.out.println(member.value());
@@ -154,7 +154,7 @@ final class Guides {
     membership.close();
     // end
 
-    // guide: counters
+    // guide: recipes/counter
     System.out.println(q.counter("seats").add(3));
     // end
   }
@@ -174,7 +174,7 @@ final class Guides {
     }
     // end
 
-    // guide: configuration
+    // guide: recipes/config
     record Shop(int poolSize) {}
 
     q.publish("shop/prod", Map.of("pool.size", 50));
