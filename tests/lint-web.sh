@@ -9,7 +9,7 @@ bin=$tools/node/node_modules/.bin
 
 need node-packages
 "$bin/prettier" "${1:---check}" --log-level warn \
-    src/rest/console 'src/rest/src/**/*.html' tests/clients/node examples/fencing bench/sdk/contender.mjs
+    src/rest/console 'src/rest/src/**/*.html' tests/clients/node bench/sdk/contender.mjs
 
 # With the API's own types, tsc notices when the console reads a field that has been renamed.
 "$bin/openapi-typescript" openapi/openapi.json --output src/rest/console/openapi.d.ts >/dev/null

@@ -263,7 +263,7 @@ func TestRolloutSelectsClientsByLabel(t *testing.T) {
 	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 1}))
 	must(q.Publish(ctx, "shop/prod", map[string]any{"size": 2}, quorate.Rollout(plan), quorate.ReleaseMessage("more")))
 	type shop struct{ Size int }
-	other := must(quorate.Config[shop](ctx, q, "shop/prod", nil, quorate.Label("live"), quorate.Layers("prod"))).Values()
+	other := must(quorate.Config[shop](ctx, q, "shop/prod", nil)).Values()
 	selected := must(quorate.Config[shop](ctx, q, "shop/prod", nil, quorate.ClientLabels(canary))).Values()
 	if other.Size != 1 || selected.Size != 2 {
 		t.Errorf("the canary has %v, and the other client %v", selected, other)

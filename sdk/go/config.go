@@ -3,7 +3,6 @@ package quorate
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"strings"
 	"sync/atomic"
 )
@@ -22,7 +21,6 @@ type Settings[T any] interface {
 type ConfigOption func(*configOptions)
 
 type configOptions struct {
-	selection    url.Values // which release the members show
 	clientLabels map[string]string
 	hasSecrets   bool
 	cacheFile    string
@@ -35,21 +33,6 @@ func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = tru
 // [Config] starts from it if no member responds within 3 s, or if the program refuses the
 // live release. A fault of the file is only logged.
 func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
-
-// Label follows the release with this label, instead of "live".
-func Label(label string) ConfigOption {
-	return func(o *configOptions) { o.selection.Set("label", label) }
-}
-
-// Cluster puts the environment ENV.CLUSTER on top.
-func Cluster(name string) ConfigOption {
-	return func(o *configOptions) { o.selection.Set("cluster", name) }
-}
-
-// Layers names the environments to merge, lowest first. The default is "base" and ENV.
-func Layers(environments ...string) ConfigOption {
-	return func(o *configOptions) { o.selection.Set("layers", strings.Join(environments, ",")) }
-}
 
 // ClientLabels describe this client, so that a step of a rollout can select it.
 func ClientLabels(labels map[string]string) ConfigOption {
@@ -71,7 +54,7 @@ func Config[T any](ctx context.Context, c *Client, name string, apply func(T) er
 	if err := cmp.Or(err, context.Cause(c.intake)); err != nil {
 		return nil, err
 	}
-	o := applyOptions(configOptions{selection: url.Values{}}, options)
+	o := applyOptions(configOptions{}, options)
 	s := &settings[T]{apply: apply, wantsSecrets: o.hasSecrets}
 	f := newFollower(c, path, o, s.accept)
 	if err := f.start(ctx); err != nil {

@@ -13,7 +13,7 @@ import (
 // A configCache keeps a release in a file. It logs its faults, and never returns them.
 type configCache struct {
 	file   string // empty without a cache
-	source string // identifies the namespace, the configuration and the selection
+	source string // identifies the namespace and the configuration
 	logger *slog.Logger
 }
 

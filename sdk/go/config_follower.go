@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 )
@@ -33,7 +33,7 @@ type follower struct {
 }
 
 func newFollower(c *Client, path string, o configOptions, accept func(release) error) *follower {
-	source := absolutePath(c.options.namespace, path) + "?" + o.selection.Encode()
+	source := absolutePath(c.options.namespace, path)
 	return &follower{
 		configOptions: o,
 		client:        c,
@@ -102,7 +102,7 @@ func (f *follower) update(ctx context.Context, wait time.Duration) error {
 }
 
 func (f *follower) request(wait time.Duration) request {
-	query := maps.Clone(f.selection)
+	query := url.Values{}
 	query.Set("client", *f.reporter.listedName.Load())
 	var labels []string
 	for label, value := range f.clientLabels {

@@ -77,14 +77,6 @@ def test_raw_requests_keep_bytes(q: Quorate) -> None:
     assert q.request("GET", "/v1/kv/binary", headers=accept).body == b"\xff\x00\x01"
 
 
-def test_options_select_the_layers(q: Quorate) -> None:
-    q.publish("shop/prod", {"size": 1})
-    q.publish("shop/prod.eu", {"size": 2})
-    q.publish("shop/common", {"colour": "red"})
-    assert q.config("shop/prod", cluster="eu")["size"] == 2
-    assert q.config("shop/prod", layers=["common", "prod"])["colour"] == "red"
-
-
 def test_a_group_can_be_observed(q: Quorate) -> None:
     states = q.group("api").observe()
     assert next(states) == []

@@ -7,7 +7,7 @@ import { Reporter } from "./core/report.js";
 import { Request } from "./core/request.js";
 import { Service } from "./core/service.js";
 import { type Limit, POLL_MS, SHORTEST_CALL_MS, within } from "./core/time.js";
-import { formatDuration, messageOf } from "./core/values.js";
+import { checkOptionNames, formatDuration, messageOf } from "./core/values.js";
 import { ConfigError, Unavailable } from "./errors.js";
 import { bind, hiddenSecret, type Model, type Values } from "./model.js";
 import type { CallOptions } from "./options.js";
@@ -36,12 +36,6 @@ export interface ConfigOptions<M extends Model> extends CallOptions {
      * member responds within 3 s, or if the live release is refused.
      */
     cache?: string;
-    /** Follows this label in place of `live`. */
-    label?: string;
-    /** Puts the environment `ENV.CLUSTER` on top. */
-    cluster?: string;
-    /** The environments to merge, lowest first. */
-    layers?: readonly string[];
     /** What the selectors of a rollout see of this client. */
     clientLabels?: Record<string, string>;
 }
@@ -54,13 +48,21 @@ export interface PublishOptions extends CallOptions {
     rollout?: { steps: object[]; on_failure?: "halt" | "rollback" };
 }
 
+const CONFIG_OPTIONS = [
+    "model",
+    "apply",
+    "secrets",
+    "cache",
+    "clientLabels",
+    "signal",
+] as const;
+
 interface ConfigDocument extends Partial<Release> {
     items?: Record<string, { secret?: boolean }>;
 }
 
 /** @internal Applies each release of a configuration. */
 export class Follower<M extends Model> extends Service {
-    readonly #selection: Record<string, string | undefined>;
     readonly #reporter: Reporter;
     readonly #cache?: Cache;
     readonly #state = { current: {} as Values<M>, version: 0 };
@@ -74,13 +76,10 @@ export class Follower<M extends Model> extends Service {
         super(context, pathOf(name));
         if (typeof options !== "object")
             throw new TypeError("expected options");
-        const { label, cluster, layers, cache, clientLabels } = options;
-        this.#selection = { label, cluster, layers: layers?.join(",") };
+        checkOptionNames(options, CONFIG_OPTIONS);
+        const { cache, clientLabels } = options;
         this.#reporter = new Reporter(context, this.path, clientLabels);
-        const source = withQuery(
-            `${context.options.base}/${this.path}`,
-            this.#selection,
-        );
+        const source = `${context.options.base}/${this.path}`;
         if (cache) this.#cache = new Cache(cache, source, context.diagnostics);
     }
 
@@ -166,7 +165,6 @@ export class Follower<M extends Model> extends Service {
     async #fetch(limit: Limit, pollMs?: number): Promise<Release | undefined> {
         const labels = Object.entries(this.options.clientLabels ?? {});
         const path = withQuery(this.path, {
-            ...this.#selection,
             // Only the full view tells which of the revealed values are secrets.
             ...(this.options.secrets && { secrets: "reveal", view: "full" }),
             client: this.#reporter.name,
@@ -237,8 +235,10 @@ export async function publish(
     context: Context,
     name: string,
     changes: object,
-    { message, rollout, signal }: PublishOptions = {},
+    options: PublishOptions = {},
 ): Promise<number> {
+    checkOptionNames(options, ["message", "rollout", "signal"]);
+    const { message, rollout, signal } = options;
     const path = `${pathOf(name)}/releases`;
     const body = { changes: { ...changes }, message, rollout };
     const release = await context.call<Release>(

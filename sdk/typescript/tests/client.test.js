@@ -94,15 +94,17 @@ test("raw requests keep bytes", async () => {
   expect(response.body).toEqual(body);
 });
 
-test("options select the layers", async () => {
-  await q.publish("web/prod", { size: 1 });
-  await q.publish("web/prod.eu", { size: 2 });
-  await q.publish("web/common", { colour: "red" });
-  const regional = await q.config("web/prod", { cluster: "eu" });
-  expect(regional.current).toEqual({ size: 2 });
-  const layered = await q.config("web/prod", { layers: ["common", "prod"] });
-  expect(layered.current).toEqual({ size: 1, colour: "red" });
-});
+test.each(["label", "cluster", "layers", "publishAt"])(
+  "a configuration refuses the unknown option %s",
+  async (name) => {
+    const options = { [name]: "a" };
+    const error = `unknown option ${name}`;
+    await expect(q.publish("web/prod", { size: 1 }, options)).rejects.toThrow(
+      error,
+    );
+    await expect(q.config("web/prod", options)).rejects.toThrow(error);
+  },
+);
 
 test("a group can be observed", async () => {
   const states = q.group("api").observe();

@@ -184,7 +184,7 @@ interface HolderChange {
 type ConfigSet = Api["ListedConfig"];
 type Rollout = Partial<Api["RolloutDocument"]>;
 type Item = Partial<
-    Omit<Api["DraftItemDocument"] & Api["LayeredItem"], "value"> & {
+    Omit<Api["DraftItemDocument"], "value"> & {
         name: string;
         value: Json;
     }
@@ -199,8 +199,6 @@ interface DiffRow {
     now?: Item;
     change?: boolean;
     note?: string;
-    /** The layer from which the value is inherited. */
-    from?: string;
 }
 
 /** The data for a tab of a configuration. */

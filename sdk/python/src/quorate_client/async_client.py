@@ -8,7 +8,6 @@ from collections.abc import (
     Coroutine,
     Iterable,
     Mapping,
-    Sequence,
 )
 from typing import Any, TypeVar, overload
 
@@ -214,9 +213,6 @@ class AsyncQuorate(BaseClient):
         apply: Callable[[T], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[T]: ...
 
@@ -228,9 +224,6 @@ class AsyncQuorate(BaseClient):
         apply: Callable[[Mapping[str, Any]], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Mapping[str, Any]]: ...
 
@@ -242,9 +235,6 @@ class AsyncQuorate(BaseClient):
         apply: Callable[[Any], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Any]:
         """Reads a configuration, and follows its releases until the client closes.
@@ -258,9 +248,6 @@ class AsyncQuorate(BaseClient):
             apply,
             secrets,
             cache,
-            label,
-            cluster,
-            layers,
             client_labels or {},
         )
         return await _Follower(self._context, subscription).load_and_start()

@@ -7,7 +7,6 @@ from collections.abc import (
     Generator,
     Iterable,
     Mapping,
-    Sequence,
 )
 from typing import Any, TypeVar, overload
 
@@ -234,9 +233,6 @@ class Quorate(BaseClient):
         apply: Callable[[T], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[T]: ...
 
@@ -248,9 +244,6 @@ class Quorate(BaseClient):
         apply: Callable[[Mapping[str, Any]], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Mapping[str, Any]]: ...
 
@@ -262,9 +255,6 @@ class Quorate(BaseClient):
         apply: Callable[[Any], object] | None = None,
         secrets: bool = False,
         cache: str | os.PathLike[str] | None = None,
-        label: str | None = None,
-        cluster: str | None = None,
-        layers: Sequence[str] | None = None,
         client_labels: Mapping[str, str] | None = None,
     ) -> Settings[Any]:
         """Reads a configuration, and follows its releases until the client closes.
@@ -283,9 +273,6 @@ class Quorate(BaseClient):
             secrets: Reads secrets too.
             cache: A file for the last good release, without secrets. A start uses it
                 if no member responds within 3 s, or if the live release is refused.
-            label: Follows this label in place of `live`.
-            cluster: Puts the environment `ENV.CLUSTER` on top.
-            layers: The environments to merge, lowest first.
             client_labels: What the selectors of a rollout see of this client.
 
         Raises:
@@ -298,9 +285,6 @@ class Quorate(BaseClient):
             apply,
             secrets,
             cache,
-            label,
-            cluster,
-            layers,
             client_labels or {},
         )
         return self._runtime.run(

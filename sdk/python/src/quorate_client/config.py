@@ -1,7 +1,7 @@
 """Live configuration."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -72,9 +72,6 @@ class _Subscription:
     apply: Callable[[Any], object] | None
     secrets: bool
     cache: str | os.PathLike[str] | None
-    label: str | None
-    cluster: str | None
-    layers: Sequence[str] | None
     client_labels: Mapping[str, str]
 
 
@@ -89,12 +86,7 @@ class _Follower(Service):
         if subscription.model:
             check_model(subscription.model)
         self._subscription = subscription
-        self._selection = fields(
-            label=subscription.label,
-            cluster=subscription.cluster,
-            layers=",".join(subscription.layers or ()) or None,
-        )
-        source = with_query(f"{context.options.base}/{self._path}", **self._selection)
+        source = f"{context.options.base}/{self._path}"
         self._cache = Cache(subscription.cache, source) if subscription.cache else None
         self._reporter = Reporter(context, self._path, subscription.client_labels)
         self._settings = Settings[Any](None)
@@ -188,7 +180,6 @@ class _Follower(Service):
             client=self._reporter.name,
             client_labels=labels or None,
             wait=format_duration(poll or None),
-            **self._selection,
             **view,
         )
         headers = {"if-none-match": self._etag} if self._etag else None

@@ -8,6 +8,20 @@ export interface Encoded {
     encoding?: string;
 }
 
+/** Refuses an unknown option, which JavaScript would otherwise ignore. */
+export function checkOptionNames<T extends object>(
+    options: T,
+    known: readonly (keyof T)[],
+): void {
+    for (const name of Object.keys(options)) {
+        if (!known.includes(name as keyof T)) {
+            throw new TypeError(
+                `unknown option ${name}: expected one of ${known.join(", ")}`,
+            );
+        }
+    }
+}
+
 export function checkDurations(
     values: Record<string, number | undefined>,
 ): void {

@@ -97,8 +97,7 @@ const sets = [
 function statusCell({ rollout, draft_changes: changes }) {
   const { state, version, step, steps = [], applied } = rollout ?? {};
   if (state === "halted") return h("span.bad", `Release ${version} halted`);
-  if (state === "paused" || state === "scheduled")
-    return h("span.warn", `Release ${version} ${state}`);
+  if (state === "paused") return h("span.warn", `Release ${version} ${state}`);
   if (state === "running")
     return [
       bar(applied / (steps.at(-1)?.min_acks || 1)),
@@ -223,8 +222,8 @@ function details(source, app, env, tab, chosen) {
 const nothing = { path: "", items: {}, value: { items: {} } };
 
 /**
- * The live values beside the draft, and the values of other layers. `source` is
- * the draft, or a source without a response.
+ * The live values beside the draft. `source` is the draft, or a source without
+ * a response.
  * @param {string} app
  * @param {string} env
  * @param {ConfigSet} set
@@ -235,38 +234,23 @@ function edits(app, env, set, rollout) {
   /** @param {number} version */
   const read = (version) =>
     version ? once(path(app, env, `/releases/${version}?view=full`)) : nothing;
-  const whole = live(path(app, env, "?view=full"));
   const sources = [
     live(path(app, env, "/draft?view=full")),
     read(set?.live?.version),
     read(rollout.version),
-    whole.error ? nothing : whole,
   ];
   const values = sources.map(({ value }) => value);
   const source = sources[Math.max(0, values.indexOf(undefined))];
   const rows = memo("edits", [...values, rollout.state], () => {
     if (!source.value) return [];
-    const [draft, now, next, { items }] = values;
+    const [draft, now, next] = values;
     const note = `release ${rollout.version}, ${states[rollout.state]}`;
     // The draft still has the changes of a rollout. They are published already.
-    const rows = compare(now.items, draft.items, draft.changes).map((row) =>
+    return compare(now.items, draft.items, draft.changes).map((row) =>
       rollout && row.change && text(row.now) === text(next.items[row.name])
         ? { ...row, change: false, note }
         : row,
     );
-    const inherited = Object.entries(items).filter(
-      ([name, { layer }]) =>
-        layer !== env && !rows.some((row) => row.name === name),
-    );
-    return [
-      ...rows,
-      ...inherited.map(([name, item]) => ({
-        name,
-        was: item,
-        now: item,
-        from: item.layer,
-      })),
-    ].sort((a, b) => (a.name < b.name ? -1 : 1));
   });
   return { rows, source };
 }
@@ -339,8 +323,8 @@ const when = {
 function values({ app, env, set, rows, draft, chosen }) {
   const releases = origins(app, env, set?.live?.version);
   /** @param {DiffRow} diffRow */
-  const changed = ({ name, now, from, change }) => {
-    if (from || !releases) return from && tag(`from ${from}`);
+  const changed = ({ name, now, change }) => {
+    if (!releases) return undefined;
     const {
       version,
       author,
@@ -410,7 +394,7 @@ function editor(app, env, row, key, changed) {
   const url = path(app, env, `/draft/${enc(key)}`);
   const title = h("h2", h("code", key));
   if (!row) return panel(title, quiet("This value does not exist."));
-  const { was, now, from, change: isChanged, note } = row;
+  const { was, now, change: isChanged, note } = row;
   const item = now ?? was;
   const revision = now?.mod_revision;
   const isBinary = now?.encoding === "base64";
@@ -446,11 +430,7 @@ function editor(app, env, row, key, changed) {
         h("pre", was.secret ? text(was) : editable(was)),
         h("h3", "Draft"),
       ],
-    quiet(
-      from
-        ? `Inherited from ${app}/${from}. Saving a value here overrides it.`
-        : stage,
-    ),
+    quiet(stage),
     edit.area(`Value of ${key}`, { readonly: isBinary }),
     now?.secret &&
       quiet("A secret: its value is not shown. Saving replaces it."),
@@ -470,10 +450,10 @@ function editor(app, env, row, key, changed) {
         was &&
         !was.secret &&
         button("Revert", put(editable(was), `Reverted ${key}.`)),
-      now && !from && button("Delete", remove, risky),
+      now && button("Delete", remove, risky),
     ),
     definitions({
-      Changed: !from && changed(row),
+      Changed: changed(row),
       Type: item.content_type,
       Revision: revision,
     }),

@@ -184,7 +184,6 @@ function details(set, source, flag, key) {
     definitions({
       ...Object.fromEntries(values),
       Default: defaultVariant,
-      "Inherited from": flag.layer !== set.env && `${set.app}/${flag.layer}`,
     }),
     evaluationForm(set, key),
     isRuled && [h("h3", "Rule"), h("pre", pretty(targeting))],

@@ -17,7 +17,6 @@ export const states = {
   ready: "ready for all clients",
   paused: "paused",
   halted: "halted",
-  scheduled: "scheduled",
 };
 
 /**

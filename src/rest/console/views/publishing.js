@@ -38,7 +38,7 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
   const isOutdated = review.text !== text;
   const clients = set?.clients ?? 0;
   const busy = activeRollout(set);
-  /** @type {"steps" | "once" | "time"} */
+  /** @type {"steps" | "once"} */
   const strategy = plan.strategy ?? (clients ? "steps" : "once");
   const body = request(strategy, busy);
   /** @param {Event} event */
@@ -48,7 +48,6 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
     const done = {
       steps: "Published. The first clients get it now.",
       once: "Published.",
-      time: "Scheduled.",
     }[strategy];
     if (!(await mutate("POST", `${id}/releases`, body, { headers, done })))
       return;
@@ -143,15 +142,6 @@ const strategies = (clients) => [
     ),
   ],
   ["once", "All clients at once"],
-  [
-    "time",
-    "All clients at a set time",
-    field(
-      "When",
-      "input",
-      bind(plan, "at", { type: "datetime-local", required: true }),
-    ),
-  ],
 ];
 
 /**
@@ -174,8 +164,6 @@ function request(strategy, busy) {
           .map(step),
       },
     }),
-    ...(strategy === "time" &&
-      plan.at && { publish_at: new Date(plan.at).toISOString() }),
     ...(busy && plan.abort && { abort_rollout: true }),
   };
 }

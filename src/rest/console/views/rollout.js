@@ -93,7 +93,7 @@ export function controls(app, env, { version, state, applied }) {
  * @param {Rollout} rollout
  */
 export function rolloutBanner(app, env, rollout) {
-  const { version, state, steps, failed, begins_at: begins } = rollout;
+  const { version, state, steps, failed } = rollout;
   return h(
     "section.rollout",
     { class: state, key: "rollout" },
@@ -101,7 +101,6 @@ export function rolloutBanner(app, env, rollout) {
       "p",
       h("b", `Release ${version} `),
       `is ${states[state]}`,
-      begins && ` for ${new Date(begins).toLocaleString()}`,
       failed > 0 && [
         " · ",
         h(
@@ -113,11 +112,10 @@ export function rolloutBanner(app, env, rollout) {
         ),
       ],
     ),
-    steps.length > 0 &&
-      h(
-        "ol",
-        steps.map((_, at) => stage(rollout, at)),
-      ),
+    h(
+      "ol",
+      steps.map((_, at) => stage(rollout, at)),
+    ),
     controls(app, env, rollout),
   );
 }
@@ -130,7 +128,7 @@ function stage({ state, step, steps, applied, baking }, at) {
   const { min_acks: needed, selector, percent, bake } = steps[at];
   const before = at ? steps[at - 1].min_acks : 0;
   const isDone = at + 1 < step;
-  const isNow = at + 1 === step && state !== "scheduled";
+  const isNow = at + 1 === step;
   const progress = baking
     ? `${count(applied)} applied; waits for ${bake}`
     : `${count(applied)} of ${count(needed)}`;

@@ -14,7 +14,7 @@ import org.slf4j.LoggerFactory;
 /**
  * A file with the last accepted release, without its secrets. Its faults are only logged.
  *
- * @param source identifies the namespace, name, label, cluster and layers
+ * @param source identifies the namespace and the configuration
  */
 record ConfigCache(Path file, String source) {
   private static final Logger LOG = LoggerFactory.getLogger(ConfigCache.class);

@@ -12,7 +12,7 @@ final class ConfigReports implements Runnable {
   private static final long OWN_NAME_RETRY_MS = 1000;
 
   private final Core core;
-  private final Configuration configuration;
+  private final Config configuration;
   private final Map<String, String> labels;
   private final Signal stop;
   private volatile Report newest;
@@ -29,7 +29,7 @@ final class ConfigReports implements Runnable {
   /** Until then, the name may still belong to this program's previous session. */
   private long ownNameRetryEnd;
 
-  ConfigReports(Core core, Configuration configuration, Map<String, String> labels, Signal stop) {
+  ConfigReports(Core core, Config configuration, Map<String, String> labels, Signal stop) {
     this.core = core;
     this.configuration = configuration;
     this.labels = labels;

@@ -103,7 +103,7 @@ record DefaultQuorate(Core core) implements Quorate {
   public <T extends Record> Settings<T> config(
       String name, Class<T> model, Handler<T> apply, ConfigOptions options) {
     return new DefaultSettings<>(
-            core, Configuration.named(name), release -> Binder.bind(release, model), apply, options)
+            core, Config.named(name), release -> Binder.bind(release, model), apply, options)
         .start();
   }
 
@@ -112,13 +112,12 @@ record DefaultQuorate(Core core) implements Quorate {
       String name, Handler<Map<String, Object>> apply, ConfigOptions options) {
     Function<Release, Map<String, Object>> binder =
         options.secrets() ? Release::valuesWithSecrets : Release::values;
-    return new DefaultSettings<>(core, Configuration.named(name), binder, apply, options).start();
+    return new DefaultSettings<>(core, Config.named(name), binder, apply, options).start();
   }
 
   @Override
   public long publish(String name, Map<String, ?> changes, String message, Rollout rollout) {
-    return core.send(Configuration.named(name).publish(changes, message, rollout))
-        .number("version");
+    return core.send(Config.named(name).publish(changes, message, rollout)).number("version");
   }
 
   @Override

@@ -20,7 +20,7 @@ final class DefaultSettings<T> implements Settings<T> {
   private static final Logger LOG = LoggerFactory.getLogger(DefaultSettings.class);
 
   private final Core core;
-  private final Configuration configuration;
+  private final Config configuration;
   private final Function<Release, T> binder;
   private final Handler<T> apply;
   private final ConfigOptions options;
@@ -32,7 +32,7 @@ final class DefaultSettings<T> implements Settings<T> {
 
   DefaultSettings(
       Core core,
-      Configuration configuration,
+      Config configuration,
       Function<Release, T> binder,
       Handler<T> apply,
       ConfigOptions options) {
@@ -41,7 +41,7 @@ final class DefaultSettings<T> implements Settings<T> {
     this.binder = binder;
     this.apply = Objects.requireNonNull(apply);
     this.options = options;
-    String source = core.transport.endpoints.resolve(configuration.read(options).path);
+    String source = core.transport.endpoints.resolve(configuration.path());
     cache = Optional.ofNullable(options.cache()).map(file -> new ConfigCache(file, source));
     stop = core.newIntake();
     reports = new ConfigReports(core, configuration, options.clientLabels(), stop);

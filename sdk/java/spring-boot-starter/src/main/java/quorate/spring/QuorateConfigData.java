@@ -13,6 +13,11 @@ import org.springframework.boot.context.config.ConfigDataLocationResolverContext
 import org.springframework.boot.context.config.ConfigDataResource;
 import org.springframework.boot.context.config.ConfigDataResourceNotFoundException;
 import org.springframework.boot.context.config.Profiles;
+import org.springframework.boot.context.properties.bind.BindHandler;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.MapPropertySource;
 import quorate.ConfigOptions;
 import quorate.ProblemException;
@@ -43,9 +48,18 @@ final class QuorateConfigData
   @Override
   public List<Source> resolveProfileSpecific(
       ConfigDataLocationResolverContext context, ConfigDataLocation location, Profiles profiles) {
+    refuseUnknownOptions(context.getBinder());
     var properties =
         context.getBinder().bindOrCreate(QuorateProperties.PREFIX, QuorateProperties.class);
     return List.of(new Source(location, properties));
+  }
+
+  /** Skips variables and system properties, which other programs share. */
+  private static void refuseUnknownOptions(Binder binder) {
+    binder.bind(
+        QuorateProperties.PREFIX + ".config",
+        Bindable.of(QuorateProperties.Config.class),
+        new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter()));
   }
 
   @Override
@@ -97,8 +111,6 @@ final class QuorateConfigData
       Path folder = config.cacheDirectory();
       return ConfigOptions.DEFAULT
           .withSecrets(config.secrets())
-          .withLabel(config.label())
-          .withCluster(config.cluster())
           .withCache(folder == null ? null : folder.resolve(name + ".json"));
     }
 

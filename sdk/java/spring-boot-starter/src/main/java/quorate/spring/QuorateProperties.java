@@ -56,10 +56,8 @@ public record QuorateProperties(
    *
    * @param secrets whether to import secrets
    * @param cacheDirectory a folder for the cache files
-   * @param label the label to read
-   * @param cluster the cluster whose layer is on top
    */
-  public record Config(boolean secrets, Path cacheDirectory, String label, String cluster) {}
+  public record Config(boolean secrets, Path cacheDirectory) {}
 
   /** Returns a builder with these properties, for a program that defines its own client bean. */
   public Quorate.Builder toBuilder() {

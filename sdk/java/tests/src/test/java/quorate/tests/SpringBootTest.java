@@ -1,6 +1,7 @@
 package quorate.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
@@ -13,6 +14,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.context.properties.bind.BindException;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -62,6 +64,16 @@ class SpringBootTest extends MemberFixture {
         start("spring.config.location=" + folder + "/", "spring.profiles.active=prod")) {
       assertEquals("40", context.getEnvironment().getProperty("pool.size"));
     }
+  }
+
+  @Test
+  void theImportRefusesAnUnknownOption() {
+    var error =
+        assertThrows(
+            BindException.class,
+            () ->
+                start("spring.config.import=optional:quorate:shop/prod", "quorate.config.label=a"));
+    assertTrue(error.getCause().getMessage().contains("quorate.config.label"));
   }
 
   @Test

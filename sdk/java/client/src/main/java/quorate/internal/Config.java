@@ -8,23 +8,13 @@ import quorate.ConfigOptions;
 import quorate.Rollout;
 
 /** The requests of one configuration. */
-record Configuration(String path) {
-  static Configuration named(String name) {
+record Config(String path) {
+  static Config named(String name) {
     String[] parts = name.split("/", -1);
     Arguments.require(
         parts.length == 2 && !parts[0].isEmpty() && !parts[1].isEmpty(),
         "a configuration has a name such as shop/prod");
-    return new Configuration(
-        "configs/" + Resource.encode(parts[0]) + "/" + Resource.encode(parts[1]));
-  }
-
-  /** Returns a read with the parameters that are the same for all clients. */
-  Request read(ConfigOptions options) {
-    String layers = options.layers().isEmpty() ? null : String.join(",", options.layers());
-    return new Request("GET", path)
-        .query("label", options.label())
-        .query("cluster", options.cluster())
-        .query("layers", layers);
+    return new Config("configs/" + Resource.encode(parts[0]) + "/" + Resource.encode(parts[1]));
   }
 
   Request read(ConfigOptions options, String client) {
@@ -32,7 +22,8 @@ record Configuration(String path) {
         options.clientLabels().entrySet().stream()
             .map(label -> label.getKey() + ":" + label.getValue())
             .collect(Collectors.joining(","));
-    Request request = read(options).query("client", client).query("client_labels", labels);
+    Request request =
+        new Request("GET", path).query("client", client).query("client_labels", labels);
     // Only the full view says which of the values are secret.
     return options.secrets() ? request.query("secrets", "reveal").query("view", "full") : request;
   }
@@ -48,7 +39,7 @@ record Configuration(String path) {
           "rollout",
           new Json()
               .put("on_failure", rollout.onFailure().name().toLowerCase(Locale.ROOT))
-              .put("steps", rollout.steps().stream().map(Configuration::fieldsOf).toList()));
+              .put("steps", rollout.steps().stream().map(Config::fieldsOf).toList()));
     }
     return new Request("POST", path + "/releases").body(body);
   }
