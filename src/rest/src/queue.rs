@@ -10,7 +10,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use coordination::{ReadAt, queue, session};
 use model::{Identity, KeyRange, PutRequest, RangeRequest, Revision};
 use recipes::names::{Namespace, SessionId};
@@ -471,7 +470,7 @@ pub(crate) async fn take(
             let location = format!(
                 "{}/claims/{}",
                 queue.url(),
-                crate::request::url::escape_in_path(&delivery.claim)
+                recipes::names::escape_in_path(&delivery.claim)
             );
             Ok(reply(
                 StatusCode::CREATED,
