@@ -14,7 +14,8 @@ use coordination::{ReadAt, queue, session};
 use model::{Identity, KeyRange, PutRequest, RangeRequest, Revision};
 use recipes::names::{Namespace, SessionId};
 use recipes::queue::{
-    MESSAGES_MAX, QueueKeys, Send, SendOutcome, Settle, SettleOutcome, Take, TakeOutcome, Verdict,
+    DEAD_SUFFIX, MESSAGES_MAX, QueueKeys, Send, SendOutcome, Settle, SettleOutcome, Take,
+    TakeOutcome, Verdict,
 };
 use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
