@@ -15,6 +15,46 @@
 //! Other crates interpret commands (`state`), serve watches, expire leases ([`LeaseSource`]),
 //! and transport messages (`transport`). The owner ends the process after a fault, and deletes data
 //! that have become useless.
+//!
+//! # Members that come, go and fail
+//!
+//! | event | behaviour | module |
+//! |---|---|---|
+//! | first start | the listed members begin a cluster, if none has data | `membership::bootstrap` |
+//! | start without data | the leader admits it as a new member | `membership::join_requests` |
+//! | enough log received | the member gets a vote | `membership::voter_selection` |
+//! | far behind | the member gets the whole state, then the log | `snapshot::send` |
+//! | damaged store | the member fetches the state, and keeps vote and log | `snapshot::refetch` |
+//! | old copy of a disk | nobody elects it without the committed entries | `leader::known_commit` |
+//! | removal | the member exits | `membership::removal` |
+//! | majority lost | an operator lets one member continue alone | `recovery::forced` |
+//! | restore | a majority of the restored members founds a cluster | `recovery::restored` |
+//! | rival clusters | an old majority yields only to a confirmed recovery | `recovery::rivals` |
+//! | stalled disk | a leader yields; the member is not ready, and later exits | `stall` |
+//! | killed leader | a majority that finds its port closed elects at once | `leader::failover` |
+//! | SIGTERM | a leader hands over first | `leader::transfer` |
+//!
+//! # Tasks
+//!
+//! | task | owns or does | when its inbox is full |
+//! |---|---|---|
+//! | log writer (thread) | the segment files | the log store waits |
+//! | commit mark | writes the mark when the log is idle | |
+//! | Raft core, apply worker | Raft's state, the state machine | `too many requests` |
+//! | submissions, forwarding | batches for the own log, or for the leader | `too many requests` |
+//! | catch-up | the permits of one write with an unknown outcome | |
+//! | read-ahead | the next entries for one follower | the task waits |
+//! | read index | the reads of the current rounds and of the next | the caller waits |
+//! | keepalives | batches of renewals for the leader | the caller waits |
+//! | flush and cleanup | a frozen memtable, or a part of the history | applying waits |
+//! | log purge | the members that are too slow for the log | the newest flush counts |
+//! | leadership | the known leader | the newest value counts |
+//! | election timer, fast failover | campaign when the leader is silent or dead | |
+//! | watchdog (thread) | the time without progress of log, store and state machine | |
+//! | succession, reachability, priorities | hand over to a better leader | |
+//! | votes | how often in a row each member was unreachable | |
+//! | membership, rivals | stop a member that is removed, or whose cluster yields | |
+//! | calls without a leader | keeps the voters from founding an empty cluster | |
 
 mod config;
 mod error;

@@ -9,6 +9,30 @@
 //!
 //! Leaves to others: agreement (`consensus`), the meaning of commands (`state`, `recipes`), wire
 //! formats and HTTP (`server`).
+//!
+//! Keys, transactions, watches and recipe commands are methods of the handle. Most other methods
+//! are in sub-handles by subject, such as `handle.leases()`.
+//!
+//! # Tasks
+//!
+//! | task | owns or does | when its inbox is full |
+//! |---|---|---|
+//! | watch hub | all watchers | it reads the missed changes from the history |
+//! | lease keeper | the clocks of leases, on the leader | it reads all leases again |
+//! | job of an expired lease | its command, until the term ends | |
+//! | waiting job | one write, scan or encoding without permits | |
+//! | stored responses, trims | delete the oldest responses when there are too many | |
+//! | compactor | its schedule, also on followers | |
+//! | defragmenter | removes garbage, and rewrites partitions | further requests count as one |
+//! | disk space, store quota, store health | raise and clear alarms | |
+//! | data directory | stops the member if the directory is deleted | |
+//! | peer checks | compare revisions, hashes and clocks with other members | |
+//! | replica staleness | whether the last linearizable read of a read replica failed | |
+//! | announcement | this member's name, URLs and version, until the membership has them | |
+//! | cluster version clock | how long all members have supported the next version | |
+//! | recovery records | proposes the entries that follow a recovery | |
+//! | traffic | the requests of the last 15 minutes | |
+//! | peer listener | the port for members | it replaces a handshake, or refuses |
 
 mod apply_fanout;
 mod auth;
