@@ -11,62 +11,62 @@ const TABLE: &[(&str, &str, &str)] = &[
     // InvalidArgument
     (
         "key is not provided",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "key not found",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "value is provided",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "lease is provided",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "too many operations in txn request",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "duplicate key given in txn request",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "invalid sort option",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "invalid client api version",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "a_client_version_has_to_be_text",
     ),
     (
         "given member URLs are invalid",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     (
         "request is too large",
-        "src/api/tests/wire/port.rs",
+        "src/etcd-api/tests/wire/port.rs",
         "a_message_above_the_limit_is_refused_in_the_words_of_grpc_go",
     ),
     (
         "wrong downgrade target version format",
-        "src/api/tests/wire/maintenance.rs",
+        "src/etcd-api/tests/wire/maintenance.rs",
         DOWNGRADE,
     ),
     (
         "invalid downgrade target version",
-        "src/api/tests/wire/maintenance.rs",
+        "src/etcd-api/tests/wire/maintenance.rs",
         DOWNGRADE,
     ),
     ("user name is empty", AUTH, AUTH_CHANGES),
@@ -86,23 +86,23 @@ const TABLE: &[(&str, &str, &str)] = &[
     // OutOfRange
     (
         "mvcc: required revision has been compacted",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "compacted_history_is_refused",
     ),
     (
         "mvcc: required revision is a future revision",
-        "src/api/tests/wire/kv.rs",
+        "src/etcd-api/tests/wire/kv.rs",
         "compacted_history_is_refused",
     ),
     (
         "too large lease TTL",
-        "src/api/tests/wire/lease.rs",
+        "src/etcd-api/tests/wire/lease.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     // ResourceExhausted; the second has Unknown, as in etcd
     (
         "mvcc: database space exceeded",
-        "src/api/tests/wire/maintenance.rs",
+        "src/etcd-api/tests/wire/maintenance.rs",
         "a_quota_ends_writing_and_space_brings_it_back",
     ),
     (
@@ -113,23 +113,23 @@ const TABLE: &[(&str, &str, &str)] = &[
     // NotFound
     (
         "requested lease not found",
-        "src/api/tests/wire/lease.rs",
+        "src/etcd-api/tests/wire/lease.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "member not found",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     // FailedPrecondition
     (
         "lease already exists",
-        "src/api/tests/wire/lease.rs",
+        "src/etcd-api/tests/wire/lease.rs",
         "refusals_have_etcds_codes_and_texts",
     ),
     (
         "Peer URLs already exists",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     (
@@ -139,22 +139,22 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     (
         "can only promote a learner member",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     (
         "can only promote a learner member which is in sync with leader",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     (
         "too many learner members in cluster",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     (
         "bad leader transferee",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "changes_of_members_are_refused_as_etcd_does",
     ),
     ("not leader", CLUSTER, OF_CLUSTER),
@@ -170,7 +170,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("authentication is not enabled", AUTH_RULES, PASSWORDS),
     (
         "cluster has a downgrade job in progress",
-        "src/api/tests/wire/maintenance.rs",
+        "src/etcd-api/tests/wire/maintenance.rs",
         DOWNGRADE,
     ),
     // PermissionDenied, Unauthenticated
@@ -183,12 +183,12 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Unavailable
     (
         "no leader",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "without_a_leader_who_wants_one_is_notified_at_once",
     ),
     (
         "request timed out",
-        "src/api/tests/wire/cluster.rs",
+        "src/etcd-api/tests/wire/cluster.rs",
         "without_a_leader_who_wants_one_is_notified_at_once",
     ),
     (
@@ -198,7 +198,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     (
         "server stopped",
-        "src/api/tests/wire/port.rs",
+        "src/etcd-api/tests/wire/port.rs",
         "stopping_ends_streams_and_idle_connections_at_once",
     ),
     (
@@ -209,13 +209,13 @@ const TABLE: &[(&str, &str, &str)] = &[
     // DataLoss
     (
         "corrupt cluster",
-        "src/api/tests/wire/maintenance.rs",
+        "src/etcd-api/tests/wire/maintenance.rs",
         "while_data_differ_nothing_is_written",
     ),
     // DeadlineExceeded
     (
         "context deadline exceeded",
-        "src/api/tests/wire/gateway.rs",
+        "src/etcd-api/tests/wire/gateway.rs",
         "a_method_takes_no_longer_than_its_client_gives_it",
     ),
     // Unknown
@@ -236,7 +236,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     (
         "mutex: session is expired",
-        "src/api/tests/wire/lock.rs",
+        "src/etcd-api/tests/wire/lock.rs",
         "k01_a_waiter_whose_session_ends_is_notified_at_once",
     ),
     (
@@ -247,18 +247,18 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Unimplemented
     (
         "RangeStream does not support",
-        "src/api/tests/wire/range_stream.rs",
+        "src/etcd-api/tests/wire/range_stream.rs",
         "what_cannot_be_streamed_is_refused",
     ),
 ];
 
-const AUTH: &str = "src/api/tests/wire/auth_refusals.rs";
+const AUTH: &str = "src/etcd-api/tests/wire/auth_refusals.rs";
 const AUTH_CHANGES: &str = "changes_of_users_and_roles_are_refused_in_etcds_words";
-const AUTH_RULES: &str = "src/api/tests/wire/auth.rs";
+const AUTH_RULES: &str = "src/etcd-api/tests/wire/auth.rs";
 const PASSWORDS: &str = "a_password_gives_a_token_and_a_wrong_one_tells_nothing";
 const CLUSTER: &str = "tests/it/cluster/refusals.rs";
 const OF_CLUSTER: &str = "members_refuse_in_etcds_words";
-const ELECTION: &str = "src/api/tests/wire/election.rs";
+const ELECTION: &str = "src/etcd-api/tests/wire/election.rs";
 const DOWNGRADE: &str = "a_downgrade_is_checked_noted_and_cancelled";
 
 /// Errors of etcd that cannot occur here.
