@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use api::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
 use backup::Scheduler;
+use coordination::Coordinator;
 use net::socket::{Socket, bind_unix};
 use node::Node;
 use sd_notify::NotifyState;
+use server::{Audit, AuditScope, AuditTarget, Counter, Port, ServedApis, Traces};
 use tls::{Acceptor, Expiry};
 use tokio::net::{TcpSocket, UnixListener};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -42,25 +43,39 @@ const READY_MAX: Duration = Duration::from_secs(2);
 /// five seconds.
 const STOP_MAX: Duration = Duration::from_millis(4500);
 
-/// Runs a member until a signal or a fault stops it.
+/// Runs a member until a signal or a fault stops it. One that yields to another cluster starts
+/// again, and then waits.
 ///
 /// # Errors
 ///
 /// The reason why the member cannot start, or has stopped.
 pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
+    loop {
+        let runtime = new_runtime()?;
+        match runtime.block_on(run(settings, lost_log_lines.clone(), &reload)) {
+            Err(error) if error.downcast_ref().is_some_and(node::Failure::is_yield) => {
+                // The next start needs the store and the ports, which tasks may still hold.
+                runtime.shutdown_timeout(STOP_MAX);
+            }
+            result => {
+                runtime.shutdown_timeout(Duration::from_millis(100));
+                return result;
+            }
+        }
+    }
+}
+
+fn new_runtime() -> Result<tokio::runtime::Runtime> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os(WORKERS).is_none() {
         runtime.worker_threads(workers());
     }
-    let runtime = runtime
+    runtime
         .max_blocking_threads(node::Limiters::threads() + SPARE_BLOCKING_THREADS)
         .thread_name("quorate")
         .enable_all()
         .build()
-        .context("cannot start the runtime")?;
-    let result = runtime.block_on(run(settings, lost_log_lines, reload));
-    runtime.shutdown_timeout(Duration::from_millis(100));
-    result
+        .context("cannot start the runtime")
 }
 
 /// Returns the number of worker threads: half the cores. The others are for the log writer, flushes
@@ -125,14 +140,15 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
         .map(start_backups)
         .transpose()
         .context("--backup-to")?;
-    let options = api::Options {
+    let options = server::Options {
         audit: audit.clone(),
         lost_log_lines,
         traces: traces.clone(),
         certificates,
         ..settings.api.clone()
     };
-    let server = api::Server::new(node.handle(), options, rest::router);
+    let coordinator = Coordinator::start(&mut node);
+    let server = server::Server::new(coordinator, options, etcd_api::api, rest::api);
     let mut serving = tokio::task::JoinSet::new();
     let mut after_root = Vec::new();
     for (listen, listener) in settings.listen.iter().zip(sockets) {
@@ -194,7 +210,10 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
         ended = ready => ended,
     };
     drop(handle);
-    notify_systemd(&[NotifyState::Stopping]);
+    notify_systemd(&[match &ended {
+        Err(failure) if failure.is_yield() => NotifyState::Status("yields to another cluster"),
+        _ => NotifyState::Stopping,
+    }]);
     drop(backups);
     let _ = stop.send(true);
     if ended.as_ref().is_err_and(node::Failure::is_disk_stall) {

@@ -15,6 +15,8 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
 use tokio::task::{JoinError, JoinSet};
 
+use crate::runtime::{in_sim_process, spawn};
+
 /// Sends a message to an inbox that clients share. Waits [in a separate task](in_own_task) if the
 /// inbox is full.
 ///
@@ -42,7 +44,7 @@ pub async fn send_to_shared<T: Send + 'static>(
 /// If `work` panics.
 pub async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let mut task = JoinSet::new();
-    task.spawn(work);
+    task.spawn(in_sim_process(work));
     output_of(task.join_next().await.expect("the set has a task")).await
 }
 
@@ -73,7 +75,7 @@ impl<T: Send + 'static> Future for Uncancelled<T> {
 impl<T: Send + 'static> Drop for Uncancelled<T> {
     fn drop(&mut self) {
         if let Some(work) = self.0.take() {
-            tokio::spawn(work);
+            spawn(work);
         }
     }
 }

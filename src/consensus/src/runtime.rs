@@ -201,7 +201,7 @@ impl Tasks {
 }
 
 /// Spawns a task, in the simulated process of the caller if there is one.
-pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
+pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {

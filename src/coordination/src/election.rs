@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
+use node::Error;
 use recipes::election::{Campaign, ValueMetadata};
 use recipes::lock::{ClaimTarget, GiveUpExtent, Unlock, contender_key};
 
-use crate::claims::acquire::WaitOptions;
-use crate::claims::claim_outcome::ClaimOutcome;
-use crate::claims::claim_request::SessionRequest;
-use crate::error::Error;
-use crate::sub_handles::Elections;
+use crate::coordinator::Coordinator;
+use crate::lock::acquire::{WaitOptions, claim_mutex};
+use crate::lock::outcome::ClaimOutcome;
+use crate::session::open::{SessionRequest, resolve};
 
 /// Request for a candidacy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,109 +33,109 @@ pub struct CampaignRequest {
     pub keep_position: bool,
 }
 
-impl Elections<'_> {
-    /// Adds a candidacy and waits until it leads, at most for the time in the request.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
-    /// the candidacy may exist, or may still commit. Retry with the same session, which finds it.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future gives up a candidacy that it made, unless another request has returned
-    /// it. Without `about`, only a waiting candidacy is given up.
-    pub async fn campaign(
-        self,
-        identity: Identity,
-        request: CampaignRequest,
-    ) -> Result<ClaimOutcome, Error> {
-        let CampaignRequest {
-            prefix,
-            session,
-            value,
-            about,
+/// Adds a candidacy and waits until it leads, at most for the time in the request.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]:
+/// the candidacy may exist, or may still commit. Retry with the same session, which finds it.
+///
+/// # Cancel safety
+///
+/// Dropping the future gives up a candidacy that it made, unless another request has returned
+/// it. Without `about`, only a waiting candidacy is given up.
+pub async fn campaign(
+    coordinator: &Coordinator,
+    identity: Identity,
+    request: CampaignRequest,
+) -> Result<ClaimOutcome, Error> {
+    let CampaignRequest {
+        prefix,
+        session,
+        value,
+        about,
+        wait,
+        keep_position,
+    } = request;
+    let extent = match about {
+        Some(_) => GiveUpExtent::IfUnseen,
+        // Repeated requests of etcd's clients leave no record. So a candidacy that leads stays,
+        // because another request may have returned it.
+        None => GiveUpExtent::IfWaiting(vec![ClaimTarget::Mutex {
+            prefix: prefix.clone(),
+        }]),
+    };
+    let campaign = Campaign {
+        prefix: prefix.clone(),
+        session: resolve(coordinator, session)?,
+        value,
+        about,
+    };
+    Box::pin(claim_mutex(
+        coordinator,
+        identity,
+        prefix,
+        campaign,
+        extent,
+        WaitOptions {
             wait,
             keep_position,
-        } = request;
-        let extent = match about {
-            Some(_) => GiveUpExtent::IfUnseen,
-            // Repeated requests of etcd's clients leave no record. So a candidacy that leads stays,
-            // because another request may have returned it.
-            None => GiveUpExtent::IfWaiting(vec![ClaimTarget::Mutex {
-                prefix: prefix.clone(),
-            }]),
-        };
-        let campaign = Campaign {
-            prefix: prefix.clone(),
-            session: self.handle.sessions().resolve(session)?,
-            value,
-            about,
-        };
-        Box::pin(self.handle.locks().claim_mutex(
+        },
+    ))
+    .await
+}
+
+/// Deletes the key of a candidate, if it was created at `token`.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
+/// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
+/// also commit after [`Error::Fault`].
+pub async fn resign(
+    coordinator: &Coordinator,
+    identity: Identity,
+    key: Bytes,
+    token: Revision,
+) -> Result<(), Error> {
+    coordinator
+        .handle
+        .run(
             identity,
-            prefix,
-            campaign,
-            extent,
-            WaitOptions {
-                wait,
-                keep_position,
+            Unlock {
+                key,
+                token: Some(token),
             },
-        ))
+        )
         .await
-    }
+        .map(drop)
+}
 
-    /// Deletes the key of a candidate, if it was created at `token`.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: nothing was written. [`Error::Unavailable`]:
-    /// retry with backoff, but if `outcome_unknown()` is true, the write may still commit. It may
-    /// also commit after [`Error::Fault`].
-    pub async fn resign(
-        self,
-        identity: Identity,
-        key: Bytes,
-        token: Revision,
-    ) -> Result<(), Error> {
-        self.handle
-            .run(
-                identity,
-                Unlock {
-                    key,
-                    token: Some(token),
-                },
-            )
-            .await
-            .map(drop)
-    }
-
-    /// Returns the metadata of the value that `candidate` had at `revision`, from the records below
-    /// `prefix`. Returns `None` if its client sent none.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn about(
-        self,
-        caller: &Identity,
-        prefix: &Bytes,
-        candidate: &KeyValue,
-        revision: Revision,
-    ) -> Result<Option<Bytes>, Error> {
-        let key = KeyRange::Single(contender_key(prefix, candidate.lease));
-        // This member has that revision, because it has read the candidate there.
-        let read = RangeRequest {
-            serializable: true,
-            ..RangeRequest::new(key).at(revision)
-        };
-        let record = self.handle.range(caller, read).await?.kvs.pop();
-        Ok(record
-            .filter(|record| record.mod_revision == candidate.mod_revision)
-            .map(|record| record.value))
-    }
+/// Returns the metadata of the value that `candidate` had at `revision`, from the records below
+/// `prefix`. Returns `None` if its client sent none.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+/// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+/// member.
+pub async fn about(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    prefix: &Bytes,
+    candidate: &KeyValue,
+    revision: Revision,
+) -> Result<Option<Bytes>, Error> {
+    let key = KeyRange::Single(contender_key(prefix, candidate.lease));
+    // This member has that revision, because it has read the candidate there.
+    let read = RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(key).at(revision)
+    };
+    let record = coordinator.handle.range(caller, read).await?.kvs.pop();
+    Ok(record
+        .filter(|record| record.mod_revision == candidate.mod_revision)
+        .map(|record| record.value))
 }
 
 #[cfg(test)]
@@ -143,9 +143,11 @@ mod tests {
     use std::sync::Arc;
 
     use model::{AuthCommand, Grant, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
+    use node::testing;
+    use recipes::lock::Claimable;
 
     use super::*;
-    use crate::{Claimable, testing};
+    use crate::lock;
 
     fn subject(rights: &[Right]) -> Identity {
         let grant = Grant::new(vec![(RightSet::from_rights(rights), "/a/".into())]).unwrap();
@@ -155,7 +157,8 @@ mod tests {
     #[tokio::test]
     async fn a_client_without_the_right_to_write_changes_no_key_through_an_election() {
         let directory = tempfile::tempdir().unwrap();
-        let node = testing::start(directory.path().join("a")).await;
+        let mut node = testing::start(directory.path().join("a")).await;
+        let coordinator = Coordinator::start(&mut node);
         let handle = node.handle();
         let root = Identity::cluster;
         let add = AuthCommand::UserAdd {
@@ -221,30 +224,31 @@ mod tests {
                 keep_position: false,
             };
             assert_eq!(
-                handle
-                    .elections()
-                    .campaign(identity.clone(), request)
+                campaign(&coordinator, identity.clone(), request)
                     .await
                     .err(),
                 denied
             );
         }
         assert_eq!(
-            handle
-                .elections()
-                .resign(participant, "/a/e/1".into(), revisions[0])
+            resign(&coordinator, participant, "/a/e/1".into(), revisions[0])
                 .await
                 .err(),
             denied
         );
         let election = Claimable::Mutex { prefix };
         assert!(
-            handle
-                .locks()
-                .wait(&reader, &election, LeaseId::new(2), None, wait)
-                .await
-                .unwrap()
-                .is_some()
+            lock::wait(
+                &coordinator,
+                &reader,
+                &election,
+                LeaseId::new(2),
+                None,
+                wait
+            )
+            .await
+            .unwrap()
+            .is_some()
         );
         assert_eq!(handle.revision(), revisions[1], "nothing was written");
         drop(handle);

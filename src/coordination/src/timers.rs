@@ -20,11 +20,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, block_in_place, output_of};
+use consensus::{Leadership, block_in_place, in_sim_process, output_of};
 use model::{
     AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Term,
     namespace_of,
 };
+use node::Error;
+use node::privileged::{ApplyEvent, ApplyEventReceiver, Payer, Privileged, Source};
 use recipes::config::{EndWait, TIMERS, Timer};
 use recipes::schedule::{Schedule, ScheduleTimer, Tick};
 use recipes::{Command, Outcome};
@@ -32,11 +34,8 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until};
 
-use crate::context::Context;
-use crate::coordination::cron::{self, Cron};
-use crate::error::Error;
-use crate::inbox::{ApplyEvent, ApplyEventReceiver};
-use crate::writes::source::{Payer, Source};
+use crate::metrics::Metrics;
+use crate::schedule::{Cron, text_of};
 
 /// Maximum time until the next check of a time of day, because a wall clock can be set.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
@@ -68,7 +67,8 @@ fn events(batch: &AppliedBatch) -> impl Iterator<Item = &Event> {
 
 /// The task.
 pub(crate) struct TimerClock {
-    pub(crate) context: Context,
+    pub(crate) member: Privileged,
+    pub(crate) metrics: Arc<Metrics>,
     /// The batches that [`concerns`] selects.
     pub(crate) apply_events: ApplyEventReceiver,
 }
@@ -76,12 +76,13 @@ pub(crate) struct TimerClock {
 impl TimerClock {
     /// Runs until the consensus is gone.
     pub(crate) async fn run(mut self) {
-        let mut announced = self.context.consensus.leadership();
+        let mut announced = self.member.leadership();
         let mut known = Leadership::None;
         let mut timers = Timers::default();
         let mut is_complete = false;
         let ends = Arc::new(TimerEnds {
-            context: self.context.clone(),
+            member: self.member.clone(),
+            metrics: Arc::clone(&self.metrics),
             source: Source::default(),
             searching: Semaphore::new(1),
         });
@@ -98,7 +99,7 @@ impl TimerClock {
                 Leadership::Leader { term } => {
                     is_complete = is_complete || block_in_place(|| self.read_again(&mut timers));
                     let next = self.take_due(&mut timers, |due, now_ms| {
-                        jobs.spawn(Arc::clone(&ends).run(term, due, now_ms));
+                        jobs.spawn(in_sim_process(Arc::clone(&ends).run(term, due, now_ms)));
                     });
                     if is_complete {
                         next
@@ -137,7 +138,7 @@ impl TimerClock {
     /// check.
     fn take_due(&self, timers: &mut Timers, mut start: impl FnMut(Due, u64)) -> Option<Instant> {
         let now = Instant::now();
-        let Some(now_ms) = self.context.majority_clock_ms() else {
+        let Some(now_ms) = self.member.majority_clock_ms() else {
             return Some(now + RETRY_AFTER);
         };
         for due in timers.take_due(now, now_ms) {
@@ -150,9 +151,9 @@ impl TimerClock {
     /// cannot be read.
     fn read_again(&mut self, timers: &mut Timers) -> bool {
         self.apply_events
-            .known(self.context.reader.applied().map(|applied| applied.index));
+            .known(self.member.reader().applied().map(|applied| applied.index));
         let all = RangeRequest::new(KeyRange::prefix(Bytes::from_static(TIMERS)));
-        let read = self.context.reader.range(&all);
+        let read = self.member.reader().range(&all);
         match &read {
             Ok(read) => timers.replace(&read.kvs, Instant::now()),
             Err(error) => {
@@ -178,7 +179,8 @@ fn warn_of_failure(result: &Result<(), Stuck>, next_warning: &mut Instant) {
 
 /// What the jobs of due timers share.
 struct TimerEnds {
-    context: Context,
+    member: Privileged,
+    metrics: Arc<Metrics>,
     source: Source,
     /// The search for the next time of a schedule can take milliseconds. So one job searches at a
     /// time, and other tasks run in between.
@@ -198,16 +200,12 @@ impl TimerEnds {
         let Some(command) = self.command(due, now_ms).await? else {
             return Ok(());
         };
-        let writer = &self.context.writer;
         // On the heap, so that waiting jobs stay small.
-        let proposed = Box::pin(writer.execute_as_leader(term, job, command, None)).await;
+        let proposed = Box::pin(self.member.execute_as_leader(term, job, command)).await;
         if let (_, state::Outcome::Recipe(Outcome::Tick(tick))) = proposed.map_err(Stuck::Now)?
             && tick.has_skipped
         {
-            self.context
-                .metrics
-                .ticks_skipped
-                .fetch_add(1, Ordering::Relaxed);
+            self.metrics.ticks_skipped.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -216,7 +214,10 @@ impl TimerEnds {
     async fn command(&self, due: &Due, now_ms: u64) -> Result<Option<model::Command>, Stuck> {
         let _searching = self.searching.acquire().await;
         yield_now().await;
-        let timer = self.context.reader.get_at(&due.timer_key(), Revision::ZERO);
+        let timer = self
+            .member
+            .reader()
+            .get_at(&due.timer_key(), Revision::ZERO);
         let timer = timer.map_err(|error| Stuck::Now(error.into()))?;
         if !timer.is_some_and(|timer| due.is_of(&timer)) {
             return Ok(None);
@@ -237,8 +238,8 @@ impl TimerEnds {
             );
         }
         let read = self
-            .context
-            .reader
+            .member
+            .reader()
             .range(&RangeRequest::new(KeyRange::Single(key.clone())));
         let read = read.map_err(|error| Stuck::Now(error.into()))?;
         let next_ms = match read.kvs.first().and_then(|kv| Schedule::read(&kv.value)) {
@@ -257,7 +258,7 @@ impl TimerEnds {
             due_ms,
             now_ms,
             next_ms,
-            value: cron::text_of(due_ms).into(),
+            value: text_of(due_ms).into(),
         }))
     }
 }
@@ -491,6 +492,9 @@ fn namespace(key: &[u8]) -> &[u8] {
 }
 
 #[cfg(test)]
+mod wrong_clock_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -601,10 +605,7 @@ mod tests {
             backoff.as_secs()
         };
         timers.set(&schedule, Instant::now());
-        assert_eq!(
-            fail(&mut timers, crate::error::Unavailable::Timeout.into()),
-            3
-        );
+        assert_eq!(fail(&mut timers, node::Unavailable::Timeout.into()), 3);
         assert_eq!(fail(&mut timers, Rejection::NoSpace.into()), 3);
         let pauses = [(); 9].map(|()| fail(&mut timers, admission::Limit::WriteWork.into()));
         assert_eq!(pauses, [6, 12, 24, 48, 96, 192, 384, 600, 600]);

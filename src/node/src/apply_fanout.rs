@@ -1,18 +1,18 @@
-//! Fan-out of applied batches to the watch hub, the recipe waiters, the lease keeper, the clock of
-//! timers, the simple tokens, and clients whose rights can change while they wait.
+//! Fan-out of applied batches to the watch hub, the lease keeper, the simple tokens, subscribers,
+//! and clients whose rights can change while they wait.
 //!
 //! It never waits, so it never delays the apply worker.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use consensus::ApplySink;
-use model::AppliedBatch;
+use model::{AppliedBatch, Revision};
+use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::watch as latest;
 use watch::HubHandle;
 
 use crate::auth::simple_tokens::SimpleTokens;
-use crate::coordination::timer_clock;
 use crate::inbox::{ApplyEventReceiver, ApplyEventSender, apply_events};
 use crate::metrics::Metrics;
 
@@ -21,11 +21,12 @@ use crate::metrics::Metrics;
 pub(crate) struct ApplyFanout {
     hub: HubHandle,
     metrics: Arc<Metrics>,
-    waiters: ApplyEventSender,
     keeper: ApplyEventSender,
-    timers: ApplyEventSender,
+    subscribers: Arc<Mutex<Vec<Subscriber>>>,
     tokens: Arc<SimpleTokens>,
     rights: AuthChangeNotifier,
+    /// Revision after the previous batch.
+    revision: Revision,
 }
 
 /// Announces changes of users and roles.
@@ -53,10 +54,28 @@ impl AuthChangeNotifier {
 
 /// Inputs of the tasks that follow applied batches.
 pub(crate) struct Followers {
-    pub(crate) waiters: ApplyEventReceiver,
     pub(crate) keeper: ApplyEventReceiver,
-    /// Batches that change timers.
-    pub(crate) timers: ApplyEventReceiver,
+    pub(crate) subscriptions: Subscriptions,
+}
+
+#[derive(Debug)]
+struct Subscriber {
+    filter: fn(&AppliedBatch) -> bool,
+    inbox: ApplyEventSender,
+}
+
+/// Adds subscribers to a fan-out. Their inboxes close when the fan-out is dropped.
+pub(crate) struct Subscriptions(Weak<Mutex<Vec<Subscriber>>>);
+
+impl Subscriptions {
+    pub(crate) fn subscribe(&self, filter: fn(&AppliedBatch) -> bool) -> ApplyEventReceiver {
+        let (inbox, events) = apply_events();
+        inbox.miss();
+        if let Some(subscribers) = self.0.upgrade() {
+            subscribers.lock().push(Subscriber { filter, inbox });
+        }
+        events
+    }
 }
 
 impl ApplyFanout {
@@ -67,22 +86,20 @@ impl ApplyFanout {
         tokens: Arc<SimpleTokens>,
         rights: AuthChangeNotifier,
     ) -> (Self, Followers) {
-        let (waiters, waiter_events) = apply_events();
         let (keeper, keeper_events) = apply_events();
-        let (timers, timer_events) = apply_events();
+        let subscribers = Arc::default();
         let followers = Followers {
-            waiters: waiter_events,
             keeper: keeper_events,
-            timers: timer_events,
+            subscriptions: Subscriptions(Arc::downgrade(&subscribers)),
         };
         (
             Self {
                 hub,
                 metrics,
-                waiters,
                 keeper,
-                timers,
+                subscribers,
                 tokens,
+                revision: rights.reader.revision(),
                 rights,
             },
             followers,
@@ -98,19 +115,25 @@ impl ApplySink for ApplyFanout {
         if !batch.leases.is_empty() {
             self.keeper.send(&batch);
         }
-        if !batch.changes.is_empty() || !batch.leases.is_empty() {
-            self.waiters.send(&batch);
+        // A revision floor has no change, but waiters and progress reports must reach it.
+        let is_floor = batch.changes.is_empty() && batch.revision != self.revision;
+        self.revision = batch.revision;
+        if is_floor {
+            self.hub.reset();
         }
-        if timer_clock::concerns(&batch) {
-            self.timers.send(&batch);
+        for subscriber in self.subscribers.lock().iter() {
+            if is_floor || (subscriber.filter)(&batch) {
+                subscriber.inbox.send(&batch);
+            }
         }
         self.hub.publish(batch);
     }
 
     fn replaced(&mut self) {
         self.keeper.miss();
-        self.waiters.miss();
-        self.timers.miss();
+        for subscriber in self.subscribers.lock().iter() {
+            subscriber.inbox.miss();
+        }
         self.tokens.forget();
         self.rights.notify_if_changed();
         self.hub.reset();

@@ -97,7 +97,7 @@ fn begin<T: Send + Sync + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> CachedResponse<T> {
     let (notify, reply) = latest::channel(None);
-    tokio::spawn(async move {
+    consensus::spawn(async move {
         let found = request.await;
         notify.send_replace(Some((Instant::now(), Arc::new(found))));
     });
@@ -113,7 +113,7 @@ impl HealthCache {
         self.members
             .or(async move {
                 let (reports, commits) = tokio::join!(request, write);
-                ClusterHealth::of(reports, commits, now_ms)
+                ClusterHealth::new(reports, commits, now_ms)
             })
             .await
     }
@@ -124,7 +124,7 @@ impl HealthCache {
         let now_ms = context.proposer.wall_clock_ms();
         let counted = async move {
             let steps = |(member, report, _): Reported| Some((member, report?.traffic));
-            ClusterTraffic::of(
+            ClusterTraffic::new(
                 &request
                     .await
                     .into_iter()
@@ -204,7 +204,7 @@ fn query_all(
 type Reported = (MemberId, Option<Report>, Option<Duration>);
 
 impl ClusterHealth {
-    fn of(reports: Vec<Reported>, commits: bool, now_ms: u64) -> Self {
+    fn new(reports: Vec<Reported>, commits: bool, now_ms: u64) -> Self {
         let known = || reports.iter().filter_map(|(_, report, _)| report.as_ref());
         let committed = known().map(|report| report.committed).max().unwrap_or(0);
         let leader = known().find(|report| report.leads_since_ms > 0);
@@ -255,6 +255,7 @@ pub(crate) struct Reporter {
     pub(crate) disks: Vec<PathBuf>,
     pub(crate) is_client_port_open: bool,
     pub(crate) is_peer_port_open: bool,
+    pub(crate) backup_target: Option<String>,
     /// Whether this member is about to exit, to replace its damaged store.
     pub(crate) is_exiting: Arc<AtomicBool>,
 }
@@ -280,6 +281,7 @@ impl ReportSource for Reporter {
         Report {
             last_backup_ms: backups.newest_ms,
             backup_error: backups.error,
+            backup_target: self.backup_target.clone(),
             store_bytes: self.reader.size().total,
             disk: tightest.map(|space| DiskSpace {
                 free_bytes: space.free,
@@ -319,7 +321,7 @@ mod tests {
             .zip(reports)
             .map(|(id, report)| (id, report, Some(SECOND)))
             .collect();
-        ClusterHealth::of(reports, true, 100_000)
+        ClusterHealth::new(reports, true, 100_000)
     }
 
     #[test]

@@ -178,7 +178,12 @@ impl Handle {
     }
 }
 
-pub(crate) fn read(
+/// Lists the `wanted` entries of a folder. Visits at most `visits_max` entries.
+///
+/// # Errors
+///
+/// The store does not have the revision, or cannot be read.
+pub fn read(
     reader: &Reader,
     request: &FolderRequest,
     visits_max: usize,
@@ -268,7 +273,12 @@ fn folder_of(key: &Bytes, request: &FolderRequest) -> Option<Bytes> {
     Some(key.slice(..request.prefix.len() + at + delimiter.len()))
 }
 
-pub(crate) fn count(reader: &Reader, prefix: Bytes, at: Revision) -> Result<i64, ReadError> {
+/// Counts the keys with `prefix` at a revision. Zero is the newest.
+///
+/// # Errors
+///
+/// The store does not have the revision, or cannot be read.
+pub fn count(reader: &Reader, prefix: Bytes, at: Revision) -> Result<i64, ReadError> {
     let range = RangeRequest::new(KeyRange::prefix(prefix)).at(at);
     Ok(reader
         .range(&RangeRequest {

@@ -4,8 +4,7 @@
 //! Its other methods are in `sub_handles`, by subject.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use admission::{MemoryAccount, MemoryReservation, Tenant};
 use bytes::Bytes;
@@ -15,35 +14,33 @@ use model::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term,
     TxnRequest, TxnResponse,
 };
-use recipes::{Guard, InUse, Invalid, Recipe};
+use recipes::lock::Guard;
+use recipes::{InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
 use tokio::sync::Notify;
 use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
-use crate::claims::give_ups::GiveUps;
-use crate::claims::waiters::WaitersHandle;
 use crate::cluster_health::HealthCache;
 use crate::config::Config;
 use crate::context::Context;
-use crate::coordination::idempotency::{self, RequestKey};
-use crate::coordination::large_values::LargeValues;
 use crate::error::{Error, Unavailable};
-use crate::followed_keys::{FollowedKeys, followed_memory};
+use crate::followed_keys::followed_memory;
 use crate::keyed_semaphore::KeyedSemaphore;
+use crate::large_values::LargeValues;
 use crate::leases::keeper::KeeperHandle;
-use crate::leases::session_streams::OpenStreams;
 use crate::limiters::Limiters;
 use crate::metrics::Metrics;
 use crate::request_size::{self, RESPONSE_BYTES_MAX};
 use crate::slow_requests::{Cause, SlowRequests, describe_range};
 use crate::traffic::Traffic;
-use crate::writes::source::{Job, Source};
+use crate::writes::idempotency::{self, RequestKey};
+use crate::writes::source::Job;
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values
 /// are long. Other requests wait for that, a fraction of a millisecond. Moving the read to another
 /// thread costs as much as reading a hundred keys.
-pub(crate) const KEYS_AT_ONCE: usize = 500;
+pub const KEYS_AT_ONCE: usize = 500;
 
 /// Maximum number of keys that a transaction reads on the thread of its request.
 const KEYS_OF_SHORT_TXN: usize = 8;
@@ -104,21 +101,13 @@ pub(crate) struct Inner {
     pub(crate) health: HealthCache,
     pub(crate) is_stale_replica: AtomicBool,
     pub(crate) keeper: KeeperHandle,
-    pub(crate) waiters: WaitersHandle,
-    /// One permit for each queue whose consumers wait at this member. The consumer that has it
-    /// watches the queue.
-    pub(crate) take_permits: KeyedSemaphore,
     /// One permit for each folder of stored responses. The task that has it trims the folder.
     pub(crate) response_trims: KeyedSemaphore,
-    pub(crate) give_ups: GiveUps,
-    pub(crate) session_streams: OpenStreams,
     /// The [calls](crate::leases::LIFETIME_CALLS_MAX) of each tenant that ask the leader for the
     /// lives of leases.
     pub(crate) lifetime_calls: KeyedSemaphore,
-    pub(crate) woken_consumers: Source,
     pub(crate) large_values: LargeValues,
     pub(crate) memory: MemoryAccount,
-    pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
 }
 
@@ -143,7 +132,7 @@ impl Handle {
         let guards = if guards.is_empty() {
             Bytes::new()
         } else {
-            recipes::encode_guards(guards)?
+            recipes::lock::encode_guards(guards)?
         };
         Ok(Self {
             guards,
@@ -154,7 +143,7 @@ impl Handle {
     /// Returns a handle for one request that may arrive several times. The first recipe through it
     /// that makes a change, and is not safe to repeat, is executed only once for all arrivals. Each
     /// arrival gets the same outcome, with two exceptions: a message whose delivery is over
-    /// ([`recipes::sync::TakeOutcome::Over`]), and a position that was taken with a new session,
+    /// ([`recipes::queue::TakeOutcome::Over`]), and a position that was taken with a new session,
     /// which is returned in its present state.
     #[must_use]
     pub fn for_request(&self, request: RequestKey) -> Self {
@@ -171,7 +160,8 @@ impl Handle {
     }
 
     /// Returns a handle for the member's own commands, without claims and without a request.
-    pub(crate) fn plain(&self) -> Self {
+    #[must_use]
+    pub fn detached(&self) -> Self {
         Self {
             guards: Bytes::new(),
             request: None,
@@ -562,7 +552,7 @@ impl Handle {
     pub fn watch_for(&self, caller: &Identity, capacity: usize) -> WatchStream {
         let stream = self.watch(capacity);
         let tenant = caller.tenant();
-        stream.set_reader(ReaderId::of_user(tenant), self.memory().tenant(tenant));
+        stream.set_reader(ReaderId::from_user(tenant), self.memory().tenant(tenant));
         stream
     }
 
@@ -592,7 +582,7 @@ impl Handle {
     }
 
     /// Whether a client is trusted: it is root, or authentication is off.
-    pub(crate) fn is_root(&self, identity: &Identity) -> bool {
+    pub fn is_root(&self, identity: &Identity) -> bool {
         let auth = self.auth().current();
         !auth.is_enabled() || auth.permit_root(identity).is_ok()
     }

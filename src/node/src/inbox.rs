@@ -12,7 +12,7 @@ const BATCHES_MAX: usize = 1024;
 
 /// Sender of the apply worker.
 #[derive(Clone, Debug)]
-pub(crate) struct ApplyEventSender {
+pub struct ApplyEventSender {
     batches: mpsc::Sender<Arc<AppliedBatch>>,
     missed: Arc<Missed>,
 }
@@ -26,7 +26,7 @@ struct Missed {
 
 /// Receiver of the task.
 #[derive(Debug)]
-pub(crate) struct ApplyEventReceiver {
+pub struct ApplyEventReceiver {
     batches: mpsc::Receiver<Arc<AppliedBatch>>,
     missed: Arc<Missed>,
     known: Option<LogIndex>,
@@ -34,7 +34,7 @@ pub(crate) struct ApplyEventReceiver {
 
 /// An event from the apply worker.
 #[derive(Debug)]
-pub(crate) enum ApplyEvent {
+pub enum ApplyEvent {
     /// The next batch.
     Applied(Arc<AppliedBatch>),
     /// Batches were missed. Read the state, then pass its index to [`ApplyEventReceiver::known`].
@@ -43,7 +43,7 @@ pub(crate) enum ApplyEvent {
 }
 
 /// Creates an inbox.
-pub(crate) fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
+pub fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
     let (sender, receiver) = mpsc::channel(BATCHES_MAX);
     let missed = Arc::<Missed>::default();
     (
@@ -61,14 +61,14 @@ pub(crate) fn apply_events() -> (ApplyEventSender, ApplyEventReceiver) {
 
 impl ApplyEventSender {
     /// Sends a batch, or records that it was missed. Never waits.
-    pub(crate) fn send(&self, batch: &Arc<AppliedBatch>) {
+    pub fn send(&self, batch: &Arc<AppliedBatch>) {
         if let Err(mpsc::error::TrySendError::Full(_)) = self.batches.try_send(Arc::clone(batch)) {
             self.miss();
         }
     }
 
     /// Records a change that no batch contains.
-    pub(crate) fn miss(&self) {
+    pub fn miss(&self) {
         self.missed.flag.store(true, Ordering::Release);
         self.missed.wakeup.notify_one();
     }
@@ -80,7 +80,7 @@ impl ApplyEventReceiver {
     /// # Cancel safety
     ///
     /// Nothing is lost when the future is dropped.
-    pub(crate) async fn recv(&mut self) -> Option<ApplyEvent> {
+    pub async fn recv(&mut self) -> Option<ApplyEvent> {
         loop {
             if self.take_missed() {
                 return Some(ApplyEvent::Missed);
@@ -99,7 +99,7 @@ impl ApplyEventReceiver {
     }
 
     /// Returns the next event in the queue, if there is one.
-    pub(crate) fn try_recv(&mut self) -> Option<ApplyEvent> {
+    pub fn try_recv(&mut self) -> Option<ApplyEvent> {
         if self.take_missed() {
             return Some(ApplyEvent::Missed);
         }
@@ -125,7 +125,7 @@ impl ApplyEventReceiver {
 
     /// Skips the batches up to `index`, because the receiver has read the state as of that index or
     /// later.
-    pub(crate) fn known(&mut self, index: Option<LogIndex>) {
+    pub fn known(&mut self, index: Option<LogIndex>) {
         self.known = self.known.max(index);
     }
 }

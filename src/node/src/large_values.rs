@@ -12,11 +12,11 @@ use admission::WeakMap;
 
 /// Size in bytes from which a value is shared. A request counts with more than this in the memory
 /// of its user.
-pub(super) const SHARED_BYTES_MIN: usize = 16 * 1024;
+pub const SHARED_BYTES_MIN: usize = 16 * 1024;
 
 /// The large value of each key that requests have read last, as long as one of them keeps it.
 #[derive(Debug, Default)]
-pub(crate) struct LargeValues(WeakMap<Vec<u8>, Bytes>);
+pub struct LargeValues(WeakMap<Vec<u8>, Bytes>);
 
 struct Shared(Arc<Bytes>);
 
@@ -28,7 +28,7 @@ impl AsRef<[u8]> for Shared {
 
 impl LargeValues {
     /// Replaces a large value of `key` by an equal one that other requests keep.
-    pub(crate) fn share(&self, key: &[u8], value: &mut Bytes) {
+    pub fn share(&self, key: &[u8], value: &mut Bytes) {
         if value.len() < SHARED_BYTES_MIN {
             return;
         }
@@ -45,7 +45,7 @@ impl LargeValues {
     }
 
     /// Shares the value of `kv`, if it is large.
-    pub(crate) fn share_kv(&self, kv: &mut KeyValue) {
+    pub fn share_kv(&self, kv: &mut KeyValue) {
         if kv.value.len() >= SHARED_BYTES_MIN {
             // The key can be in the same memory as the value.
             kv.key = Bytes::copy_from_slice(&kv.key);

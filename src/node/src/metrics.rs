@@ -8,7 +8,6 @@ use consensus::LogObserver;
 use model::{AppliedBatch, Durations, EventKind, LeaseChange};
 use parking_lot::Mutex;
 use recipes::config::RolloutState;
-use tokio::sync::{Notify, watch};
 
 use crate::ids::wall_clock_ms;
 use crate::traffic::Traffic;
@@ -75,24 +74,15 @@ pub struct Metrics {
     /// Time at which the last compaction since the start was applied, in milliseconds since 1970;
     /// zero if there was none.
     pub compacted_at_ms: AtomicU64,
-    /// Claims and candidacies that wait, as long as a client of this member follows them. Counted
-    /// once a second.
-    pub claims_waiting: AtomicU64,
-    /// Waiting times of the claims that were granted.
-    pub claim_waits: Durations<16>,
     /// Number of times that a rollout of the cluster has reached each state, in the order of
     /// [`RolloutState::ALL`].
     pub rollouts: [AtomicU64; RolloutState::ALL.len()],
-    /// Ticks of schedules that were skipped or given up while this member led.
-    pub ticks_skipped: AtomicU64,
-    /// Numbers of messages in all queues.
-    pub queues: QueueCensus,
     /// TTLs of granted leases.
     pub lease_ttls: Durations<24>,
     pub(crate) backups: Mutex<BackupHealth>,
 }
 
-/// State of the scheduled backups. The default is that of a member that makes none.
+/// State of the scheduled backups. The default is that of a member without a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupHealth {
     /// Time between two backups.
@@ -101,32 +91,6 @@ pub struct BackupHealth {
     pub newest_ms: Option<u64>,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
-}
-
-/// Numbers of messages, including delayed ones and those in flight.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QueueCounts {
-    /// In all queues, without dead letters.
-    pub messages: u64,
-    /// In the longest of these queues.
-    pub longest: u64,
-    /// In all queues of dead letters.
-    pub dead_letters: u64,
-}
-
-/// The last count of the messages in queues.
-#[derive(Debug, Default)]
-pub struct QueueCensus {
-    pub(crate) counts: watch::Sender<QueueCounts>,
-    pub(crate) requested: Notify,
-}
-
-impl QueueCensus {
-    /// Returns the last count, and requests the next one. All numbers are zero before the first.
-    pub fn counts(&self) -> QueueCounts {
-        self.requested.notify_one();
-        *self.counts.borrow()
-    }
 }
 
 impl Default for Metrics {
@@ -160,11 +124,7 @@ impl Default for Metrics {
             whole_hashes: Durations::doubling(Duration::from_millis(10)),
             compact_revision: AtomicI64::new(-1),
             compacted_at_ms: AtomicU64::default(),
-            claims_waiting: AtomicU64::default(),
-            claim_waits: Durations::doubling(Duration::from_millis(10)),
             rollouts: Default::default(),
-            ticks_skipped: AtomicU64::default(),
-            queues: QueueCensus::default(),
             backups: Mutex::default(),
             lease_ttls: Durations::doubling(Duration::from_secs(1)),
         }

@@ -86,7 +86,7 @@ pub(crate) fn response_kib(reader: &Reader, range: &RangeRequest) -> i64 {
 }
 
 /// Whether a scan of all present keys of a range is short.
-pub(crate) fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
+pub fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
     reader.size_within(range) == DataSize::default() && reader.skips_little(range, Revision::ZERO)
 }
 

@@ -39,14 +39,4 @@ sub_handles! {
     namespaces: Namespaces;
     /// Leases.
     leases: Leases;
-    /// Sessions: leases with a record that describes their client.
-    sessions: Sessions;
-    /// Claims on locks, semaphores and elections.
-    locks: Locks;
-    /// Candidacies in elections.
-    elections: Elections;
-    /// Double and cyclic barriers.
-    barriers: Barriers;
-    /// Work queues.
-    queues: Queues;
 }

@@ -2,6 +2,7 @@
 //! traffic of clients.
 
 mod health;
+mod recovery;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -10,14 +11,26 @@ use node::{ClusterStep, DiskSpace, MemberHealth, TRAFFIC_STEP, WaitingMember};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
+use crate::routes::{Route, routes};
 use crate::state::Rest;
 use health::{HealthDocument, Observations, STUCK};
+
+/// The operations on the cluster.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        show: Users, Read, Nothing, scope None, audit Read;
+        traffic: Users, Read, Nothing, scope None, audit Read;
+        recovery::confirm: Admins, Write, Nothing, scope None, audit Change;
+    }
+}
 
 /// A cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -159,6 +172,10 @@ pub(crate) struct MemberDocument {
     /// Its disk; of several disks the one with the smallest free share.
     #[serde(skip_serializing_if = "Option::is_none")]
     disk: Option<DiskDocument>,
+    /// Target of its backups; empty if it has none, and `None` without a report. Clients see a
+    /// difference between members as a finding.
+    #[serde(skip)]
+    backup_target: Option<String>,
     /// Its disk and links that are slow for the timing. Clients see them as findings.
     #[serde(skip)]
     slow_parts: Vec<String>,
@@ -266,16 +283,15 @@ pub(crate) struct TrafficDocument {
 pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
-    query: Query,
+    _: Query<()>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
-    rest.handle
+    rest.handle()
         .auth()
         .permit_user(&caller)
-        .map_err(Problem::of_read)?;
-    let survey = rest.handle.cluster().health().await;
-    let header = rest.handle.header();
-    let leader = rest.handle.status().leader;
+        .map_err(Problem::from_read_error)?;
+    let survey = rest.handle().cluster().health().await;
+    let header = rest.handle().header();
+    let leader = rest.handle().status().leader;
     let disk = |DiskSpace {
                     free_bytes,
                     total_bytes,
@@ -283,7 +299,7 @@ pub(crate) async fn show(
         free_bytes,
         total_bytes,
     };
-    let members = rest.handle.cluster().members().into_iter().map(|member| {
+    let members = rest.handle().cluster().members().into_iter().map(|member| {
         let MemberHealth {
             reachable,
             is_stuck,
@@ -307,11 +323,11 @@ pub(crate) async fn show(
             name: member.info.name,
             peer_urls: member.info.peer_urls,
             client_urls: member.info.client_urls,
-            unreachable_since: silent_since_ms.and_then(Timestamp::of_ms),
+            unreachable_since: silent_since_ms.and_then(Timestamp::from_ms),
             round_trip: round_trip.map(ApiDuration::exact),
             started_at: report
                 .as_ref()
-                .and_then(|report| Timestamp::of_ms(report.started_at_ms)),
+                .and_then(|report| Timestamp::from_ms(report.started_at_ms)),
             version: report.as_ref().map(|report| report.version.clone()),
             clock_offset_ms: report.as_ref().map(|report| report.clock_offset_ms),
             leader_priority: report
@@ -324,11 +340,14 @@ pub(crate) async fn show(
                 .or_else(|| is_stuck.then(|| STUCK.to_owned())),
             last_backup_at: report
                 .as_ref()
-                .and_then(|report| Timestamp::of_ms(report.last_backup_ms?)),
+                .and_then(|report| Timestamp::from_ms(report.last_backup_ms?)),
             backup_error: report
                 .as_ref()
                 .and_then(|report| report.backup_error.clone()),
-            lacks_authentication: !rest.handle.auth().is_enabled()
+            backup_target: report
+                .as_ref()
+                .map(|report| report.backup_target().to_owned()),
+            lacks_authentication: !rest.handle().auth().is_enabled()
                 && report
                     .as_ref()
                     .is_some_and(|report| report.is_client_port_open),
@@ -344,7 +363,7 @@ pub(crate) async fn show(
             disk: report.and_then(|report| report.disk).map(disk),
         }
     });
-    let waiting = rest.handle.cluster().waiting_members().into_iter();
+    let waiting = rest.handle().cluster().waiting_members().into_iter();
     let waiting = waiting.map(
         |WaitingMember {
              name,
@@ -357,19 +376,22 @@ pub(crate) async fn show(
         },
     );
     let alarms = rest
-        .handle
+        .handle()
         .maintenance()
         .alarms()
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let members: Vec<_> = members.collect();
-    let usage = rest.handle.maintenance().store_usage();
+    let usage = rest.handle().maintenance().store_usage();
     let store = StoreDocument {
         live_bytes: usage.live_bytes,
         live_limit_bytes: usage.live_limit,
         history_bytes: usage.history_bytes,
         history_limit_bytes: usage.history_limit,
     };
+    let recovery = rest.handle().cluster().recovery();
+    let recovery = recovery.map_err(Problem::from_read_error)?;
     let observations = Observations {
+        recovery: recovery.as_ref(),
         members: &members,
         alarms: &alarms,
         store: &store,
@@ -384,15 +406,20 @@ pub(crate) async fn show(
         id: format!("{:x}", header.cluster_id.get()),
         served_by: format!("{:x}", header.member_id.get()),
         term: header.term.get(),
-        cluster_version: rest.handle.cluster().cluster_version().get(),
-        leader_since: survey.leader_since_ms.and_then(Timestamp::of_ms),
+        cluster_version: rest.handle().cluster().cluster_version().get(),
+        leader_since: survey.leader_since_ms.and_then(Timestamp::from_ms),
         health: observations.health(),
         store,
         members,
         alarms: alarms.collect(),
         waiting: waiting.collect(),
     };
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle().revision(),
+        [],
+        &document,
+    ))
 }
 
 /// Shows the traffic of clients at all members in the last 15 minutes: requests, failures and
@@ -407,18 +434,17 @@ pub(crate) async fn show(
 pub(crate) async fn traffic(
     State(rest): State<Rest>,
     caller: Caller,
-    query: Query,
+    _: Query<()>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
-    rest.handle
+    rest.handle()
         .auth()
         .permit_user(&caller)
-        .map_err(Problem::of_read)?;
-    let traffic = rest.handle.cluster().traffic().await;
+        .map_err(Problem::from_read_error)?;
+    let traffic = rest.handle().cluster().traffic().await;
     let each = |pick: fn(&ClusterStep) -> u64| traffic.steps.iter().map(pick).collect();
     let document = TrafficDocument {
         step: TRAFFIC_STEP.into(),
-        ends_at: Timestamp::of_ms(traffic.ends_at_ms),
+        ends_at: Timestamp::from_ms(traffic.ends_at_ms),
         members: traffic
             .members
             .iter()
@@ -433,5 +459,10 @@ pub(crate) async fn traffic(
             .map(|step| step.p99.map(ApiDuration::exact))
             .collect(),
     };
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle().revision(),
+        [],
+        &document,
+    ))
 }

@@ -5,14 +5,17 @@ use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::ReadAt;
 use model::{KeyRange, RangeRequest, Revision};
-use recipes::Recipe;
-use recipes::sync::{CounterOutcome, Increment, SetCounter};
+use recipes::counter::{CounterOutcome, Increment, SetCounter};
+use recipes::{Recipe, Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::deletion;
 use crate::lists::{Item, list_of};
 use crate::lock::if_lock::{Guarded, IfLock};
+use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
@@ -20,8 +23,24 @@ use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, conflict};
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::routes::{Route, routes};
+use crate::state::Rest;
+
+/// The operations on counters.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        list(),
+        routes! {
+            Target::Resource(ResourceKind::Counters);
+            show: Readers, Read, Nothing, scope "read", audit Read;
+            set: Participants, Write, Nothing, scope "acquire", audit Change;
+            deletion::counter: Participants, Write, Nothing, scope "acquire", audit Change;
+            increment: Participants, Write, Nothing, scope "acquire", audit Change;
+        },
+    ]
+    .concat()
+}
 
 /// An increment. All fields are optional.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -61,9 +80,9 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    fn of(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Self {
+    fn new(counter: &Resource, value: i64, mod_revision: Revision, revision: Revision) -> Self {
         Self {
-            named: counter.named(),
+            named: Named::new(counter),
             value,
             mod_revision: mod_revision.get(),
             revision: revision.get(),
@@ -76,8 +95,8 @@ impl Item for Counter {
         let Some(kv) = at.key(resource.etcd_name().into()).await? else {
             return Ok(None);
         };
-        let value = recipes::sync::number(&kv.value);
-        Ok(value.map(|value| Self::of(&resource, value, kv.mod_revision, at.revision)))
+        let value = recipes::counter::number(&kv.value);
+        Ok(value.map(|value| Self::new(&resource, value, kv.mod_revision, at.revision)))
     }
 }
 
@@ -96,7 +115,7 @@ fn respond(counter: &Resource, value: i64, mod_revision: Revision, revision: Rev
         StatusCode::OK,
         revision,
         [(ETAG, tag)],
-        &Counter::of(counter, value, mod_revision, revision),
+        &Counter::new(counter, value, mod_revision, revision),
     )
 }
 
@@ -108,10 +127,10 @@ async fn change(
 ) -> Result<Response, Problem> {
     let name = &resource.name;
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.0, recipe)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     match outcome {
         CounterOutcome::Changed { value, counter } => {
             Ok(respond(resource, value, counter.mod_revision, revision))
@@ -247,13 +266,13 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let key: Bytes = counter.etcd_name().into();
     let read = rest
-        .handle
+        .handle()
         .range(&caller, RangeRequest::new(KeyRange::Single(key)))
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let Some(kv) = read.kvs.first() else {
         return Ok(respond(&counter, 0, Revision::ZERO, read.revision));
     };
-    let value = recipes::sync::number(&kv.value).ok_or_else(|| not_a_number(&counter.name))?;
+    let value = recipes::counter::number(&kv.value).ok_or_else(|| not_a_number(&counter.name))?;
     Ok(respond(&counter, value, kv.mod_revision, read.revision))
 }

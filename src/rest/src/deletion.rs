@@ -2,8 +2,9 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use coordination::Removal;
 use model::KeyRange;
-use recipes::config::RemoveRelease;
+use recipes::config::{RemoveRelease, part};
 use recipes::{Recipe, Remove, RemoveOutcome};
 
 use crate::barrier::parties::parties_of;
@@ -29,7 +30,7 @@ pub(crate) async fn counter(
     Guarded(rest): Guarded,
     Call(caller, counter): Call,
 ) -> Result<StatusCode, Problem> {
-    let command = of_participants([counter.etcd_name().into()], None);
+    let command = participants_removal([counter.etcd_name().into()], None);
     remove(&rest, &caller, command, &counter.url()).await
 }
 
@@ -49,7 +50,7 @@ pub(crate) async fn semaphore(
     Guarded(rest): Guarded,
     Call(caller, semaphore): Call,
 ) -> Result<StatusCode, Problem> {
-    let command = of_participants([semaphore.record()], Some(semaphore.prefix()));
+    let command = participants_removal([semaphore.record()], Some(semaphore.prefix()));
     remove(&rest, &caller, command, &semaphore.url()).await
 }
 
@@ -70,7 +71,7 @@ pub(crate) async fn double_barrier(
     Call(caller, barrier): Call,
 ) -> Result<StatusCode, Problem> {
     let keys = [barrier.record(), (barrier.etcd_name() + "/ready").into()];
-    let command = of_participants(keys, Some(parties_of(&barrier)));
+    let command = participants_removal(keys, Some(parties_of(&barrier)));
     remove(&rest, &caller, command, &barrier.url()).await
 }
 
@@ -91,7 +92,7 @@ pub(crate) async fn cyclic_barrier(
     Call(caller, barrier): Call,
 ) -> Result<StatusCode, Problem> {
     let keys = [(barrier.etcd_name() + "/generation").into()];
-    let command = of_participants(keys, Some(parties_of(&barrier)));
+    let command = participants_removal(keys, Some(parties_of(&barrier)));
     remove(&rest, &caller, command, &barrier.url()).await
 }
 
@@ -119,7 +120,7 @@ pub(crate) async fn queue(
     remove(&rest, &caller, command, &queue.url()).await
 }
 
-/// Deletes a configuration with its draft, releases, labels and rollout.
+/// Deletes a configuration with its draft, releases and rollout.
 ///
 /// An access token needs the scope `config:admin`. A large configuration is deleted in several
 /// revisions.
@@ -141,11 +142,11 @@ pub(crate) async fn config(
     let command = Remove {
         // Clients must never follow a pointer to a deleted release.
         keys: vec![
-            KeyRange::Single(set.key("rollout")),
-            set.folder("labels/"),
+            KeyRange::Single(set.key(part::ROLLOUT)),
+            KeyRange::Single(set.key(part::LIVE)),
             KeyRange::prefix(set.prefix()),
         ],
-        users: Some(set.key("clients/")),
+        users: Some(set.key(part::CLIENTS)),
         timer_of: Some(set.prefix()),
         is_for_participants: false,
     };
@@ -165,7 +166,7 @@ pub(crate) async fn config(
     ),
     responses(
         (status = 204, description = "The release does not exist"),
-        (status = 409, description = "`in-use`: it is the newest, or has a label or a rollout"),
+        (status = 409, description = "`in-use`: it is the live release or the newest one"),
     )
 )]
 pub(crate) async fn release(
@@ -181,7 +182,7 @@ pub(crate) async fn release(
 }
 
 /// Deletes records that each participant can create and change anyway.
-fn of_participants(keys: impl IntoIterator<Item = Bytes>, users: Option<Bytes>) -> Remove {
+fn participants_removal(keys: impl IntoIterator<Item = Bytes>, users: Option<Bytes>) -> Remove {
     Remove {
         keys: keys.into_iter().map(KeyRange::Single).collect(),
         users,
@@ -196,15 +197,11 @@ async fn remove(
     command: impl Recipe<Outcome = RemoveOutcome> + Clone,
     url: &str,
 ) -> Result<StatusCode, Problem> {
-    loop {
-        let removal = rest.handle.run(caller.identity(), command.clone());
-        let (revision, outcome) = removal.await.map_err(Problem::of_write)?;
-        match outcome {
-            RemoveOutcome::Removed => return Ok(StatusCode::NO_CONTENT),
-            RemoveOutcome::Partly => {}
-            RemoveOutcome::InUse => {
-                return Err(Problem::new(Kind::InUse, format!("{url} is in use")).seen_at(revision));
-            }
+    let removal = coordination::remove(&rest.coordinator, caller, command).await;
+    match removal.map_err(Problem::from_write_error)? {
+        Removal::Done => Ok(StatusCode::NO_CONTENT),
+        Removal::InUse(revision) => {
+            Err(Problem::new(Kind::InUse, format!("{url} is in use")).seen_at(revision))
         }
     }
 }

@@ -5,34 +5,53 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
+use coordination::{Keys, ReadAt, bytes_of, session};
 use model::{Identity, KeyRange, KeyValue};
-use node::Keys;
-use recipes::Session;
+use recipes::group::{Join, JoinOutcome};
 use recipes::names::SessionId;
-use recipes::sync::{Join, JoinOutcome};
+use recipes::session::Session;
+use recipes::{Resource, ResourceKind};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
 use crate::events::resource_stream::ResourceEvents;
+use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::lists::{Item, list_of};
 use crate::lock::holder::{name_of_session, session_of};
 use crate::lock::if_lock::IfLock;
+use crate::operation::Target;
 use crate::problem::Problem;
-use crate::rendering::bytes_of;
 use crate::request::call::Call;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
+use crate::request::resource::Named;
 use crate::request::value::{Encoding, InputEncoding, RequestedEncoding};
 use crate::request::wait;
+use crate::routes::{Route, routes};
+use crate::session::lifetime::Lifetime;
 use crate::session::new_session::bodies;
 use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
-use crate::session::record::Lifetime;
-use crate::state::{ReadAt, Rest};
+use crate::state::Rest;
+
+/// The operations on groups.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        list(),
+        routes! {
+            Target::Resource(ResourceKind::Groups);
+            show: Readers, Read, Nothing, scope "read", audit Read;
+            create: Participants, Write, Nothing, scope "acquire", audit Change;
+            join: Owners, Write, Nothing, scope "acquire", audit Change;
+            leave: Owners, Free, Nothing, scope "acquire", audit Change;
+            follow: Readers, Read, Stream, scope "read", audit Read;
+        },
+    ]
+    .concat()
+}
 
 /// Size of the members in bytes of JSON at which the document of a group is full. A group has no
 /// pages, so this is more than a page has.
@@ -135,7 +154,7 @@ impl From<&KeyValue> for GroupMember {
 }
 
 impl GroupState {
-    fn of(group: &Resource, keys: &Keys) -> Self {
+    fn new(group: &Resource, keys: &Keys) -> Self {
         let mut members: Vec<&KeyValue> = keys.iter().collect();
         members.sort_by_key(|kv| kv.create_revision);
         let size = i64::try_from(members.len()).unwrap_or(i64::MAX);
@@ -151,7 +170,7 @@ impl GroupState {
         let members = members.collect();
         Self {
             group: Group {
-                named: group.named(),
+                named: Named::new(group),
                 size,
                 revision: keys.revision().get(),
             },
@@ -164,7 +183,7 @@ impl Item for Group {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let size = at.count(resource.prefix()).await?;
         Ok((size > 0).then(|| Self {
-            named: resource.named(),
+            named: Named::new(&resource),
             size,
             revision: at.revision.get(),
         }))
@@ -255,21 +274,18 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
         .encoding
         .unwrap_or_default()
         .read(body.value.unwrap_or_default())?;
-    let session = rest
-        .handle
-        .sessions()
-        .of_request(session)
-        .map_err(Problem::of_write)?;
+    let session =
+        session::resolve(&rest.coordinator, session).map_err(Problem::from_write_error)?;
     let join = Join {
         prefix: group.prefix(),
         session: session.clone(),
         value,
     };
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.0, join)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let (kv, is_new) = match outcome {
         JoinOutcome::Joined { member, is_new } => (member, is_new),
         JoinOutcome::NoSession(why) => return Err(wait::absent(&session, why)),
@@ -283,11 +299,15 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
-        lifetime: Lifetime::of_key(&rest, &group.namespace, &kv),
+        lifetime: Lifetime::from_key(&rest, &group.namespace, &kv),
         resource: group.url(),
         revision: revision.get(),
     };
-    let location = format!("{}/members/{}", group.url(), SessionId::of(kv.lease));
+    let location = format!(
+        "{}/members/{}",
+        group.url(),
+        SessionId::from_lease(kv.lease)
+    );
     Ok(reply(status, revision, [(LOCATION, location)], &membership))
 }
 
@@ -313,11 +333,11 @@ pub(crate) async fn leave(
         },
     ): Call<MemberPath>,
 ) -> Result<Response, Problem> {
-    let key = recipes::contender_key(&group.prefix(), session.lease());
-    rest.handle
-        .run(caller.0, recipes::Release { key, token: None })
+    let key = recipes::lock::contender_key(&group.prefix(), session.lease());
+    rest.handle()
+        .run(caller.0, recipes::lock::Unlock { key, token: None })
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -335,17 +355,22 @@ pub(crate) async fn show(
     Call(caller, group): Call,
 ) -> Result<Response, Problem> {
     let keys = rest
-        .handle
+        .coordinator
         .keys(&caller, KeyRange::prefix(group.prefix()))
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let bytes = bytes_of(keys.iter());
     let mut state = rest
-        .render(&caller, bytes, || GroupState::of(&group, &keys))
+        .coordinator
+        .render(&caller, bytes, || GroupState::new(&group, &keys))
         .await;
     for member in state.members.iter_mut().take(NAMED_MAX) {
-        member.name =
-            name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
+        member.name = name_of_session(
+            rest.coordinator.latest(&caller),
+            &group.namespace,
+            &member.session,
+        )
+        .await;
     }
     let bytes = bytes
         + state
@@ -355,7 +380,7 @@ pub(crate) async fn show(
             .map(String::len)
             .sum::<usize>();
     let response = || reply(StatusCode::OK, keys.revision(), [], &state);
-    Ok(rest.render(&caller, bytes, response).await)
+    Ok(rest.coordinator.render(&caller, bytes, response).await)
 }
 
 /// Follows a group. Each event has all members as of one store revision.
@@ -371,7 +396,7 @@ pub(crate) async fn show(
     tag = "groups",
     params(
         ("name" = String, Path, description = "Its name", example = "workers"),
-        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+        CursorParams,
     )
 )]
 pub(crate) async fn follow(
@@ -391,9 +416,10 @@ struct GroupEvents {
 
 impl ResourceEvents for GroupEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let event = || Frame::event("members", &GroupState::of(&self.group, keys));
+        let event = || Frame::event("members", &GroupState::new(&self.group, keys));
         vec![
-            rest.render(&self.caller, bytes_of(keys.iter()), event)
+            rest.coordinator
+                .render(&self.caller, bytes_of(keys.iter()), event)
                 .await,
         ]
     }

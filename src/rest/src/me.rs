@@ -2,21 +2,31 @@
 
 use std::sync::Arc;
 
-use api::TokenGrant;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::Grant;
 use serde::Serialize;
+use server::TokenGrant;
 use utoipa::ToSchema;
 
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
+use crate::routes::{Route, routes};
 use crate::state::Rest;
+
+/// The operations that show the caller.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        show: Users, Read, Nothing, scope None, audit Read;
+    }
+}
 
 /// Identity of the caller: a user of the cluster, or the subject of an access token.
 #[derive(Debug, Default, Serialize, ToSchema)]
@@ -63,11 +73,10 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     token_grant: Option<Extension<Arc<TokenGrant>>>,
-    query: Query,
+    _: Query<()>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
     let document = match token_grant {
-        _ if !rest.handle.auth().is_enabled() => MeDocument::default(),
+        _ if !rest.handle().auth().is_enabled() => MeDocument::default(),
         Some(Extension(token_grant)) => {
             let expires_at_ms = caller.grant.as_deref().and_then(Grant::expires_at_ms);
             MeDocument {
@@ -75,21 +84,21 @@ pub(crate) async fn show(
                 subject: Some(caller.user.clone()),
                 scopes: Some(token_grant.scopes.clone()),
                 namespace: Some(token_grant.home.as_str().to_owned()),
-                expires_at: expires_at_ms.and_then(Timestamp::of_ms),
+                expires_at: expires_at_ms.and_then(Timestamp::from_ms),
                 ..MeDocument::default()
             }
         }
         None => {
-            rest.handle
+            rest.handle()
                 .auth()
                 .permit_user(&caller)
-                .map_err(Problem::of_read)?;
+                .map_err(Problem::from_read_error)?;
             let roles = rest
-                .handle
+                .handle()
                 .auth()
                 .user_roles(&caller, &caller.user)
                 .await
-                .map_err(Problem::of_read)?;
+                .map_err(Problem::from_read_error)?;
             let user = Some(caller.user.clone());
             MeDocument {
                 authentication: true,
@@ -99,5 +108,10 @@ pub(crate) async fn show(
             }
         }
     };
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &document))
+    Ok(reply(
+        StatusCode::OK,
+        rest.handle().revision(),
+        [],
+        &document,
+    ))
 }

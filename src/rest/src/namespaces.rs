@@ -10,15 +10,28 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::lists::Listing;
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageToken};
-use crate::request::path::TenantPath;
+use crate::request::path::NamedNamespace;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
+use crate::routes::{Route, routes};
 use crate::state::Rest;
+
+/// The operations on namespaces and their quotas.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        list: Admins, Read, Nothing, scope None, audit Read;
+        show: Readers, Read, Nothing, scope None, audit Read;
+        set_quota: Admins, Write, Nothing, scope None, audit Change;
+        remove_quota: Admins, Write, Nothing, scope None, audit Change;
+    }
+}
 
 /// Name of this list in page tokens.
 const LIST: Bytes = Bytes::from_static(b"namespaces");
@@ -134,12 +147,12 @@ impl From<QuotaDocument> for Quota {
 
 impl NamespaceDocument {
     /// The namespace as this member sees it.
-    fn of(rest: &Rest, namespace: &Namespace) -> Self {
-        let tenant = rest.handle.namespaces().tenant(namespace.as_str());
-        let usage = tenant.map(|tenant| tenant.usage);
+    fn new(rest: &Rest, namespace: &Namespace) -> Self {
+        let account = rest.handle().namespaces().quota_account(namespace.as_str());
+        let usage = account.map(|account| account.usage);
         Self {
             name: namespace.as_str().to_owned(),
-            quota: tenant.map(|tenant| tenant.quota.into()),
+            quota: account.map(|account| account.quota.into()),
             usage: usage.map(|usage| UsageDocument {
                 keys: usage.keys,
                 bytes: usage.bytes,
@@ -167,10 +180,9 @@ impl NamespaceDocument {
 pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
-    mut query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
-    let page = Page::of(&mut query, &LIST)?;
-    query.finish()?;
+    let page = Page::new(page, &LIST)?;
     let after = page
         .from
         .as_ref()
@@ -178,7 +190,7 @@ pub(crate) async fn list(
         .unwrap_or_default();
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
     let found = rest
-        .handle
+        .handle()
         .namespaces()
         .list(&caller, page.revision(), after, limit)
         .await;
@@ -199,7 +211,7 @@ pub(crate) async fn list(
         .iter()
         .filter_map(|name| Namespace::parse(name).ok());
     let items: Vec<_> = namespaces
-        .map(|namespace| NamespaceDocument::of(&rest, &namespace))
+        .map(|namespace| NamespaceDocument::new(&rest, &namespace))
         .collect();
     Ok(reply(
         StatusCode::OK,
@@ -228,22 +240,22 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn show(
     State(rest): State<Rest>,
-    Call(caller, TenantPath(namespace)): Call<TenantPath>,
+    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
 ) -> Result<Response, Problem> {
     let sessions = KeyRange::prefix(namespace.session_records());
-    rest.handle
+    rest.handle()
         .confirm_reads()
         .await
-        .map_err(Problem::of_read)?;
-    rest.handle
+        .map_err(Problem::from_read_error)?;
+    rest.handle()
         .auth()
         .permit_read(&caller, &sessions)
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     Ok(reply(
         StatusCode::OK,
-        rest.handle.revision(),
+        rest.handle().revision(),
         [],
-        &NamespaceDocument::of(&rest, &namespace),
+        &NamespaceDocument::new(&rest, &namespace),
     ))
 }
 
@@ -266,7 +278,7 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn set_quota(
     State(rest): State<Rest>,
-    Call(caller, TenantPath(namespace)): Call<TenantPath>,
+    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
     Json(quota): Json<QuotaDocument>,
 ) -> Result<Response, Problem> {
     let change = SetQuota {
@@ -274,16 +286,16 @@ pub(crate) async fn set_quota(
         quota: Some(quota.into()),
     };
     let revision = rest
-        .handle
+        .handle()
         .namespaces()
         .set_quota(caller.identity(), change)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(reply(
         StatusCode::OK,
         revision,
         [],
-        &NamespaceDocument::of(&rest, &namespace),
+        &NamespaceDocument::new(&rest, &namespace),
     ))
 }
 
@@ -302,17 +314,17 @@ pub(crate) async fn set_quota(
 )]
 pub(crate) async fn remove_quota(
     State(rest): State<Rest>,
-    Call(caller, TenantPath(namespace)): Call<TenantPath>,
+    Call(caller, NamedNamespace(namespace)): Call<NamedNamespace>,
 ) -> Result<Response, Problem> {
     let change = SetQuota {
         namespace: namespace.as_str().to_owned().into(),
         quota: None,
     };
     let revision = rest
-        .handle
+        .handle()
         .namespaces()
         .set_quota(caller.identity(), change)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(no_content(revision))
 }

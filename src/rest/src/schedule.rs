@@ -6,24 +6,41 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use coordination::ReadAt;
+use coordination::schedule::{Cron, CronError};
 use model::{KeyRange, RangeRequest, Revision};
-use node::{Cron, CronError};
 use percent_encoding::percent_decode_str;
-use recipes::ResourceKind;
 use recipes::names::escape;
-use recipes::sync::{self, ScheduleSpec, SetSchedule};
+use recipes::schedule::{ScheduleSpec, SetSchedule};
+use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
 use crate::lock::if_lock::{Guarded, IfLock};
+use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
+use crate::request::resource::Named;
 use crate::request::timestamp::Timestamp;
-use crate::state::{ReadAt, Rest};
+use crate::routes::{Route, routes};
+use crate::state::Rest;
+
+/// The operations on schedules.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        list(),
+        routes! {
+            Target::Resource(ResourceKind::Schedules);
+            show: Readers, Read, Nothing, scope "read", audit Read;
+            set: Participants, Write, Nothing, scope "acquire", audit Change;
+            delete: Participants, Write, Nothing, scope "acquire", audit Change;
+        },
+    ]
+    .concat()
+}
 
 /// Default time zone.
 const TIME_ZONE_DEFAULT: &str = "UTC";
@@ -86,17 +103,17 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    fn of(schedule: &Resource, known: sync::Schedule, revision: Revision) -> Self {
+    fn new(schedule: &Resource, known: recipes::schedule::Schedule, revision: Revision) -> Self {
         Self {
-            named: schedule.named(),
+            named: Named::new(schedule),
             cron: known.cron,
             time_zone: known.time_zone,
             paused: known.paused,
             queue: percent_decode_str(&known.queue)
                 .decode_utf8_lossy()
                 .into_owned(),
-            next_at: known.next_at_ms.and_then(Timestamp::of_ms),
-            last_at: known.last_at_ms.and_then(Timestamp::of_ms),
+            next_at: known.next_at_ms.and_then(Timestamp::from_ms),
+            last_at: known.last_at_ms.and_then(Timestamp::from_ms),
             skipped: known.skipped,
             revision: revision.get(),
         }
@@ -107,8 +124,8 @@ impl Item for Schedule {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let known = at.key(resource.etcd_name().into()).await?;
         Ok(known
-            .and_then(|kv| sync::Schedule::read(&kv.value))
-            .map(|known| Self::of(&resource, known, at.revision)))
+            .and_then(|kv| recipes::schedule::Schedule::read(&kv.value))
+            .map(|known| Self::new(&resource, known, at.revision)))
     }
 }
 
@@ -165,7 +182,7 @@ pub(crate) async fn set(
     let refusal = |error: CronError| Problem::invalid(error.to_string());
     let cron = cron.ok_or_else(|| refusal(CronError::Fields))?;
     let time_zone = time_zone.unwrap_or_else(|| TIME_ZONE_DEFAULT.to_owned());
-    let now_ms = rest.handle.cluster_clock_ms();
+    let now_ms = rest.handle().cluster_clock_ms();
     let next_at_ms = Cron::parse(&cron, &time_zone)
         .map_err(refusal)?
         .next(now_ms);
@@ -186,10 +203,10 @@ pub(crate) async fn set(
         spec,
     };
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.0, set)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let status = if outcome.is_new {
         StatusCode::CREATED
     } else {
@@ -200,7 +217,7 @@ pub(crate) async fn set(
         status,
         revision,
         [],
-        &Schedule::of(&schedule, known, revision),
+        &Schedule::new(&schedule, known, revision),
     ))
 }
 
@@ -222,14 +239,14 @@ pub(crate) async fn show(
 ) -> Result<Response, Problem> {
     let range = RangeRequest::new(KeyRange::Single(schedule.etcd_name().into()));
     let read = rest
-        .handle
+        .handle()
         .range(&caller, range)
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let known = read
         .kvs
         .first()
-        .and_then(|kv| sync::Schedule::read(&kv.value))
+        .and_then(|kv| recipes::schedule::Schedule::read(&kv.value))
         .ok_or_else(|| {
             Problem::new(
                 Kind::NotFound,
@@ -241,7 +258,7 @@ pub(crate) async fn show(
         StatusCode::OK,
         read.revision,
         [],
-        &Schedule::of(&schedule, known, read.revision),
+        &Schedule::new(&schedule, known, read.revision),
     ))
 }
 
@@ -262,9 +279,9 @@ pub(crate) async fn delete(
         key: schedule.etcd_name().into(),
         spec: None,
     };
-    rest.handle
+    rest.handle()
         .run(caller.0, set)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api::{allows_everything, service_scopes};
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::header::CACHE_CONTROL;
@@ -12,8 +11,10 @@ use model::{ServiceToken, ServiceTokenId, go_duration};
 use node::NewServiceToken;
 use recipes::names::Namespace;
 use serde::{Deserialize, Serialize};
+use server::{allows_everything, service_scopes};
 use utoipa::ToSchema;
 
+use crate::operation::Target;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
@@ -22,7 +23,18 @@ use crate::request::path::Params;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::request::timestamp::Timestamp;
+use crate::routes::{Route, routes};
 use crate::state::Rest;
+
+/// The operations on service tokens.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        create: Admins, Write, Nothing, scope None, audit Change;
+        list: Admins, Read, Nothing, scope None, audit Read;
+        revoke: Admins, Write, Nothing, scope None, audit Change;
+    }
+}
 
 const NAME_BYTES_MAX: usize = 128;
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -109,24 +121,23 @@ pub(crate) struct TokenPath(ServiceTokenId);
 pub(crate) async fn create(
     State(rest): State<Rest>,
     caller: Caller,
-    query: Query,
+    _: Query<()>,
     Json(request): Json<ServiceTokenRequest>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
     let (record, token) = rest
-        .handle
+        .handle()
         .auth()
         .create_service_token(caller.identity(), request.checked()?)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let document = ServiceTokenDocument {
         token: Some(token),
-        ..ServiceTokenDocument::of(&rest, &record)
+        ..ServiceTokenDocument::new(&rest, &record)
     };
     let headers = [(CACHE_CONTROL, "no-store".to_owned())];
     Ok(reply(
         StatusCode::CREATED,
-        rest.handle.revision(),
+        rest.handle().revision(),
         headers,
         &document,
     ))
@@ -146,24 +157,23 @@ pub(crate) async fn create(
 pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
-    query: Query,
+    _: Query<()>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
     let auth = rest
-        .handle
+        .handle()
         .auth()
         .all(&caller)
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let mut records: Vec<_> = auth.service_tokens().collect();
     records.sort_by_key(|&record| (&record.name, record.created_at_ms));
     let items = records
         .into_iter()
-        .map(|record| ServiceTokenDocument::of(&rest, record))
+        .map(|record| ServiceTokenDocument::new(&rest, record))
         .collect();
     Ok(reply(
         StatusCode::OK,
-        rest.handle.revision(),
+        rest.handle().revision(),
         [],
         &ServiceTokens { items },
     ))
@@ -190,11 +200,11 @@ pub(crate) async fn revoke(
     Call(caller, TokenPath(id)): Call<TokenPath>,
 ) -> Result<Response, Problem> {
     let revoked = rest
-        .handle
+        .handle()
         .auth()
         .revoke_service_token(caller.identity(), id);
-    if revoked.await.map_err(Problem::of_write)? {
-        Ok(no_content(rest.handle.revision()))
+    if revoked.await.map_err(Problem::from_write_error)? {
+        Ok(no_content(rest.handle().revision()))
     } else {
         Err(Problem::new(
             Kind::NotFound,
@@ -246,15 +256,15 @@ fn lifetime(text: &str) -> Result<Option<Duration>, Problem> {
 }
 
 impl ServiceTokenDocument {
-    fn of(rest: &Rest, record: &ServiceToken) -> Self {
+    fn new(rest: &Rest, record: &ServiceToken) -> Self {
         Self {
             id: record.id().to_string(),
             name: record.name.clone(),
             namespace: record.namespace.clone(),
             scopes: record.scopes.clone(),
-            created_at: Timestamp::of_ms(record.created_at_ms),
-            expires_at: record.expires_at_ms.and_then(Timestamp::of_ms),
-            expired: record.has_expired(rest.handle.wall_clock_ms()),
+            created_at: Timestamp::from_ms(record.created_at_ms),
+            expires_at: record.expires_at_ms.and_then(Timestamp::from_ms),
+            expired: record.has_expired(rest.handle().wall_clock_ms()),
             token: None,
         }
     }
@@ -264,7 +274,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let id = Params::of(parts, state).await?.part("id").parse();
+        let id = Params::extract(parts, state).await?.part("id").parse();
         id.map(Self)
             .map_err(|_| Problem::invalid("the id of a token has 16 hexadecimal digits"))
     }

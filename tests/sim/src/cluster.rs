@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Error, SimProcess};
+use coordination::Coordinator;
 use model::MemberId;
 use node::{Failure, Handle, Member, Node};
 use parking_lot::Mutex;
@@ -40,6 +41,7 @@ pub(crate) enum ExitCause {
 #[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) handle: Handle,
+    pub(crate) coordinator: Coordinator,
     pub(crate) incarnation: SimProcess,
     pub(crate) disk: Disk,
     /// Becomes true when the member dies.
@@ -97,13 +99,13 @@ pub(crate) enum NoResponse {
 
 impl Cluster {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
-        let condition = Condition::of(seed);
+        let condition = Condition::from_seed(seed);
         let network = Network::new(Rng::for_part(seed, "network"), condition, trace.clone());
         Self {
             slots: Arc::default(),
             network,
             trace,
-            tenants: Tenants::of(seed),
+            tenants: Tenants::from_seed(seed),
             condition,
             seed,
         }
@@ -293,6 +295,7 @@ impl Cluster {
             };
         let process = Process {
             handle: node.handle(),
+            coordinator: Coordinator::start(&mut node),
             incarnation: incarnation.clone(),
             disk: setup.disk.clone(),
             is_dead,
@@ -463,10 +466,28 @@ impl Cluster {
     where
         F: Future<Output = Result<T, node::Error>>,
     {
+        self.coordinate(node, time_limit, |coordinator| {
+            request(coordinator.handle().clone())
+        })
+        .await
+    }
+
+    /// As [`Self::send_request`], for a request to the recipes.
+    pub(crate) async fn coordinate<T, F>(
+        &self,
+        node: NodeIndex,
+        time_limit: Duration,
+        request: impl FnOnce(Coordinator) -> F,
+    ) -> Result<T, NoResponse>
+    where
+        F: Future<Output = Result<T, node::Error>>,
+    {
         let Some(process) = self.process(node) else {
             return Err(NoResponse::Refused("not running".to_owned()));
         };
-        let response = process.incarnation.run(request(process.handle.clone()));
+        let response = process
+            .incarnation
+            .run(request(process.coordinator.clone()));
         tokio::select! {
             biased;
             () = process.died() => Err(NoResponse::Unknown("died".to_owned())),

@@ -27,6 +27,7 @@ use crate::membership::reconfiguration::{Health, Step, plan, plan_promotion};
 use crate::membership::roster::{Member, members_of};
 use crate::peers::frames::{self, Malformed};
 use crate::peers::time_left;
+use crate::runtime::spawn;
 use crate::types::{MemberInfo, Payload, StoredMembership, TypeConfig};
 use crate::{Leadership, MemberChange, MembersError};
 
@@ -191,7 +192,7 @@ impl Handle {
         };
         let peer = self.peers.dialer().dial(&info.peer_urls);
         let timeout = self.config.timing.call();
-        tokio::spawn(async move { peer.change_members(request, timeout).await });
+        spawn(async move { peer.change_members(request, timeout).await });
     }
 
     /// Whether a majority confirms that this member still leads in `term`.

@@ -26,6 +26,7 @@ use crate::own_task::uncancelled;
 use crate::propose::admission::ProposalKind;
 use crate::propose::forward::{Forward, Forwarded};
 use crate::propose::submissions::Submission;
+use crate::runtime::spawn;
 use crate::types::{Command, Outcome, ProposalResponder, ProposeResult, TypeConfig, model_log_id};
 use crate::{Committed, Leadership, ProposeError, ReadIndexError};
 
@@ -38,7 +39,7 @@ const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
 /// Timeout of one attempt to catch up. It is longer than the backlog of a busy member.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Maximum size of a proposal in a record of the log, in bytes. The crate `api` has a much lower
+/// Maximum size of a proposal in a record of the log, in bytes. The crate `server` has a much lower
 /// limit; a larger proposal would make the log fail.
 pub const PROPOSAL_BYTES_MAX: usize = wal::MAX_PAYLOAD - 1;
 
@@ -123,7 +124,7 @@ impl Handle {
             return;
         }
         let handle = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let _permit = permit;
             let mut leadership = handle.leadership();
             let deadline = || Instant::now() + CATCH_UP_TIMEOUT;
@@ -217,7 +218,7 @@ impl Handle {
         }
         let permit = self
             .admission
-            .admit(payload.len(), ProposalKind::of(payload))?;
+            .admit(payload.len(), ProposalKind::from_payload(payload))?;
         let (waiting, outcome) = oneshot::channel();
         Ok((
             ProposalResponder::new(waiting, permit),
@@ -235,7 +236,7 @@ impl Handle {
     ) -> Result<Committed, ProposeError> {
         let permit = self
             .admission
-            .admit(payload.len(), ProposalKind::of(&payload))?;
+            .admit(payload.len(), ProposalKind::from_payload(&payload))?;
         let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
         let term = self.term().get();
         let mut waiting = self.applied.pending.register(id, permit);

@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{Contender, WaitQueue};
+use node::Error;
+use node::privileged::KEYS_AT_ONCE;
 use recipes::lock::{ClaimTarget, Contenders, SemaphoreLimit, readers, sharers};
+use recipes::{Contender, WaitQueue};
 
-use crate::error::Error;
-use crate::handle::KEYS_AT_ONCE;
-use crate::sub_handles::Locks;
+use crate::coordinator::Coordinator;
 
 /// Counts of the claims in a wait queue at one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,64 +45,61 @@ impl Contenders for WaitQueuesAtRevision {
     }
 }
 
-impl Locks<'_> {
-    /// Returns the time at which the claim with this token became the first in the wait queue of
-    /// `prefix`, in milliseconds since 1970. Returns `None` if that was before the start of this
-    /// member.
-    #[must_use]
-    pub fn first_since(self, prefix: &[u8], token: Revision) -> Option<u64> {
-        self.handle.context().reader.first_since(prefix, token)
-    }
+/// Returns the time at which the claim with this token became the first in the wait queue of
+/// `prefix`, in milliseconds since 1970. Returns `None` if that was before the start of this
+/// member.
+#[must_use]
+pub fn first_since(coordinator: &Coordinator, prefix: &[u8], token: Revision) -> Option<u64> {
+    coordinator.reader().first_since(prefix, token)
+}
 
-    /// Counts the claims in the wait queue of a target, at a revision that this member has. Reads
-    /// the whole wait queue.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn count(
-        self,
-        identity: &Identity,
-        target: &ClaimTarget,
-        revision: Revision,
-    ) -> Result<ClaimCounts, Error> {
-        let read = |range| RangeRequest {
-            serializable: true,
-            ..RangeRequest::new(range).at(revision)
-        };
-        let mut wait_queues = Vec::new();
-        let mut limit = None;
-        for prefix in target.wait_queues() {
-            let kvs = self
-                .handle
-                .range(identity, read(KeyRange::prefix(prefix.clone())))
-                .await?
-                .kvs;
-            wait_queues.push((prefix, kvs));
-        }
-        if let ClaimTarget::Permits { limit: key, .. } = target {
-            let kvs = self
-                .handle
-                .range(identity, read(KeyRange::Single(key.clone())))
-                .await?
-                .kvs;
-            limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
-        }
-        if wait_queues.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
-            return Ok(ClaimCounts::new(target, wait_queues, limit));
-        }
-        let _permit = self
+/// Counts the claims in the wait queue of a target, at a revision that this member has. Reads
+/// the whole wait queue.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+/// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+/// member.
+pub async fn count(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    target: &ClaimTarget,
+    revision: Revision,
+) -> Result<ClaimCounts, Error> {
+    let read = |range| RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(range).at(revision)
+    };
+    let mut wait_queues = Vec::new();
+    let mut limit = None;
+    for prefix in target.wait_queues() {
+        let kvs = coordinator
             .handle
-            .inner()
-            .followed_keys
-            .acquire_permit(identity.tenant())
-            .await;
-        Ok(block_in_place(|| {
-            ClaimCounts::new(target, wait_queues, limit)
-        }))
+            .range(identity, read(KeyRange::prefix(prefix.clone())))
+            .await?
+            .kvs;
+        wait_queues.push((prefix, kvs));
     }
+    if let ClaimTarget::Permits { limit: key, .. } = target {
+        let kvs = coordinator
+            .handle
+            .range(identity, read(KeyRange::Single(key.clone())))
+            .await?
+            .kvs;
+        limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
+    }
+    if wait_queues.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
+        return Ok(ClaimCounts::new(target, wait_queues, limit));
+    }
+    let _permit = coordinator
+        .shared
+        .followed_keys
+        .acquire_permit(identity.tenant())
+        .await;
+    Ok(block_in_place(|| {
+        ClaimCounts::new(target, wait_queues, limit)
+    }))
 }
 
 impl ClaimCounts {
@@ -113,8 +110,9 @@ impl ClaimCounts {
         wait_queues: Vec<(Bytes, Vec<KeyValue>)>,
         limit: Option<SemaphoreLimit>,
     ) -> Self {
-        let queue =
-            |kvs: Vec<KeyValue>| WaitQueue::from(kvs.iter().map(Contender::from_kv).collect::<Vec<_>>());
+        let queue = |kvs: Vec<KeyValue>| {
+            WaitQueue::from(kvs.iter().map(Contender::from_kv).collect::<Vec<_>>())
+        };
         let wait_queues = wait_queues
             .into_iter()
             .map(|(prefix, kvs)| (prefix, queue(kvs)))

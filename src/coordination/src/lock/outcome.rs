@@ -1,10 +1,9 @@
-//! Outcomes of claims and of new sessions, for the API.
+//! Outcomes of claims, for the API.
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision};
+use node::privileged::LargeValues;
 use recipes::lock::{ClaimStatus, ClaimTarget, Claimed};
-
-use crate::coordination::large_values::LargeValues;
 
 /// A claim: a position in a wait queue, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,19 +72,6 @@ pub enum ClaimOutcome {
     NoSemaphore,
     /// The session holds the claim under the maximum number of names. Nothing was written.
     TooManyHolds,
-}
-
-/// A session that was opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Session {
-    /// Its lease.
-    pub lease: LeaseId,
-    /// TTL in seconds. The session ends if it is not renewed for that time.
-    pub ttl: i64,
-    /// Revision of the store.
-    pub revision: Revision,
-    /// Whether this request opened it.
-    pub is_new: bool,
 }
 
 impl Claim {

@@ -1,26 +1,11 @@
-//! Requests for a claim, and for the session that owns it.
+//! Requests for a claim.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::LeaseId;
 use recipes::lock::ClaimTarget;
 
-/// Session that owns a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SessionRequest {
-    /// A session that is open.
-    Existing(LeaseId),
-    /// A new session, which is opened together with the claim or not at all.
-    New {
-        /// TTL in seconds, raised to the minimum that outlives an election.
-        ttl: i64,
-        /// Prefix of the key of its record; the session's id in hexadecimal follows.
-        record_prefix: Bytes,
-        /// Value of its record.
-        record: Bytes,
-    },
-}
+use crate::session::open::SessionRequest;
 
 /// Request for a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,439 +1,393 @@
-//! Claims on locks, semaphores and elections: finding one, waiting for it, changing it, giving it
-//! up.
-//!
-//! `recipes` decides about claims when a command is applied. With this module, a client can wait
-//! for its claim and find it again. `acquire` makes claims: `claim_request` and `claim_outcome` are
-//! its input and output, and `claim_guard` gives up the claim of a client that hangs up.
+//! Claims on locks, semaphores and elections: finding one, and waiting for it.
 
-pub(crate) mod acquire;
-pub(crate) mod candidacies;
-pub(crate) mod claim_counts;
-pub(crate) mod claim_guard;
-pub(crate) mod claim_outcome;
-pub(crate) mod claim_request;
-pub(crate) mod claimable;
-pub(crate) mod contender_limit;
-pub(crate) mod give_ups;
-pub(crate) mod local_contenders;
-pub(crate) mod session_feed;
-mod step;
-pub(crate) mod waiters;
-
-use std::iter::once;
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::spawn;
 use model::{
     Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights,
 };
-use recipes::lock::{ClaimRecord, ClaimStatus, ClaimTarget, Claimed, GiveUp, GiveUpExtent};
+use node::{Error, PermissionWatch};
+use recipes::lock::{
+    ClaimRecord, ClaimStatus, ClaimTarget, Claimable, Claimed, GiveUp, GiveUpExtent,
+};
 use tokio::time::Instant;
 
-use crate::claims::claim_outcome::Claim;
-use crate::claims::claimable::Claimable;
-use crate::claims::local_contenders::FollowedClaim;
-use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
-use crate::coordination::client_wait::wait_for_clients;
-use crate::error::Error;
-use crate::handle::Handle;
-use crate::permission_watch::PermissionWatch;
-use crate::sub_handles::Locks;
+use crate::coordinator::Coordinator;
+use crate::lock::outcome::Claim;
+use crate::session::renewal::while_renewing;
+use crate::wait::client_wait::wait_for_clients;
+use crate::wait::local_contenders::FollowedClaim;
+use crate::wait::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 
-impl Locks<'_> {
-    /// Refuses a wait queue as [`Self::check_wait_queues`] does.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::LimitReached`]: too many keys or too much data; do not propose the command.
-    /// [`Error::Fault`]: the store cannot be read; use another member.
-    pub fn check_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
-        self.check_wait_queues(identity, once(prefix))
-    }
+/// Returns the claim of a session, if it has one.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+/// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+/// member.
+pub async fn claim_of(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    lease: LeaseId,
+) -> Result<Option<Claim>, Error> {
+    coordinator.handle.confirm_reads().await?;
+    known_claim_of(coordinator, identity, resource, lease).await
+}
 
-    /// Refuses wait queues that have more than [`WAIT_QUEUE_KEYS_MAX`](crate::WAIT_QUEUE_KEYS_MAX)
-    /// keys together. Call it before a command that reads all keys with these prefixes. A wait
-    /// queue that the client may not read does not count, because the response would show its size.
-    /// The command refuses that wait queue.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::LimitReached`]: too many keys or too much data; do not propose the command.
-    /// [`Error::Fault`]: the store cannot be read; use another member.
-    pub fn check_wait_queues<'l>(
-        self,
-        identity: &Identity,
-        prefixes: impl Iterator<Item = &'l Bytes>,
-    ) -> Result<(), Error> {
-        let readable = prefixes.filter(|prefix| self.permit_wait_queue(identity, prefix).is_ok());
-        contender_limit::check_wait_queues(&self.handle.context().reader, readable)
-    }
-
-    /// Refuses a client that lacks the right to one of the keys of a claim.
-    ///
-    /// # Errors
-    ///
-    /// [`Rejection::UserNameEmpty`] or [`Rejection::InvalidAuthToken`]: the client must
-    /// authenticate. [`Rejection::PermissionDenied`]: it lacks a right to the claim; refuse the
-    /// request.
-    pub fn permit_claim(self, identity: &Identity, claim: &Claim) -> Result<(), Rejection> {
-        self.handle
-            .auth()
-            .current()
-            .present_rights(identity)
-            .and_then(rights_to(claim))
-    }
-
-    /// Returns the claim of a session, if it has one.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn claim_of(
-        self,
-        identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
-    ) -> Result<Option<Claim>, Error> {
-        self.handle.confirm_reads().await?;
-        self.known_claim_of(identity, resource, lease).await
-    }
-
-    /// As [`Self::claim_of`], but reads only the local state.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn known_claim_of(
-        self,
-        identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
-    ) -> Result<Option<Claim>, Error> {
-        let Some(claim) = self.read_claim(identity, resource, lease).await? else {
-            return Ok(None);
-        };
-        // The stream of a session reads each new claim. Most have no contention, and need no call
-        // to the waiters task.
-        let reader = &self.handle.context().reader;
-        if let [ClaimTarget::Mutex { prefix }] = &claim.targets[..]
-            && reader.is_only_contender(prefix, &claim.key, claim.revision)
-        {
-            return Ok(Some(Claim {
-                status: ClaimStatus::Granted,
-                ..claim
-            }));
-        }
-        let found = self
-            .inspect_claim(identity, claim, NotifyOn::Decision)
-            .await?;
-        Ok(found.map(|(claim, _)| claim))
-    }
-
-    /// The fencing token that a claim has while it holds, by the local state. It works for wait
-    /// queues of any length.
-    pub async fn token_of(
-        self,
-        identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
-    ) -> Option<Revision> {
-        Some(
-            self.read_claim(identity, resource, lease)
-                .await
-                .ok()??
-                .token,
-        )
-    }
-
-    /// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If
-    /// the client sends the number of claims that were before its own (`known`), the wait also ends
-    /// when that number changes. The session is renewed meanwhile.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. An owner that loses its
-    /// rights while it waits can lose the claim too. [`Error::Unavailable`] or [`Error::Fault`]:
-    /// this member cannot serve the read; retry with backoff, or at another member.
-    pub async fn wait(
-        self,
-        identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
-        known: Option<usize>,
-        wait: Duration,
-    ) -> Result<Option<Claim>, Error> {
-        self.handle.confirm_reads().await?;
-        let mut permission = self.handle.auth().watch_permission(identity);
-        // The member ends the claim of an owner that loses its rights. A client that never had them
-        // only looks. A claim that is newer than this check can belong to another client's session
-        // with the same id.
-        let since = self.handle.revision();
-        let is_own = self
-            .handle
-            .leases()
-            .info(lease)
-            .is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
-            && self.handle.auth().permit_renewal(identity, lease).is_ok();
-        let auth = self.handle.auth().current();
-        let deadline = Instant::now() + wait;
-        let notify_on = if known.is_some() {
-            NotifyOn::Moves
-        } else {
-            NotifyOn::Decision
-        };
-        let Some(claim) = self.read_claim(identity, resource, lease).await? else {
-            return Ok(None);
-        };
-        let found = self.inspect_claim(identity, claim, notify_on).await?;
-        let Some((claim, mut watched)) = found else {
-            return Ok(None);
-        };
-        let has_position = auth
-            .present_rights(identity)
-            .and_then(rights_to(&claim))
-            .is_ok();
-        drop(auth);
-        let update = next_change(&mut watched, known, deadline);
-        let state = if is_own && has_position && !claim.is_held() {
-            self.wait_in_queue(&mut permission, claim.token <= since, &claim, update)
-                .await?
-        } else {
-            let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
-            permission
-                .during(
-                    may_read,
-                    self.handle
-                        .sessions()
-                        .while_renewing(identity, lease, update),
-                )
-                .await?
-        };
-        Ok(state.map(|status| match status {
-            ClaimStatus::Granted if claim.is_held() => claim,
-            ClaimStatus::Granted => claim.granted(self.handle.revision()),
-            ClaimStatus::Queued { .. } => Claim { status, ..claim },
-        }))
-    }
-
-    /// Waits until a claim holds or is lost. Does not renew its session.
-    ///
-    /// # Errors
-    ///
-    /// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
-    /// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
-    /// member.
-    pub async fn wait_until_decided(self, identity: &Identity, claim: &Claim) -> Result<(), Error> {
-        // After a channel has closed, the next request returns the reason, if it still applies.
-        loop {
-            let mut watched = self
-                .watch_claim(identity, claim, NotifyOn::Decision)
-                .await?;
-            if watched.state.wait_for(is_decided).await.is_ok() {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Waits for a change of the client's own claim, and renews its session. If the client loses
-    /// the right to the claim meanwhile, the request is refused and the claim is [taken
-    /// back](Self::cancel_claim), even if it holds by then.
-    async fn wait_in_queue(
-        self,
-        permission: &mut PermissionWatch,
-        could_end_session: bool,
-        claim: &Claim,
-        update: impl Future<Output = ClaimState>,
-    ) -> Result<ClaimState, Rejection> {
-        let identity = permission.identity().clone();
-        let wait = self
-            .handle
-            .sessions()
-            .while_renewing(&identity, claim.lease, update);
-        let waited = permission.during(rights_to(claim), wait).await;
-        if waited.is_err() {
-            self.cancel_claim(&identity, could_end_session, claim).await;
-        }
-        waited
-    }
-
-    /// Gives up a claim whose client has lost the right to it. The member acts with all rights, and
-    /// a session can end with its claim. So the client must have had the right to the claim, which
-    /// recipes check, and the right to end the session. The claim of an expired token stays.
-    async fn cancel_claim(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
-        if !could_end_session || self.handle.auth().has_only_expired(identity) {
-            return;
-        }
-        let member = self.handle.clone();
-        let identity = identity.clone();
-        let record = claim.record.clone();
-        let token = claim.token;
-        let lease = claim.lease;
-        let executed = claim.revision;
-        // In a separate task, because the client can hang up now.
-        let given_back = tokio::spawn(async move {
-            let give_up = GiveUp {
-                record,
-                token: Some(token),
-                extent: GiveUpExtent::Whole,
-            };
-            let client = &identity;
-            let run = |job: Handle| async move {
-                job.give_up_for(client, lease, give_up).await?;
-                job.forget_request(client, executed).await
-            };
-            member.give_up_as_job(client, run).await
-        });
-        if let Ok(Err(error)) = given_back.await {
-            tracing::warn!(
-                %error,
-                "a client that has lost the right to a claim keeps it until the session ends"
-            );
-        }
-    }
-
-    /// Refuses a client that may not read all keys of a wait queue.
-    fn permit_wait_queue(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
-        self.handle
-            .auth()
-            .permit_read(identity, &KeyRange::prefix(prefix.clone()))
-    }
-
-    async fn watch_claim(
-        self,
-        identity: &Identity,
-        claim: &Claim,
-        notify_on: NotifyOn,
-    ) -> Result<ClaimWatch, Error> {
-        let targets = claim.targets.clone();
-        let user = identity.tenant().to_owned();
-        let seen_at = claim.revision;
-        let claim = FollowedClaim {
-            token: claim.token,
-            lease: claim.lease,
-            targets,
-            user,
-        };
-        let followed = ClaimToWatch {
-            claim,
-            seen_at,
-            notify_on,
-        };
-        self.handle.inner().waiters.watch(followed).await
-    }
-
-    /// Adds the status and the holder to a result of [`Self::read_claim`], unless it has ended.
-    async fn inspect_claim(
-        self,
-        identity: &Identity,
-        mut claim: Claim,
-        notify_on: NotifyOn,
-    ) -> Result<Option<(Claim, ClaimWatch)>, Error> {
-        let watched = self.watch_claim(identity, &claim, notify_on).await?;
-        let Some(status) = *watched.state.borrow() else {
-            return Ok(None);
-        };
-        claim.status = status;
-        if !claim.is_held() {
-            claim.holder = self.first_in_queue(identity, &watched).await?;
-        }
-        Ok(Some((claim, watched)))
-    }
-
-    /// Reads the keys of a claim, but not its wait queues. So the status of the result is not
-    /// valid.
-    async fn read_claim(
-        self,
-        identity: &Identity,
-        resource: &Claimable,
-        lease: LeaseId,
-    ) -> Result<Option<Claim>, Error> {
-        let record_key = resource.record_key(lease);
-        let here = |key: &Bytes| RangeRequest {
-            serializable: true,
-            ..RangeRequest::new(KeyRange::Single(key.clone()))
-        };
-        let read = self.handle.range(identity, here(&record_key)).await?;
-        // A lock that stays taken after the end of its session is no longer a claim of that
-        // session.
-        let record = read
-            .kvs
-            .into_iter()
-            .next()
-            .filter(|record| !recipes::lock::is_ended(&record.value));
-        let Some(record) = record else {
-            return Ok(None);
-        };
-        let targets = resource.targets(&ClaimRecord::read(&record.value));
-        // A client can have written the record, and the waiters task reads its wait queues with all
-        // rights.
-        targets
-            .iter()
-            .try_for_each(|target| self.permit_wait_queue(identity, target.wait_queue()))?;
-        // Only a client writes a separate record without a lease. It could write thousands of them
-        // for the same keys.
-        if record.lease == LeaseId::NONE && recipes::lock::lists_keys(&record.key) {
-            return Ok(None);
-        }
-        let Some(key) = targets.first().map(|target| target.key(lease)) else {
-            return Ok(None);
-        };
-        let mut token = record.create_revision;
-        if key != record_key {
-            let first = self
-                .handle
-                .range(identity, here(&key).at(read.revision))
-                .await?;
-            // Another client can have written a record on another lease.
-            let Some(first) = first
-                .kvs
-                .into_iter()
-                .find(|first| first.lease == record.lease)
-            else {
-                return Ok(None);
-            };
-            token = first.create_revision;
-        }
-        // A claim's key names its session. The lease that the key is attached to can be another
-        // one.
-        let claimed = Claimed {
-            key,
-            token,
-            lease,
-            value: record.value,
+/// As [`claim_of`], but reads only the local state.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+/// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+/// member.
+pub async fn known_claim_of(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    lease: LeaseId,
+) -> Result<Option<Claim>, Error> {
+    let Some(claim) = read_claim(coordinator, identity, resource, lease).await? else {
+        return Ok(None);
+    };
+    // The stream of a session reads each new claim. Most have no contention, and need no call
+    // to the waiters task.
+    let reader = coordinator.reader();
+    if let [ClaimTarget::Mutex { prefix }] = &claim.targets[..]
+        && reader.is_only_contender(prefix, &claim.key, claim.revision)
+    {
+        return Ok(Some(Claim {
             status: ClaimStatus::Granted,
-            holder: None,
-        };
-        Ok(Some(Claim::new(
-            record_key,
-            targets,
-            claimed,
-            read.revision,
-        )))
+            ..claim
+        }));
     }
+    let found = inspect_claim(coordinator, identity, claim, NotifyOn::Decision).await?;
+    Ok(found.map(|(claim, _)| claim))
+}
 
-    /// Returns the first claim of the wait queue in which a claim waits.
-    async fn first_in_queue(
-        self,
-        identity: &Identity,
-        watched: &ClaimWatch,
-    ) -> Result<Option<KeyValue>, Error> {
-        let Some(head) = watched.head.clone() else {
-            return Ok(None);
-        };
-        let head = RangeRequest {
-            serializable: true,
-            ..RangeRequest::new(KeyRange::Single(head))
-        };
-        Ok(self.handle.range(identity, head).await?.kvs.pop())
+/// The fencing token that a claim has while it holds, by the local state. It works for wait
+/// queues of any length.
+pub(crate) async fn token_of(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    lease: LeaseId,
+) -> Option<Revision> {
+    Some(
+        read_claim(coordinator, identity, resource, lease)
+            .await
+            .ok()??
+            .token,
+    )
+}
+
+/// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If
+/// the client sends the number of claims that were before its own (`known`), the wait also ends
+/// when that number changes. The session is renewed meanwhile.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. An owner that loses its
+/// rights while it waits can lose the claim too. [`Error::Unavailable`] or [`Error::Fault`]:
+/// this member cannot serve the read; retry with backoff, or at another member.
+pub async fn wait(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    lease: LeaseId,
+    known: Option<usize>,
+    wait: Duration,
+) -> Result<Option<Claim>, Error> {
+    coordinator.handle.confirm_reads().await?;
+    let mut permission = coordinator.handle.auth().watch_permission(identity);
+    // The member ends the claim of an owner that loses its rights. A client that never had them
+    // only looks. A claim that is newer than this check can belong to another client's session
+    // with the same id.
+    let since = coordinator.handle.revision();
+    let is_own = coordinator
+        .handle
+        .leases()
+        .info(lease)
+        .is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
+        && coordinator
+            .handle
+            .auth()
+            .permit_renewal(identity, lease)
+            .is_ok();
+    let auth = coordinator.handle.auth().current();
+    let deadline = Instant::now() + wait;
+    let notify_on = if known.is_some() {
+        NotifyOn::Moves
+    } else {
+        NotifyOn::Decision
+    };
+    let Some(claim) = read_claim(coordinator, identity, resource, lease).await? else {
+        return Ok(None);
+    };
+    let found = inspect_claim(coordinator, identity, claim, notify_on).await?;
+    let Some((claim, mut watched)) = found else {
+        return Ok(None);
+    };
+    let has_position = auth
+        .present_rights(identity)
+        .and_then(rights_to(&claim))
+        .is_ok();
+    drop(auth);
+    let update = next_change(&mut watched, known, deadline);
+    let state = if is_own && has_position && !claim.is_held() {
+        wait_in_queue(
+            coordinator,
+            &mut permission,
+            claim.token <= since,
+            &claim,
+            update,
+        )
+        .await?
+    } else {
+        let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
+        permission
+            .during(
+                may_read,
+                while_renewing(coordinator, identity, lease, update),
+            )
+            .await?
+    };
+    Ok(state.map(|status| match status {
+        ClaimStatus::Granted if claim.is_held() => claim,
+        ClaimStatus::Granted => claim.granted(coordinator.handle.revision()),
+        ClaimStatus::Queued { .. } => Claim { status, ..claim },
+    }))
+}
+
+/// Waits until a claim holds or is lost. Does not renew its session.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`]
+/// or [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another
+/// member.
+pub async fn wait_until_decided(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    claim: &Claim,
+) -> Result<(), Error> {
+    // After a channel has closed, the next request returns the reason, if it still applies.
+    loop {
+        let mut watched = watch_claim(coordinator, identity, claim, NotifyOn::Decision).await?;
+        if watched.state.wait_for(is_decided).await.is_ok() {
+            return Ok(());
+        }
     }
 }
 
+/// Waits for a change of the client's own claim, and renews its session. If the client loses
+/// the right to the claim meanwhile, the request is refused and the claim is [taken
+/// back](cancel_claim), even if it holds by then.
+pub(super) async fn wait_in_queue(
+    coordinator: &Coordinator,
+    permission: &mut PermissionWatch,
+    could_end_session: bool,
+    claim: &Claim,
+    update: impl Future<Output = ClaimState>,
+) -> Result<ClaimState, Rejection> {
+    let identity = permission.identity().clone();
+    let wait = while_renewing(coordinator, &identity, claim.lease, update);
+    let waited = permission.during(rights_to(claim), wait).await;
+    if waited.is_err() {
+        cancel_claim(coordinator, &identity, could_end_session, claim).await;
+    }
+    waited
+}
+
+/// Gives up a claim whose client has lost the right to it. The member acts with all rights, and
+/// a session can end with its claim. So the client must have had the right to the claim, which
+/// recipes check, and the right to end the session. The claim of an expired token stays.
+pub(super) async fn cancel_claim(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    could_end_session: bool,
+    claim: &Claim,
+) {
+    if !could_end_session || coordinator.handle.auth().has_only_expired(identity) {
+        return;
+    }
+    let member = coordinator.clone();
+    let identity = identity.clone();
+    let record = claim.record.clone();
+    let token = claim.token;
+    let lease = claim.lease;
+    let executed = claim.revision;
+    // In a separate task, because the client can hang up now.
+    let given_back = spawn(async move {
+        let give_up = GiveUp {
+            record,
+            token: Some(token),
+            extent: GiveUpExtent::Whole,
+        };
+        let client = &identity;
+        let run = |job: Coordinator| async move {
+            job.give_up_for(client, lease, give_up).await?;
+            job.handle.forget_request(client, executed).await
+        };
+        member.give_up_as_job(client, run).await
+    });
+    if let Ok(Err(error)) = given_back.await {
+        tracing::warn!(
+            %error,
+            "a client that has lost the right to a claim keeps it until the session ends"
+        );
+    }
+}
+
+/// Refuses a client that may not read all keys of a wait queue.
+fn permit_wait_queue(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    prefix: &Bytes,
+) -> Result<(), Rejection> {
+    coordinator
+        .handle
+        .auth()
+        .permit_read(identity, &KeyRange::prefix(prefix.clone()))
+}
+
+pub(super) async fn watch_claim(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    claim: &Claim,
+    notify_on: NotifyOn,
+) -> Result<ClaimWatch, Error> {
+    let targets = claim.targets.clone();
+    let user = identity.tenant().to_owned();
+    let seen_at = claim.revision;
+    let claim = FollowedClaim {
+        token: claim.token,
+        lease: claim.lease,
+        targets,
+        user,
+    };
+    let followed = ClaimToWatch {
+        claim,
+        seen_at,
+        notify_on,
+    };
+    coordinator.shared.waiters.watch(followed).await
+}
+
+/// Adds the status and the holder to a result of [`read_claim`], unless it has ended.
+async fn inspect_claim(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    mut claim: Claim,
+    notify_on: NotifyOn,
+) -> Result<Option<(Claim, ClaimWatch)>, Error> {
+    let watched = watch_claim(coordinator, identity, &claim, notify_on).await?;
+    let Some(status) = *watched.state.borrow() else {
+        return Ok(None);
+    };
+    claim.status = status;
+    if !claim.is_held() {
+        claim.holder = first_in_wait_queue(coordinator, identity, &watched).await?;
+    }
+    Ok(Some((claim, watched)))
+}
+
+/// Reads the keys of a claim, but not its wait queues. So the status of the result is not
+/// valid.
+async fn read_claim(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    lease: LeaseId,
+) -> Result<Option<Claim>, Error> {
+    let record_key = resource.record_key(lease);
+    let here = |key: &Bytes| RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(KeyRange::Single(key.clone()))
+    };
+    let read = coordinator
+        .handle
+        .range(identity, here(&record_key))
+        .await?;
+    // A lock that stays taken after the end of its session is no longer a claim of that
+    // session.
+    let record = read
+        .kvs
+        .into_iter()
+        .next()
+        .filter(|record| !recipes::lock::is_ended(&record.value));
+    let Some(record) = record else {
+        return Ok(None);
+    };
+    let targets = resource.targets(&ClaimRecord::read(&record.value));
+    // A client can have written the record, and the waiters task reads its wait queues with all
+    // rights.
+    targets
+        .iter()
+        .try_for_each(|target| permit_wait_queue(coordinator, identity, target.wait_queue()))?;
+    // Only a client writes a separate record without a lease. It could write thousands of them
+    // for the same keys.
+    if record.lease == LeaseId::NONE && recipes::lock::lists_keys(&record.key) {
+        return Ok(None);
+    }
+    let Some(key) = targets.first().map(|target| target.key(lease)) else {
+        return Ok(None);
+    };
+    let mut token = record.create_revision;
+    if key != record_key {
+        let first = coordinator
+            .handle
+            .range(identity, here(&key).at(read.revision))
+            .await?;
+        // Another client can have written a record on another lease.
+        let Some(first) = first
+            .kvs
+            .into_iter()
+            .find(|first| first.lease == record.lease)
+        else {
+            return Ok(None);
+        };
+        token = first.create_revision;
+    }
+    // A claim's key names its session. The lease that the key is attached to can be another
+    // one.
+    let claimed = Claimed {
+        key,
+        token,
+        lease,
+        value: record.value,
+        status: ClaimStatus::Granted,
+        holder: None,
+    };
+    Ok(Some(Claim::new(
+        record_key,
+        targets,
+        claimed,
+        read.revision,
+    )))
+}
+
+/// Returns the first claim of the wait queue in which a claim waits.
+pub(super) async fn first_in_wait_queue(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    watched: &ClaimWatch,
+) -> Result<Option<KeyValue>, Error> {
+    let Some(head) = watched.head.clone() else {
+        return Ok(None);
+    };
+    let head = RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(KeyRange::Single(head))
+    };
+    Ok(coordinator.handle.range(identity, head).await?.kvs.pop())
+}
+
 /// Checks the rights that the client of a claim needs.
-fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
+pub(super) fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
     move |rights: &Rights| {
         rights.may_participate(&claim.record)?;
         claim.targets.iter().try_for_each(|target| {
@@ -445,7 +399,7 @@ fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
 /// Waits until the claim is decided, or until the number of claims before it differs from `known`,
 /// at most until `deadline`. If the channel closes without a change, the member stops or the user
 /// follows too many contenders. That counts as a timeout.
-async fn next_change(
+pub(super) async fn next_change(
     watched: &mut ClaimWatch,
     known: Option<usize>,
     deadline: Instant,

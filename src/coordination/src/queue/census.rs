@@ -3,19 +3,20 @@
 //! A task counts after each request for the numbers, so writes and members without monitoring pay
 //! nothing. The numbers name no queue, because anyone may read the metrics.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::Revision;
+use node::privileged::{count_keys, read_folder};
+use node::{Entry, FolderRequest};
 use recipes::queue::DEAD_SUFFIX;
 use state::{ReadError, Reader};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::context::Context;
-use crate::folders::{self, Entry, FolderRequest};
-use crate::metrics::QueueCounts;
+use crate::metrics::{Metrics, QueueCounts};
 
 /// Maximum number of namespaces, and of queues of one namespace, that are counted.
 const FOLDERS_MAX: usize = 1000;
@@ -29,12 +30,12 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// The task.
-pub(crate) async fn run(context: Context) {
-    let census = &context.metrics.queues;
+pub(crate) async fn run(reader: Reader, metrics: Arc<Metrics>) {
+    let census = &metrics.queues;
     loop {
         census.requested.notified().await;
         let begun = Instant::now();
-        match count(&context.reader).await {
+        match count(&reader).await {
             Ok(counts) => _ = census.counts.send_replace(counts),
             Err(error) => tracing::debug!(%error, "could not count the messages of queues"),
         }
@@ -50,7 +51,7 @@ async fn count(reader: &Reader) -> Result<QueueCounts, ReadError> {
         block_in_place(|| {
             for queue in folders_below(reader, [&namespace[..], b"queues/"].concat().into())? {
                 let is_dead = queue.ends_with(dead_ending.as_bytes());
-                let length = folders::count(reader, queue, Revision::ZERO)?.unsigned_abs();
+                let length = count_keys(reader, queue, Revision::ZERO)?.unsigned_abs();
                 if is_dead {
                     counts.dead_letters += length;
                 } else {
@@ -77,7 +78,7 @@ fn folders_below(reader: &Reader, prefix: Bytes) -> Result<Vec<Bytes>, ReadError
         names_only: true,
         ..FolderRequest::default()
     };
-    let entries = folders::read(reader, &request, FOLDERS_MAX, |_| true)?.entries;
+    let entries = read_folder(reader, &request, FOLDERS_MAX, |_| true)?.entries;
     let folders = entries.into_iter().filter_map(|entry| match entry {
         Entry::Folder { prefix, .. } => Some(prefix),
         Entry::Key(_) => None,

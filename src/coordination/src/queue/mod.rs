@@ -4,192 +4,172 @@
 //! queue, so a new message causes one attempt per member instead of one per consumer. A consumer
 //! that hangs up before it has its message returns it.
 
+pub(crate) mod census;
+
 use std::time::Duration;
 
-use bytes::Bytes;
+use consensus::spawn;
 use model::{EventKind, Identity, KeyRange, KeyValue, Revision, Right, Rights};
+use node::privileged::Payer;
+use node::{Error, Unavailable, WatchEvents, WatchMessage, WatchRequest};
 use recipes::queue::{Settle, Take, TakeOutcome, Verdict};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use watch::{WatchEvents, WatchMessage, WatchRequest};
 
-use crate::coordination::client_wait::wait_for_clients;
-use crate::error::{Error, Unavailable};
-use crate::handle::Handle;
-use crate::sub_handles::Queues;
-use crate::writes::source::Payer;
+use crate::coordinator::Coordinator;
+use crate::wait::client_wait::wait_for_clients;
 
 /// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the
 /// stream continues from history.
 const QUEUED_MESSAGES: usize = 16;
 
-/// Maximum number of messages that clients send to a queue. Each full KiB of a message counts as
-/// another one.
-pub const MESSAGES_MAX: i64 = 100_000;
-
-impl Queues<'_> {
-    /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages.
-    #[must_use]
-    pub fn is_full(self, messages: &Bytes) -> bool {
-        self.handle
-            .context()
-            .reader
-            .size_within(&KeyRange::prefix(messages.clone()))
-            .weight()
-            >= MESSAGES_MAX
+/// Takes the oldest available message, and waits for one at most for `wait`. Returns the
+/// store's revision and the outcome.
+///
+/// # Errors
+///
+/// [`model::Rejection::RequestTooLarge`]: other clients have written more messages or holds
+/// than members can follow. Report this and other rejections to the client.
+/// [`Error::Unavailable`]: retry with backoff. The request may have taken a message, which
+/// returns to the queue when its lease ends.
+///
+/// # Cancel safety
+///
+/// Dropping the future returns a message that it took to the queue, unless the request may
+/// arrive again.
+pub async fn take(
+    coordinator: &Coordinator,
+    identity: Identity,
+    take: Take,
+    wait: Duration,
+) -> Result<(Revision, TakeOutcome), Error> {
+    let deadline = Instant::now() + wait;
+    let (mut revision, mut outcome) = take_now(coordinator, &identity, &take).await?;
+    if !matches!(outcome, TakeOutcome::Empty { .. }) || wait.is_zero() {
+        return Ok((revision, outcome));
     }
-
-    /// Takes the oldest available message, and waits for one at most for `wait`. Returns the
-    /// store's revision and the outcome.
-    ///
-    /// # Errors
-    ///
-    /// [`model::Rejection::RequestTooLarge`]: other clients have written more messages or holds
-    /// than members can follow. Report this and other rejections to the client.
-    /// [`Error::Unavailable`]: retry with backoff. The request may have taken a message, which
-    /// returns to the queue when its lease ends.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future returns a message that it took to the queue, unless the request may
-    /// arrive again.
-    pub async fn take(
-        self,
-        identity: Identity,
-        take: Take,
-        wait: Duration,
-    ) -> Result<(Revision, TakeOutcome), Error> {
-        let deadline = Instant::now() + wait;
-        let (mut revision, mut outcome) = self.take_now(&identity, &take).await?;
-        if !matches!(outcome, TakeOutcome::Empty { .. }) || wait.is_zero() {
-            return Ok((revision, outcome));
-        }
-        let mut permission = self.handle.auth().watch_permission(&identity);
-        let may_take =
-            |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
-        let take_permits = self.handle.inner().take_permits.get(&take.messages);
-        let permit = wait_for_clients(
-            deadline,
-            permission.during(may_take, take_permits.acquire()),
-        )
-        .await;
-        let Ok(permit) = permit else {
-            return Ok((revision, outcome));
+    let mut permission = coordinator.handle.auth().watch_permission(&identity);
+    let may_take =
+        |rights: &Rights| rights.may(Right::Read, &KeyRange::prefix(take.messages.clone()));
+    let take_permits = coordinator.shared.take_permits.get(&take.messages);
+    let permit = wait_for_clients(
+        deadline,
+        permission.during(may_take, take_permits.acquire()),
+    )
+    .await;
+    let Ok(permit) = permit else {
+        return Ok((revision, outcome));
+    };
+    let _permit = permit?.map_err(|_closed| Unavailable::Stopped)?;
+    // The first attempt needs no change: the consumer before it may have left messages.
+    let mut seen = None;
+    while matches!(outcome, TakeOutcome::Empty { .. }) {
+        let something = async {
+            if let Some(seen) = seen {
+                something_to_take(coordinator, &identity, &take, seen).await?;
+            }
+            Ok(admit_woken(coordinator, &identity).await)
         };
-        let _permit = permit?.map_err(|_closed| Unavailable::Stopped)?;
-        // The first attempt needs no change: the consumer before it may have left messages.
-        let mut seen = None;
-        while matches!(outcome, TakeOutcome::Empty { .. }) {
-            let something = async {
-                if let Some(seen) = seen {
-                    self.something_to_take(&identity, &take, seen).await?;
-                }
-                Ok(self.handle_of_woken(&identity).await)
-            };
-            let woken =
-                match wait_for_clients(deadline, permission.during(may_take, something)).await {
-                    Ok(Ok(Ok(woken))) => woken,
-                    Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
-                    Ok(Ok(Err(error))) => return Err(error.into()),
-                    Ok(Err(rejection)) => return Err(rejection.into()),
-                };
-            (revision, outcome) = woken
-                .queues()
-                .take_now(permission.identity(), &take)
-                .await?;
-            seen = Some(revision);
-        }
-        Ok((revision, outcome))
-    }
-
-    /// Waits for the earlier woken consumers of the same tenant, because one write can wake those
-    /// of thousands of queues. Returns the handle for the next take.
-    async fn handle_of_woken(self, identity: &Identity) -> Handle {
-        match self.handle.payer(identity) {
-            Payer::Trusted => self.handle.clone(),
-            payer => {
-                let job = self.handle.inner().woken_consumers.begin(payer).await;
-                self.handle.for_job(job)
-            }
-        }
-    }
-
-    /// Takes a message if one is available, even behind dead letters.
-    async fn take_now(
-        self,
-        identity: &Identity,
-        take: &Take,
-    ) -> Result<(Revision, TakeOutcome), Error> {
-        loop {
-            let (reply, response) = oneshot::channel();
-            let handle = self.handle.clone();
-            let identity = identity.clone();
-            let take = take.clone();
-            tokio::spawn(async move {
-                let outcome = handle.run(identity.clone(), take.clone()).await;
-                let unheard = reply
-                    .send(outcome)
-                    .err()
-                    .filter(|_| handle.request().is_none());
-                if let Some(Ok((_, TakeOutcome::Taken { message, hold, .. }))) = unheard {
-                    handle
-                        .queues()
-                        .requeue(identity, &take, message, hold)
-                        .await;
-                }
-            });
-            match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
-                (_, TakeOutcome::Empty { try_again: true }) => {}
-                taken => return Ok(taken),
-            }
-        }
-    }
-
-    /// Returns the message of a consumer that hung up to the queue. If this fails too, the message
-    /// returns when its lease ends.
-    async fn requeue(self, identity: Identity, take: &Take, message: KeyValue, hold: KeyValue) {
-        let token = hold.create_revision;
-        let id = &message.key[take.messages.len()..];
-        let mark = [&take.unhandled[..], id].concat().into();
-        let settle = Settle {
-            message: message.key,
-            hold: hold.key,
-            token,
-            verdict: Verdict::Unhandled { mark },
+        let woken = match wait_for_clients(deadline, permission.during(may_take, something)).await {
+            Ok(Ok(Ok(woken))) => woken,
+            Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
+            Ok(Ok(Err(error))) => return Err(error.into()),
+            Ok(Err(rejection)) => return Err(rejection.into()),
         };
-        if let Err(error) = self.handle.run(identity, settle).await {
-            tracing::debug!(%error, "could not release the message of a consumer that disconnected");
+        (revision, outcome) = take_now(&woken, permission.identity(), &take).await?;
+        seen = Some(revision);
+    }
+    Ok((revision, outcome))
+}
+
+/// Waits for the earlier woken consumers of the same tenant, because one write can wake those
+/// of thousands of queues. Returns the coordinator for the next take.
+async fn admit_woken(coordinator: &Coordinator, identity: &Identity) -> Coordinator {
+    match coordinator.handle.payer(identity) {
+        Payer::Trusted => coordinator.clone(),
+        payer => {
+            let job = coordinator.shared.woken_consumers.begin(payer).await;
+            coordinator.for_job(job)
         }
     }
+}
 
-    /// Waits until a message may have become available after revision `seen`: a new message, an
-    /// ended hold, or compacted history.
-    async fn something_to_take(
-        self,
-        caller: &Identity,
-        take: &Take,
-        seen: Revision,
-    ) -> Result<(), Unavailable> {
-        let stream = self.handle.watch_for(caller, QUEUED_MESSAGES);
-        for prefix in [&take.messages, &take.holds] {
-            stream
-                .create(
-                    WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next()),
-                )
-                .await;
-        }
-        loop {
-            match stream.recv().await.ok_or(Unavailable::Stopped)? {
-                WatchMessage::Events(events) if frees_something(&events, take) => return Ok(()),
-                WatchMessage::Compacted { .. }
-                | WatchMessage::CreateRefused { .. }
-                | WatchMessage::Canceled { .. } => {
-                    return Ok(());
-                }
-                WatchMessage::Events(_)
-                | WatchMessage::Created { .. }
-                | WatchMessage::Progress { .. } => {}
+/// Takes a message if one is available, even behind dead letters.
+async fn take_now(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    take: &Take,
+) -> Result<(Revision, TakeOutcome), Error> {
+    loop {
+        let (reply, response) = oneshot::channel();
+        let coordinator = coordinator.clone();
+        let identity = identity.clone();
+        let take = take.clone();
+        spawn(async move {
+            let outcome = coordinator.handle.run(identity.clone(), take.clone()).await;
+            let unheard = reply
+                .send(outcome)
+                .err()
+                .filter(|_| coordinator.handle.request().is_none());
+            if let Some(Ok((_, TakeOutcome::Taken { message, hold, .. }))) = unheard {
+                requeue(&coordinator, identity, &take, message, hold).await;
             }
+        });
+        match response.await.map_err(|_stopped| Unavailable::Stopped)?? {
+            (_, TakeOutcome::Empty { try_again: true }) => {}
+            taken => return Ok(taken),
+        }
+    }
+}
+
+/// Returns the message of a consumer that hung up to the queue. If this fails too, the message
+/// returns when its lease ends.
+async fn requeue(
+    coordinator: &Coordinator,
+    identity: Identity,
+    take: &Take,
+    message: KeyValue,
+    hold: KeyValue,
+) {
+    let token = hold.create_revision;
+    let id = &message.key[take.messages.len()..];
+    let mark = [&take.unhandled[..], id].concat().into();
+    let settle = Settle {
+        message: message.key,
+        hold: hold.key,
+        token,
+        verdict: Verdict::Unhandled { mark },
+    };
+    if let Err(error) = coordinator.handle.run(identity, settle).await {
+        tracing::debug!(%error, "could not release the message of a consumer that disconnected");
+    }
+}
+
+/// Waits until a message may have become available after revision `seen`: a new message, an
+/// ended hold, or compacted history.
+async fn something_to_take(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    take: &Take,
+    seen: Revision,
+) -> Result<(), Unavailable> {
+    let stream = coordinator.handle.watch_for(caller, QUEUED_MESSAGES);
+    for prefix in [&take.messages, &take.holds] {
+        stream
+            .create(WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next()))
+            .await;
+    }
+    loop {
+        match stream.recv().await.ok_or(Unavailable::Stopped)? {
+            WatchMessage::Events(events) if frees_something(&events, take) => return Ok(()),
+            WatchMessage::Compacted { .. }
+            | WatchMessage::CreateRefused { .. }
+            | WatchMessage::Canceled { .. } => {
+                return Ok(());
+            }
+            WatchMessage::Events(_)
+            | WatchMessage::Created { .. }
+            | WatchMessage::Progress { .. } => {}
         }
     }
 }
@@ -203,17 +183,19 @@ fn frees_something(events: &WatchEvents, take: &Take) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use model::{LeaseId, PutRequest, RangeRequest};
+    use node::privileged::SMALL_JOBS_MAX;
+    use node::testing;
     use recipes::session::Session;
 
     use super::*;
-    use crate::testing;
-    use crate::writes::source::SMALL_JOBS_MAX;
 
     #[tokio::test]
     async fn a_consumer_that_hangs_up_costs_no_attempt() {
         let directory = tempfile::tempdir().unwrap();
-        let node = testing::start(directory.path().join("a")).await;
+        let mut node = testing::start(directory.path().join("a")).await;
+        let coordinator = Coordinator::start(&mut node);
         let handle = node.handle();
         let message = PutRequest {
             key: "q/1".into(),
@@ -230,9 +212,7 @@ mod tests {
                 consumer_attempts_max: None,
                 session: Session::New(handle.leases().new_lease(600).unwrap()),
             };
-            handle
-                .queues()
-                .take(Identity::default(), take, testkit::TIMEOUT)
+            super::take(&coordinator, Identity::default(), take, testkit::TIMEOUT)
         };
         assert!(futures::poll!(Box::pin(take())).is_pending());
         let (_, taken) = take().await.unwrap();
@@ -247,7 +227,8 @@ mod tests {
     #[tokio::test]
     async fn a_woken_consumer_waits_for_the_earlier_ones_of_its_tenant() {
         let directory = tempfile::tempdir().unwrap();
-        let node = testing::start(directory.path().join("a")).await;
+        let mut node = testing::start(directory.path().join("a")).await;
+        let coordinator = Coordinator::start(&mut node);
         let handle = node.handle();
         let eve = testing::enable_auth(&handle).await;
         let session = Session::Existing(
@@ -269,11 +250,11 @@ mod tests {
             consumer_attempts_max: None,
             session,
         };
-        let earlier = (0..SMALL_JOBS_MAX).map(|_| handle.queues().handle_of_woken(&eve));
+        let earlier = (0..SMALL_JOBS_MAX).map(|_| admit_woken(&coordinator, &eve));
         let earlier = futures::future::join_all(earlier).await;
         let producer = async {
-            while handle
-                .inner()
+            while coordinator
+                .shared
                 .take_permits
                 .get(&messages)
                 .available_permits()
@@ -302,9 +283,7 @@ mod tests {
             deliveries.count
         };
         let (taken, deliveries) = tokio::join!(
-            handle
-                .queues()
-                .take(eve.clone(), take, Duration::from_secs(60)),
+            super::take(&coordinator, eve.clone(), take, Duration::from_secs(60)),
             producer
         );
         assert_eq!(deliveries, 0);

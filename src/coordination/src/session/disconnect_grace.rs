@@ -6,17 +6,17 @@
 //! and renew the session once. A stream does neither after its client has lost the right to renew
 //! the session, and it no longer counts as open.
 
-use model::{Command, Identity, LeaseId, Rejection};
+use consensus::spawn;
+use model::{Identity, LeaseId};
+use node::AccessControl;
+use node::privileged::EndingLease;
 
-use crate::error::Error;
-use crate::handle::Handle;
-use crate::sub_handles::{AccessControl, Sessions};
-use crate::writes::writer::EndingLease;
+use crate::coordinator::Coordinator;
 
 /// Open stream of a session with a grace period. Dropping it counts the stream as closed.
 #[derive(Debug)]
 pub struct DisconnectGrace {
-    handle: Handle,
+    coordinator: Coordinator,
     identity: Identity,
     lease: LeaseId,
     /// Owner of the lease when the stream opened.
@@ -27,99 +27,57 @@ pub struct DisconnectGrace {
     is_waived: bool,
 }
 
-impl Sessions<'_> {
-    /// Registers a stream of a session. After its last stream has closed, the session ends in
-    /// `seconds`, unless it is renewed. With 0, it ends at once.
-    #[must_use]
-    pub fn disconnect_grace(
-        self,
-        identity: Identity,
-        lease: LeaseId,
-        seconds: i64,
-    ) -> DisconnectGrace {
-        let owner = self
+/// Registers a stream of a session. After its last stream has closed, the session ends in
+/// `seconds`, unless it is renewed. With 0, it ends at once.
+#[must_use]
+pub fn disconnect_grace(
+    coordinator: &Coordinator,
+    identity: Identity,
+    lease: LeaseId,
+    seconds: i64,
+) -> DisconnectGrace {
+    let owner = coordinator
+        .handle
+        .leases()
+        .info(lease)
+        .map(|info| info.owner)
+        .unwrap_or_default();
+    let number = coordinator
+        .shared
+        .session_streams
+        .opened((lease, owner.clone()), identity.clone());
+    DisconnectGrace {
+        coordinator: coordinator.detached(),
+        identity,
+        lease,
+        owner,
+        number,
+        seconds,
+        is_waived: false,
+    }
+}
+
+/// Whether the client of a stream may still renew its session.
+fn may_renew(coordinator: &Coordinator, client: &Identity, lease: LeaseId) -> bool {
+    !AccessControl::is_withdrawn(client)
+        && coordinator
             .handle
-            .leases()
-            .info(lease)
-            .map(|info| info.owner)
-            .unwrap_or_default();
-        let number = self
-            .handle
-            .inner()
-            .session_streams
-            .opened((lease, owner.clone()), identity.clone());
-        DisconnectGrace {
-            handle: self.handle.detached(),
-            identity,
-            lease,
-            owner,
-            number,
-            seconds,
-            is_waived: false,
-        }
-    }
+            .auth()
+            .permit_renewal(client, lease)
+            .is_ok()
+}
 
-    /// Whether the client of a stream may still renew its session.
-    fn may_renew(self, client: &Identity, lease: LeaseId) -> bool {
-        !AccessControl::is_withdrawn(client)
-            && self.handle.auth().permit_renewal(client, lease).is_ok()
-    }
-
-    /// Whether a session has an open stream whose client may renew it. Other tasks run between the
-    /// steps of the search.
-    async fn has_stream(self, session: &(LeaseId, String)) -> bool {
-        let streams = &self.handle.inner().session_streams;
-        loop {
-            if let Some(has_stream) =
-                streams.has_permitted(session, |client| self.may_renew(client, session.0))
-            {
-                return has_stream;
-            }
-            tokio::task::yield_now().await;
+/// Whether a session has an open stream whose client may renew it. Other tasks run between the
+/// steps of the search.
+async fn has_stream(coordinator: &Coordinator, session: &(LeaseId, String)) -> bool {
+    let streams = &coordinator.shared.session_streams;
+    loop {
+        if let Some(has_stream) =
+            streams.has_permitted(session, |client| may_renew(coordinator, client, session.0))
+        {
+            return has_stream;
         }
-    }
-
-    /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends
-    /// it.
-    async fn end_in(
-        self,
-        identity: &Identity,
-        (lease, owner): (LeaseId, String),
-        ending: EndingLease,
-        seconds: i64,
-    ) -> Result<(), Error> {
-        // This member may be behind. Meanwhile authentication may be on, the client may have lost
-        // its rights, or the id may name another session.
-        self.handle.confirm_reads().await?;
-        ending.check(&self.handle.context().reader)?;
-        if self.handle.auth().is_enabled() {
-            let leases = self.handle.leases();
-            let check = || {
-                let is_same =
-                    leases.info(lease)?.owner == owner && !leases.is_foreign(identity, lease);
-                is_same.then(|| self.handle.auth().permit_renewal(identity, lease))
-            };
-            leases
-                .with_lease(lease, check)
-                .ok_or(Rejection::LeaseNotFound)??;
-        }
-        let command = if seconds > 0 {
-            Command::LeaseShorten {
-                id: lease,
-                remaining: seconds,
-                owner,
-            }
-        } else {
-            Command::LeaseExpire {
-                id: lease,
-                stay: self.handle.leases().new_id(),
-                owner,
-            }
-        };
-        self.handle
-            .propose(Identity::cluster(), command)
-            .await
-            .map(drop)
+        tokio::task::yield_now().await;
     }
 }
 
@@ -129,7 +87,8 @@ impl DisconnectGrace {
     pub async fn renew(&self) -> bool {
         self.is_permitted(&self.identity)
             && matches!(
-                self.handle
+                self.coordinator
+                    .handle
                     .leases()
                     .keep_alive_for(&self.identity, self.lease)
                     .await,
@@ -151,14 +110,14 @@ impl DisconnectGrace {
     }
 
     fn is_permitted(&self, client: &Identity) -> bool {
-        self.handle.sessions().may_renew(client, self.lease)
+        may_renew(&self.coordinator, client, self.lease)
     }
 }
 
 impl Drop for DisconnectGrace {
     fn drop(&mut self) {
         let session = (self.lease, std::mem::take(&mut self.owner));
-        let streams = &self.handle.inner().session_streams;
+        let streams = &self.coordinator.shared.session_streams;
         streams.closed(&session, self.number);
         // The check of the rights gives the same result for a stream of the same client.
         let is_same =
@@ -168,23 +127,24 @@ impl Drop for DisconnectGrace {
         if self.is_waived || stays_open() == Some(true) || !self.is_permitted(&self.identity) {
             return;
         }
-        let handle = self.handle.clone();
+        let coordinator = self.coordinator.clone();
         let identity = self.identity.clone();
         let lease = self.lease;
         let seconds = self.seconds;
-        let ending = EndingLease::new(&handle.context().reader, lease);
-        tokio::spawn(async move {
+        let ending = EndingLease::new(coordinator.reader(), lease);
+        spawn(async move {
             let client = &identity;
-            let end = |job: Handle| async move {
-                if job.sessions().has_stream(&session).await {
+            let end = |job: Coordinator| async move {
+                if has_stream(&job, &session).await {
                     return Ok(());
                 }
-                job.sessions()
-                    .end_in(client, session, ending, seconds)
+                job.handle
+                    .leases()
+                    .shorten(client, session, ending, seconds)
                     .await
             };
             // If this fails the session ends with its TTL.
-            if let Err(error) = handle.give_up_as_job(client, end).await {
+            if let Err(error) = coordinator.give_up_as_job(client, end).await {
                 tracing::debug!(
                     %error,
                     lease = lease.get(),

@@ -27,7 +27,7 @@ const LARGE_EVENTS_MAX: usize = 8;
 
 /// An event of a session.
 #[derive(Clone, Debug)]
-pub enum SessionEvent {
+pub(crate) enum FeedEvent {
     /// A revision that attached keys to its lease or detached them.
     Changed(Arc<SessionChange>),
     /// Its remaining life was shortened until the next renewal, or the leader has saved it in the
@@ -37,10 +37,7 @@ pub enum SessionEvent {
         remaining: i64,
     },
     /// Its TTL has changed.
-    TtlChanged {
-        /// The new TTL in seconds.
-        ttl: i64,
-    },
+    TtlChanged,
     /// It ended, and all its keys were deleted. No event follows.
     Ended,
 }
@@ -48,7 +45,7 @@ pub enum SessionEvent {
 /// The changes of one revision on the lease of a session. It has copies, because the events share
 /// their memory with whole requests.
 #[derive(Debug, Default)]
-pub struct SessionChange {
+pub(crate) struct SessionChange {
     /// The changed keys, until they exceed [`EVENT_BYTES_MAX`].
     keys: Vec<Bytes>,
     /// Memory of all changed keys.
@@ -61,13 +58,13 @@ impl SessionChange {
     /// Whether a key of the session with this prefix may have changed. After a large change it is
     /// true for all prefixes.
     #[must_use]
-    pub fn touches(&self, prefix: &[u8]) -> bool {
+    pub(crate) fn touches(&self, prefix: &[u8]) -> bool {
         self.bytes > EVENT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
     }
 
     /// The value of the notice that was written at this key.
     #[must_use]
-    pub fn notice(&self, key: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn notice(&self, key: &[u8]) -> Option<&[u8]> {
         self.notice
             .as_ref()
             .filter(|(written, _)| **written == *key)
@@ -99,14 +96,14 @@ impl SessionChange {
     }
 }
 
-/// Events of one session, in order. It ends after [`SessionEvent::Ended`], or because events were
+/// Events of one session, in order. It ends after [`FeedEvent::Ended`], or because events were
 /// missed.
-pub type SessionFeed = mpsc::Receiver<SessionEvent>;
+pub(crate) type SessionFeed = mpsc::Receiver<FeedEvent>;
 
 /// Feeds of all sessions that clients of this member follow.
 #[derive(Debug, Default)]
 pub(crate) struct SessionFeeds {
-    by_lease: BTreeMap<LeaseId, Vec<mpsc::Sender<SessionEvent>>>,
+    by_lease: BTreeMap<LeaseId, Vec<mpsc::Sender<FeedEvent>>>,
 }
 
 impl SessionFeeds {
@@ -127,18 +124,16 @@ impl SessionFeeds {
         for change in &batch.leases {
             match *change {
                 LeaseChange::Revoked { id } => {
-                    self.notify(id, &SessionEvent::Ended);
+                    self.notify(id, &FeedEvent::Ended);
                     self.by_lease.remove(&id);
                 }
                 LeaseChange::Checkpointed {
                     id,
                     remaining: remaining @ 1..,
                 } => {
-                    self.notify(id, &SessionEvent::Shortened { remaining });
+                    self.notify(id, &FeedEvent::Shortened { remaining });
                 }
-                LeaseChange::TtlChanged { id, ttl } => {
-                    self.notify(id, &SessionEvent::TtlChanged { ttl })
-                }
+                LeaseChange::TtlChanged { id, .. } => self.notify(id, &FeedEvent::TtlChanged),
                 LeaseChange::Checkpointed { .. } | LeaseChange::Granted { .. } => {}
             }
         }
@@ -159,13 +154,13 @@ impl SessionFeeds {
             }
         }
         for (lease, change) in by_lease {
-            self.notify(lease, &SessionEvent::Changed(Arc::new(change)));
+            self.notify(lease, &FeedEvent::Changed(Arc::new(change)));
         }
     }
 
     /// Sends an event to all feeds of a lease. A feed that is full or has no reader ends.
-    fn notify(&mut self, lease: LeaseId, event: &SessionEvent) {
-        let is_large = matches!(event, SessionEvent::Changed(change) if change.has_large_notice());
+    fn notify(&mut self, lease: LeaseId, event: &FeedEvent) {
+        let is_large = matches!(event, FeedEvent::Changed(change) if change.has_large_notice());
         if let Some(feeds) = self.by_lease.get_mut(&lease) {
             feeds.retain(|feed| {
                 let is_full = is_large && EVENTS_MAX - feed.capacity() >= LARGE_EVENTS_MAX;
@@ -251,19 +246,16 @@ mod tests {
         ));
         feeds.follow(&batch(vec![], vec![LeaseChange::TtlChanged { id, ttl: 5 }]));
         feeds.follow(&batch(vec![], vec![LeaseChange::Revoked { id }]));
-        let Some(SessionEvent::Changed(change)) = feed.recv().await else {
+        let Some(FeedEvent::Changed(change)) = feed.recv().await else {
             panic!("a change")
         };
         assert!(change.touches(b"k7") && !change.touches(b"k8"));
         assert!(matches!(
             feed.recv().await,
-            Some(SessionEvent::Shortened { remaining: 2 })
+            Some(FeedEvent::Shortened { remaining: 2 })
         ));
-        assert!(matches!(
-            feed.recv().await,
-            Some(SessionEvent::TtlChanged { ttl: 5 })
-        ));
-        assert!(matches!(feed.recv().await, Some(SessionEvent::Ended)));
+        assert!(matches!(feed.recv().await, Some(FeedEvent::TtlChanged)));
+        assert!(matches!(feed.recv().await, Some(FeedEvent::Ended)));
         assert!(feed.recv().await.is_none());
         assert!(feeds.by_lease.is_empty());
     }
@@ -279,7 +271,7 @@ mod tests {
         let large = batch(events, vec![]);
         feeds.follow(&large);
         assert_eq!(Arc::strong_count(&large.changes[0].events), 1);
-        let Ok(SessionEvent::Changed(change)) = feed.try_recv() else {
+        let Ok(FeedEvent::Changed(change)) = feed.try_recv() else {
             panic!("a change")
         };
         assert!(change.keys.len() <= EVENT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
@@ -299,7 +291,7 @@ mod tests {
             }],
             vec![],
         ));
-        let Ok(SessionEvent::Changed(change)) = feed.try_recv() else {
+        let Ok(FeedEvent::Changed(change)) = feed.try_recv() else {
             panic!("a change")
         };
         assert_eq!(change.notice(b"/a/_notices/7"), None);

@@ -5,10 +5,10 @@ use std::future::pending;
 use std::time::Duration;
 
 use model::{Identity, LeaseId};
+use node::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::error::Error;
-use crate::sub_handles::Sessions;
+use crate::coordinator::Coordinator;
 
 /// Time after which a wait begins to renew its session. Shorter waits renew nothing, because
 /// otherwise each hand-over of a busy lock would cost a renewal.
@@ -24,51 +24,59 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// Time after which a renewal that failed is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-impl Sessions<'_> {
-    /// Waits for `wait`, and renews a session meanwhile, as long as the caller has the right to do
-    /// so.
-    ///
-    /// # Cancel safety
-    ///
-    /// That of `wait`.
-    pub async fn while_renewing<T>(
-        self,
-        identity: &Identity,
-        lease: LeaseId,
-        wait: impl Future<Output = T>,
-    ) -> T {
-        if self.handle.auth().permit_renewal(identity, lease).is_err() {
-            return wait.await;
-        }
-        let begun = Instant::now();
-        let reply = tokio::select! {
-            biased;
-            reply = wait => reply,
-            never = self.keep_renewing(identity, lease) => match never {},
-        };
-        if begun.elapsed() >= LONG_WAIT {
-            // If this fails, the session has only a part of its TTL left.
-            let _ = timeout(
-                LONG_WAIT,
-                Box::pin(self.handle.leases().keep_alive_for(identity, lease)),
-            )
-            .await;
-        }
-        reply
+/// Waits for `wait`, and renews a session meanwhile, as long as the caller has the right to do
+/// so.
+///
+/// # Cancel safety
+///
+/// That of `wait`.
+pub async fn while_renewing<T>(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    lease: LeaseId,
+    wait: impl Future<Output = T>,
+) -> T {
+    if coordinator
+        .handle
+        .auth()
+        .permit_renewal(identity, lease)
+        .is_err()
+    {
+        return wait.await;
     }
+    let begun = Instant::now();
+    let reply = tokio::select! {
+        biased;
+        reply = wait => reply,
+        never = keep_renewing(coordinator, identity, lease) => match never {},
+    };
+    if begun.elapsed() >= LONG_WAIT {
+        // If this fails, the session has only a part of its TTL left.
+        let _ = timeout(
+            LONG_WAIT,
+            Box::pin(coordinator.handle.leases().keep_alive_for(identity, lease)),
+        )
+        .await;
+    }
+    reply
+}
 
-    async fn keep_renewing(self, identity: &Identity, lease: LeaseId) -> Infallible {
-        let mut backoff = FIRST_AFTER;
-        loop {
-            sleep(backoff).await;
-            // On the heap, and only during the renewal, because many requests wait.
-            backoff = match Box::pin(self.handle.leases().keep_alive_for(identity, lease)).await {
-                Ok(Some(ttl)) => {
-                    Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL
-                }
-                Ok(None) | Err(Error::Rejected(_)) => return pending().await,
-                Err(_unavailable) => RETRY_INTERVAL,
-            };
-        }
+async fn keep_renewing(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    lease: LeaseId,
+) -> Infallible {
+    let mut backoff = FIRST_AFTER;
+    loop {
+        sleep(backoff).await;
+        // On the heap, and only during the renewal, because many requests wait.
+        backoff = match Box::pin(coordinator.handle.leases().keep_alive_for(identity, lease)).await
+        {
+            Ok(Some(ttl)) => {
+                Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL
+            }
+            Ok(None) | Err(Error::Rejected(_)) => return pending().await,
+            Err(_unavailable) => RETRY_INTERVAL,
+        };
     }
 }

@@ -1,5 +1,5 @@
 //! Open event streams of each session on this member, counted for
-//! [`DisconnectGrace`](crate::DisconnectGrace).
+//! [`DisconnectGrace`](super::DisconnectGrace).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -5,37 +5,41 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::LogLocation;
 use futures::future::join_all;
 use model::{Identity, KeyRange, RangeRequest};
+use node::{Handle, PeerListen, WallClock, testing};
 use recipes::Recipe;
 use recipes::schedule::{Schedule, ScheduleSpec, SetSchedule};
-use state::MemoryLocation;
 use testkit::Poller;
-use transport::Network;
 
-use crate::ids::{WallClock, wall_clock_ms};
-use crate::lifecycle::peer_port::PeerPort;
-use crate::{Environment, Handle, Node, PeerListen, testing};
+use crate::coordinator::Coordinator;
 
 const DAY_MS: u64 = 86_400_000;
 const LATER: &str = "/ns/schedules/later";
 const SCHEDULE: &str = "/ns/schedules/s";
 
+fn wall_clock_ms() -> u64 {
+    jiff::Timestamp::now().as_millisecond().unsigned_abs()
+}
+
 fn clock(ahead_ms: &'static AtomicU64) -> WallClock {
     Arc::new(move || wall_clock_ms() + ahead_ms.load(Ordering::Relaxed))
 }
 
-fn value(handle: &Handle, key: &'static str) -> Option<Bytes> {
+fn value(coordinator: &Coordinator, key: &'static str) -> Option<Bytes> {
     let request = RangeRequest::new(KeyRange::Single(key.into()));
-    let mut read = handle.context().reader.range(&request).unwrap();
+    let mut read = coordinator.reader().range(&request).unwrap();
     read.kvs.pop().map(|kv| kv.value)
 }
 
 /// Repeats a command during an election.
-async fn run(handle: &Handle, recipe: impl Recipe + Clone) {
+async fn run(coordinator: &Coordinator, recipe: impl Recipe + Clone) {
     let poller = Poller::start();
-    while let Err(error) = handle.run(Identity::default(), recipe.clone()).await {
+    while let Err(error) = coordinator
+        .handle
+        .run(Identity::default(), recipe.clone())
+        .await
+    {
         poller.wait(&error.to_string()).await;
     }
 }
@@ -55,10 +59,10 @@ fn every_second() -> SetSchedule {
     }
 }
 
-async fn until(handle: &Handle, is_so: impl Fn(&Schedule) -> bool) -> Schedule {
+async fn until(coordinator: &Coordinator, is_so: impl Fn(&Schedule) -> bool) -> Schedule {
     let poller = Poller::start();
     loop {
-        match value(handle, SCHEDULE).and_then(|value| Schedule::read(&value)) {
+        match value(coordinator, SCHEDULE).and_then(|value| Schedule::read(&value)) {
             Some(schedule) if is_so(&schedule) => return schedule,
             other => poller.wait(&format!("{other:?}")).await,
         }
@@ -69,13 +73,14 @@ async fn until(handle: &Handle, is_so: impl Fn(&Schedule) -> bool) -> Schedule {
 async fn a_schedule_continues_when_the_only_clock_is_right_again() {
     static AHEAD_MS: AtomicU64 = AtomicU64::new(30 * DAY_MS);
     let directory = tempfile::tempdir().unwrap();
-    let node = testing::start_by(clock(&AHEAD_MS), directory.path()).await;
+    let mut node = testing::start_by(clock(&AHEAD_MS), directory.path()).await;
+    let coordinator = Coordinator::start(&mut node);
     let tomorrow = Some(wall_clock_ms() + DAY_MS);
-    run(&node.handle(), every_second()).await;
-    until(&node.handle(), |schedule| schedule.next_at_ms > tomorrow).await;
+    run(&coordinator, every_second()).await;
+    until(&coordinator, |schedule| schedule.next_at_ms > tomorrow).await;
     AHEAD_MS.store(0, Ordering::Relaxed);
-    let corrected = until(&node.handle(), |schedule| schedule.next_at_ms < tomorrow).await;
-    until(&node.handle(), |later| later.skipped > corrected.skipped).await;
+    let corrected = until(&coordinator, |schedule| schedule.next_at_ms < tomorrow).await;
+    until(&coordinator, |later| later.skipped > corrected.skipped).await;
     node.stop().await.unwrap();
 }
 
@@ -94,27 +99,20 @@ async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_runs_none_early()
         config.peer_listen = PeerListen::At(urls[index].clone());
         config.heartbeat_interval = Duration::from_millis(100);
         config.election_timeout = Duration::from_secs(1);
-        let port = PeerPort::open(&config).await.unwrap().unwrap();
-        let environment = Environment {
-            log: LogLocation::on_disk(config.data_dir.join("wal")),
-            location: Arc::new(MemoryLocation::new()),
-            dialer: Arc::new(Network::default()),
-            serve: port.serve(),
-            wall_clock: clock(&AHEAD_MS[index]),
-            disks: Vec::new(),
-        };
-        (Node::start_in(config, environment).await.unwrap(), port)
+        let mut node = testing::start_with_peers(clock(&AHEAD_MS[index]), config).await;
+        let coordinator = Coordinator::start(&mut node);
+        (node, coordinator)
     };
     let members = join_all([start(0), start(1), start(2)]).await;
-    let handle = members[0].0.handle();
+    let coordinator = members[0].1.clone();
     let tomorrow = Some(wall_clock_ms() + DAY_MS);
     let mut later = every_second();
     later.key = LATER.into();
     let spec = later.spec.as_mut().unwrap();
     spec.queue = "later".to_owned();
     spec.next_at_ms = wall_clock_ms() + DAY_MS;
-    run(&handle, later).await;
-    let waiting = value(&handle, LATER);
+    run(&coordinator, later).await;
+    let waiting = value(&coordinator, LATER);
 
     let poller = Poller::start();
     let leader = loop {
@@ -133,17 +131,16 @@ async fn a_leader_with_a_wrong_clock_postpones_no_schedule_and_runs_none_early()
         }
     };
     AHEAD_MS[leader].store(2 * DAY_MS, Ordering::Relaxed);
-    run(&handle, every_second()).await;
-    let schedule = until(&handle, |schedule| schedule.skipped > 0).await;
+    run(&coordinator, every_second()).await;
+    let schedule = until(&coordinator, |schedule| schedule.skipped > 0).await;
     assert!(schedule.next_at_ms < tomorrow, "{schedule:?}");
-    assert_eq!(value(&handle, LATER), waiting);
+    assert_eq!(value(&coordinator, LATER), waiting);
 
     AHEAD_MS[(leader + 1) % 3].store(2 * DAY_MS, Ordering::Relaxed);
-    until(&handle, |_| value(&handle, LATER) != waiting).await;
-    drop(handle);
-    join_all(members.into_iter().map(async |(node, port)| {
+    until(&coordinator, |_| value(&coordinator, LATER) != waiting).await;
+    drop(coordinator);
+    join_all(members.into_iter().map(async |(node, _)| {
         node.stop().await.unwrap();
-        port.close().await;
     }))
     .await;
 }

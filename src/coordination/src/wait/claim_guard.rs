@@ -3,19 +3,18 @@
 //!
 //! A client that hangs up drops its request. Without this guard its claim would block the queue
 //! until the session ends. The claim stays if the same session has requested it again meanwhile,
-//! here or at another member; the log decides that (`recipes::lock::GiveUpExtent`). A claim that existed
+//! here or at another member; the log decides that ([`GiveUpExtent`]). A claim that existed
 //! before the request stays. So does the claim of a request that may arrive again.
 
 use bytes::Bytes;
-use consensus::uncancelled;
+use consensus::{spawn, uncancelled};
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
+use node::Error;
 use recipes::barrier::{ArriveOutcome, EnterOutcome};
-use recipes::lock::{ClaimOutcome, GiveUp, GiveUpExtent, CancelClaim, contender_key};
+use recipes::lock::{CancelClaim, ClaimOutcome, GiveUp, GiveUpExtent, contender_key};
 
-use crate::error::Error;
-use crate::handle::Handle;
-use crate::sub_handles::Locks;
+use crate::coordinator::Coordinator;
 
 /// Outcome of a command that may have made a claim, or a position at a barrier.
 pub(crate) trait ClaimingOutcome {
@@ -98,13 +97,13 @@ pub(crate) struct ClaimCleanup {
 /// called.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
-    made: Option<Box<(Handle, Identity, LeaseId, GiveUp)>>,
+    made: Option<Box<(Coordinator, Identity, LeaseId, GiveUp)>>,
 }
 
 impl ClaimGuard {
     /// Guards the new claim in `outcome`, if `withdraws` is set.
     fn new(
-        handle: &Handle,
+        coordinator: &Coordinator,
         withdraws: Option<ClaimCleanup>,
         outcome: &impl ClaimingOutcome,
     ) -> Self {
@@ -119,7 +118,7 @@ impl ClaimGuard {
             )| {
                 let record = contender_key(&records, lease);
                 Box::new((
-                    handle.detached(),
+                    coordinator.detached(),
                     identity,
                     lease,
                     GiveUp {
@@ -143,12 +142,13 @@ impl ClaimGuard {
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         let Some(made) = self.made.take() else { return };
-        let (handle, identity, lease, give_up) = *made;
-        tokio::spawn(async move {
+        let (coordinator, identity, lease, give_up) = *made;
+        spawn(async move {
             // If this fails too, the claim ends with its session.
             let client = &identity;
-            let run = |job: Handle| async move { job.give_up_for(client, lease, give_up).await };
-            if let Err(error) = handle.give_up_as_job(client, run).await {
+            let run =
+                |job: Coordinator| async move { job.give_up_for(client, lease, give_up).await };
+            if let Err(error) = coordinator.give_up_as_job(client, run).await {
                 tracing::debug!(
                     %error,
                     "could not release the claim of a client that disconnected"
@@ -158,7 +158,7 @@ impl Drop for ClaimGuard {
     }
 }
 
-impl Handle {
+impl Coordinator {
     /// Gives up the claim that `client` has made with `lease`. The member acts with all rights, but
     /// ends no session of another client.
     pub(crate) async fn give_up_for(
@@ -168,12 +168,14 @@ impl Handle {
         give_up: GiveUp,
     ) -> Result<(), Error> {
         let is_of_another = || {
-            self.leases()
+            self.handle
+                .leases()
                 .info(lease)
                 .is_some_and(|info| info.is_of_another(client))
         };
-        let may_end_lease = self.is_root(client) || !is_of_another();
-        self.detached()
+        let may_end_lease = self.handle.is_root(client) || !is_of_another();
+        self.handle
+            .detached()
             .run(
                 Identity::cluster(),
                 CancelClaim {
@@ -186,37 +188,35 @@ impl Handle {
             .map(drop)
     }
 
-    /// Runs `give_up` with a handle whose writes are a job of the tenant of `client`.
+    /// Runs `give_up` with a coordinator whose writes are a job of the tenant of `client`.
     pub(crate) async fn give_up_as_job<T, F: Future<Output = Result<T, Error>>>(
         &self,
         client: &Identity,
         give_up: impl FnOnce(Self) -> F,
     ) -> Result<T, Error> {
-        self.inner()
+        self.shared
             .give_ups
-            .run(self.payer(client), |job| give_up(self.for_job(job)))
+            .run(self.handle.payer(client), |job| give_up(self.for_job(job)))
             .await?
     }
 }
 
-impl Locks<'_> {
-    /// Waits for the outcome of a request that may make a claim, and guards the new claim.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future gives up the new claim under the condition in `withdraws`.
-    pub(crate) async fn guarded<O: ClaimingOutcome + Send + 'static>(
-        self,
-        withdraws: Option<ClaimCleanup>,
-        proposed: BoxFuture<'static, Result<(Revision, O), Error>>,
-    ) -> Result<(Revision, O, ClaimGuard), Error> {
-        let withdraws = withdraws.filter(|_| self.handle.request().is_none());
-        let handle = self.handle.clone();
-        uncancelled(async move {
-            let (revision, outcome) = proposed.await?;
-            let guard = ClaimGuard::new(&handle, withdraws, &outcome);
-            Ok((revision, outcome, guard))
-        })
-        .await
-    }
+/// Waits for the outcome of a request that may make a claim, and guards the new claim.
+///
+/// # Cancel safety
+///
+/// Dropping the future gives up the new claim under the condition in `withdraws`.
+pub(crate) async fn guarded<O: ClaimingOutcome + Send + 'static>(
+    coordinator: &Coordinator,
+    withdraws: Option<ClaimCleanup>,
+    proposed: BoxFuture<'static, Result<(Revision, O), Error>>,
+) -> Result<(Revision, O, ClaimGuard), Error> {
+    let withdraws = withdraws.filter(|_| coordinator.handle.request().is_none());
+    let coordinator = coordinator.clone();
+    uncancelled(async move {
+        let (revision, outcome) = proposed.await?;
+        let guard = ClaimGuard::new(&coordinator, withdraws, &outcome);
+        Ok((revision, outcome, guard))
+    })
+    .await
 }

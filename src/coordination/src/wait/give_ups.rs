@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::error::Unavailable;
-use crate::keyed_semaphore::KeyedSemaphore;
-use crate::writes::source::{Job, Payer, Source};
+use node::privileged::{Job, Payer, Source};
+use node::{KeyedSemaphore, Unavailable};
 
 /// Maximum number of small jobs of one tenant at a time. Other clients wait behind these claims.
 const RUNNING_MAX: usize = 128;
@@ -47,3 +46,6 @@ impl GiveUps {
         Ok(Box::pin(give_up(Arc::clone(&job))).await)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,15 +17,16 @@ use model::{
     Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Revision, Right, Rights,
     namespace_of,
 };
+use node::privileged::{KEYS_AT_ONCE, SHARED_BYTES_MIN, followed_memory};
+use node::{
+    Error, PermissionWatch, ReaderId, Selection, Unavailable, WatchMessage, WatchRequest,
+    WatchStream, namespace_or_folder,
+};
 use tokio::time::{Instant, timeout};
-use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 
-use crate::coordination::client_wait::wait_for_clients;
-use crate::coordination::large_values::SHARED_BYTES_MIN;
-use crate::error::{Error, Unavailable};
-use crate::followed_keys::{KEY_BYTES, followed_memory, namespace_or_folder};
-use crate::handle::{Handle, KEYS_AT_ONCE};
-use crate::permission_watch::PermissionWatch;
+use crate::coordinator::Coordinator;
+use crate::wait::client_wait::wait_for_clients;
+use crate::wait::followed_keys::KEY_BYTES;
 
 /// Maximum number of messages from the hub that wait for the follower. Beyond it, the stream
 /// continues from history.
@@ -57,7 +58,7 @@ pub enum KeysUpdate {
 /// Follows the keys of a range.
 #[derive(Debug)]
 pub struct KeyFollower {
-    handle: Handle,
+    coordinator: Coordinator,
     permission: PermissionWatch,
     range: KeyRange,
     keys: Keys,
@@ -144,7 +145,7 @@ fn bytes_of_range(range: &KeyRange) -> usize {
     4 * range.start().len()
 }
 
-impl Handle {
+impl Coordinator {
     /// Reads the keys of `range` linearizably, and follows them from that revision on.
     ///
     /// # Errors
@@ -225,6 +226,7 @@ impl Handle {
         range: KeyRange,
     ) -> Result<(usize, Revision), Error> {
         let read = self
+            .handle
             .range(
                 caller,
                 RangeRequest {
@@ -237,7 +239,7 @@ impl Handle {
     }
 
     async fn read_keys(&self, caller: &Identity, read: RangeRequest) -> Result<Keys, Error> {
-        let read = self.range(caller, read).await?;
+        let read = self.handle.range(caller, read).await?;
         let bytes = read.kvs.iter().map(bytes_of).sum();
         let is_long = read.kvs.len() > KEYS_AT_ONCE;
         let collect = || {
@@ -264,10 +266,10 @@ impl Handle {
         range: KeyRange,
         since: Option<Revision>,
     ) -> Result<KeyFollower, Error> {
-        let followed = &self.inner().followed_keys;
-        let _permit = if self.context().reader.size_within(&range).keys > MANY_KEYS {
+        let followed = &self.shared.followed_keys;
+        let _permit = if self.reader().size_within(&range).keys > MANY_KEYS {
             let permit = timeout(
-                self.config().request_timeout(),
+                self.handle.config().request_timeout(),
                 followed.acquire_permit(caller.tenant()),
             )
             .await;
@@ -276,7 +278,7 @@ impl Handle {
             None
         };
         let mut memory = followed_memory(
-            self.memory(),
+            self.handle.memory(),
             caller.tenant(),
             namespace_or_folder(range.start()),
         );
@@ -291,10 +293,10 @@ impl Handle {
         keys.revision = since.unwrap_or(keys.revision);
         memory.grow(keys.bytes)?;
         let stream = Some(self.watch_from(caller, &range, keys.revision).await);
-        let handle = self.clone();
-        let permission = self.auth().watch_permission(caller);
+        let coordinator = self.clone();
+        let permission = self.handle.auth().watch_permission(caller);
         Ok(KeyFollower {
-            handle,
+            coordinator,
             permission,
             range,
             keys,
@@ -305,7 +307,7 @@ impl Handle {
     }
 
     async fn watch_from(&self, caller: &Identity, range: &KeyRange, seen: Revision) -> WatchStream {
-        let stream = self.watch_for(caller, QUEUED_MESSAGES);
+        let stream = self.handle.watch_for(caller, QUEUED_MESSAGES);
         stream
             .create(WatchRequest::new(range.clone()).starting_at(seen.next()))
             .await;
@@ -330,18 +332,25 @@ impl KeyFollower {
             Some((namespace, _)) => format!("/{}/", String::from_utf8_lossy(namespace)),
             None => format!("//{tenant}"),
         };
-        let mut memory =
-            followed_memory(self.handle.memory(), &account, namespace_or_folder(start));
+        let mut memory = followed_memory(
+            self.coordinator.handle.memory(),
+            &account,
+            namespace_or_folder(start),
+        );
         memory.grow(bytes_of_range(&self.range) + self.keys.bytes)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(
                 ReaderId::from_user(&account),
-                self.handle.memory().tenant(&account),
+                self.coordinator.handle.memory().tenant(&account),
             );
         }
-        let permission = self.handle.auth().watch_permission(&Identity::cluster());
+        let permission = self
+            .coordinator
+            .handle
+            .auth()
+            .watch_permission(&Identity::cluster());
         Ok(Self {
-            handle: self.handle.detached(),
+            coordinator: self.coordinator.detached(),
             permission,
             memory,
             ..self
@@ -353,7 +362,7 @@ impl KeyFollower {
         self.stream.is_none()
     }
 
-    /// Follows until `decide` returns a value; `None` as [`Handle::wait_until`].
+    /// Follows until `decide` returns a value; `None` as [`Coordinator::wait_until`].
     async fn wait_until<T>(
         mut self,
         wait: Duration,
@@ -398,11 +407,11 @@ impl KeyFollower {
             let Some(stream) = &mut self.stream else {
                 let read = RangeRequest::new(self.range.clone());
                 let keys = self
-                    .handle
+                    .coordinator
                     .read_keys(self.permission.identity(), read)
                     .await?;
                 self.stream = Some(
-                    self.handle
+                    self.coordinator
                         .watch_from(self.permission.identity(), &self.range, keys.revision)
                         .await,
                 );

@@ -17,14 +17,11 @@ use admission::{MemoryAccount, MemoryReservation};
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
+use node::privileged::{check_wait_queues, followed_memory, has_few_keys};
+use node::{Error, namespace_or_folder};
 use recipes::WaitQueue;
 use recipes::lock::{ClaimTarget, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
-
-use crate::claims::contender_limit::check_wait_queues;
-use crate::error::Error;
-use crate::followed_keys::{followed_memory, namespace_or_folder};
-use crate::request_size::has_few_keys;
 
 /// Memory that counts for each unit of [weight](DataSize::weight). A small key takes less, but its
 /// wait queue also costs time for each change.
@@ -243,7 +240,10 @@ impl LocalContenders {
             for kv in &read.kvs {
                 queue.join(kv);
             }
-            let ended = read.kvs.iter().filter(|kv| recipes::lock::is_ended(&kv.value));
+            let ended = read
+                .kvs
+                .iter()
+                .filter(|kv| recipes::lock::is_ended(&kv.value));
             let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
             let wait_queue = self
                 .by_prefix
@@ -255,7 +255,12 @@ impl LocalContenders {
                 wait_queue.as_of,
                 wait_queue.moved,
             ) = (queue, ended, read.revision, true);
-            wait_queue.weight = read.kvs.iter().map(DataSize::from_kv).sum::<DataSize>().weight();
+            wait_queue.weight = read
+                .kvs
+                .iter()
+                .map(DataSize::from_kv)
+                .sum::<DataSize>()
+                .weight();
             wait_queue.count_memory(prefix, &mut self.excess);
             Ok(())
         };

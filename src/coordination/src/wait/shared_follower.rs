@@ -14,18 +14,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::block_in_place;
+use consensus::{block_in_place, spawn};
 use futures::FutureExt;
 use model::{Identity, KeyRange, Revision, Right, Rights};
+use node::privileged::KEYS_AT_ONCE;
+use node::{Error, Unavailable};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::coordination::client_wait::wait_for_clients;
-use crate::coordination::key_follower::{KeyFollower, Keys, KeysUpdate};
-use crate::error::{Error, Unavailable};
-use crate::followed_keys::AnyInbox;
-use crate::handle::{Handle, KEYS_AT_ONCE};
+use crate::coordinator::Coordinator;
+use crate::wait::client_wait::wait_for_clients;
+use crate::wait::followed_keys::AnyInbox;
+use crate::wait::key_follower::{KeyFollower, Keys, KeysUpdate};
 
 /// Maximum number of requests that the task has not taken yet. Further ones wait.
 const ARRIVALS_MAX: usize = 256;
@@ -66,7 +67,7 @@ struct SharedFollower<S> {
     needed: Revision,
 }
 
-impl Handle {
+impl Coordinator {
     /// Waits until the summary of the keys with `prefix` meets a condition, at most for `wait`.
     /// Returns that summary, or the last one. It is never older than `since`, which this member
     /// must have applied. All requests for one prefix must summarise in the same way.
@@ -94,7 +95,7 @@ impl Handle {
         let waited = async {
             let id = (prefix.clone(), TypeId::of::<S>());
             let shared = self
-                .inner()
+                .shared
                 .followed_keys
                 .inboxes
                 .get_or_create(&id, Arc::default);
@@ -109,7 +110,8 @@ impl Handle {
             }
         };
         let may_read = |rights: &Rights| rights.may(Right::Read, &range);
-        self.auth()
+        self.handle
+            .auth()
             .watch_permission(caller)
             .during(may_read, waited)
             .await?
@@ -135,10 +137,10 @@ impl Handle {
             waiters: Vec::new(),
             needed: Revision::ZERO,
         };
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = task.run(summarise).await {
                 // Later requests start a new task.
-                member.inner().followed_keys.inboxes.remove(&id);
+                member.shared.followed_keys.inboxes.remove(&id);
                 task.refuse_all(&error).await;
             }
         });

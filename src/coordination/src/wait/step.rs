@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::claims::local_contenders::FollowedClaim;
+use crate::wait::local_contenders::FollowedClaim;
 
 /// Number of targets that the task handles in one step: about 50 ms on a slow machine.
 pub(super) const STEP_TARGETS: usize = 4096;

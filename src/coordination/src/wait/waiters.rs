@@ -29,25 +29,21 @@ use std::time::Duration;
 
 use admission::{Limit, MemoryAccount};
 use bytes::Bytes;
-use consensus::{block_in_place, in_own_task, send_to_shared};
+use consensus::{block_in_place, in_own_task, send_to_shared, spawn};
 use futures::FutureExt;
 use model::{AppliedBatch, Event, EventKind, KeyRange, LeaseId, Revision};
+use node::privileged::{ApplyEvent, ApplyEventReceiver, KEYS_AT_ONCE};
+use node::{Error, KeyedSemaphore, Node, Unavailable};
 use recipes::lock::{ClaimStatus, ClaimTarget};
 use state::{PrefixSearch, Reader};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch as latest};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::claims::local_contenders::{FollowedClaim, LocalContenders};
-use crate::claims::session_feed::{SessionFeed, SessionFeeds};
-use crate::claims::step::{STEP_TARGETS, Step};
-use crate::context::Context;
-use crate::error::{Error, Unavailable};
-use crate::handle::KEYS_AT_ONCE;
-use crate::inbox::{ApplyEvent, ApplyEventReceiver};
-use crate::keyed_semaphore::KeyedSemaphore;
 use crate::metrics::Metrics;
-use crate::tasks::Tasks;
+use crate::session::feed::{SessionFeed, SessionFeeds};
+use crate::wait::local_contenders::{FollowedClaim, LocalContenders};
+use crate::wait::step::{STEP_TARGETS, Step};
 
 /// Maximum number of queued requests for the task.
 const REQUESTS_MAX: usize = 4096;
@@ -221,20 +217,15 @@ pub(crate) struct Waiters {
     requests: mpsc::Receiver<Request>,
 }
 
-/// Spawns the task, which follows `apply_events`.
-pub(crate) fn spawn(
-    context: &Context,
-    memory: MemoryAccount,
-    apply_events: ApplyEventReceiver,
-    tasks: &mut Tasks,
-) -> WaitersHandle {
+/// Spawns the task in a member.
+pub(crate) fn start(node: &mut Node, metrics: Arc<Metrics>) -> WaitersHandle {
     let (handle, waiters) = waiters(
-        context.reader.clone(),
-        Arc::clone(&context.metrics),
-        memory,
-        apply_events,
+        node.privileged().reader().clone(),
+        metrics,
+        node.handle().memory().clone(),
+        node.subscribe(|batch| !batch.changes.is_empty() || !batch.leases.is_empty()),
     );
-    tasks.spawn("recipe waiters", waiters.run());
+    node.spawn("recipe waiters", waiters.run());
     handle
 }
 
@@ -338,7 +329,7 @@ impl Waiters {
                 drop(reply.send(self.register(claim)));
                 let duration = begun.elapsed();
                 if let Some(permit) = permit.filter(|_| duration >= LONG_RESPONSE) {
-                    tokio::spawn(sleep(duration).map(|()| drop(permit)));
+                    spawn(sleep(duration).map(|()| drop(permit)));
                 }
             }
             Request::Session { lease, reply } => drop(reply.send(self.feeds.open(lease))),

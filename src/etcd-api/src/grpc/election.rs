@@ -5,13 +5,18 @@
 //!   then it remains, because another call may have reported it.
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them.
 
+use coordination::KeyFollower;
+use coordination::election::{self, CampaignRequest};
+use coordination::lock::ClaimOutcome;
+use coordination::session::SessionRequest;
 use model::{
     Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest,
     RangeRequest, Rejection, Revision, SortOrder, SortTarget, TxnRequest,
 };
-use node::{CampaignRequest, ClaimOutcome, Error, KeyFollower, SessionRequest};
+use node::Error;
 use proto::v3electionpb as pb;
-use recipes::{Proclaim, ProclaimOutcome};
+use recipes::election::{Proclaim, ProclaimOutcome};
+use server::methods::Method;
 use tokio::task::yield_now;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
@@ -21,7 +26,6 @@ use crate::grpc::leader::StreamEnd;
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler};
-use crate::methods::Method;
 
 /// etcd's error for a caller that does not lead.
 const NOT_LEADER: &str = "election: not leader";
@@ -70,12 +74,7 @@ impl Election {
             .transpose()
             .map_err(status)?;
         let prefix = prefix_of(&name);
-        self.context
-            .handle()
-            .locks()
-            .check_wait_queue(&caller, &prefix)
-            .map_err(status)?;
-        let session = claimant(&self.context, caller.clone(), lease).await?;
+        let session = claimant(&self.context, caller.clone(), &prefix, lease).await?;
         let request = CampaignRequest {
             prefix,
             session: SessionRequest::Existing(session),
@@ -85,7 +84,7 @@ impl Election {
             keep_position: false,
         };
         self.context.wake_queues().join(&caller);
-        let campaign = self.context.handle().elections().campaign(caller, request);
+        let campaign = election::campaign(self.context.coordinator(), caller, request);
         match campaign.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 let leader = pb::LeaderKey {
@@ -111,7 +110,7 @@ impl Election {
             | ClaimOutcome::LimitExceeded { .. }
             | ClaimOutcome::NoSemaphore
             | ClaimOutcome::TooManyHolds
-            | ClaimOutcome::QueueFull { .. } => {
+            | ClaimOutcome::WaitQueueFull { .. } => {
                 unreachable!("a candidate waits without a limit")
             }
         }
@@ -140,7 +139,6 @@ impl Election {
         {
             return Ok(None);
         }
-        handle.locks().check_wait_queue(&caller, &prefix)?;
         let (revision, outcome) = handle
             .run(
                 caller,
@@ -336,7 +334,7 @@ impl pb::election_server::Election for Election {
                 let range = KeyRange::prefix(prefix_of(&request.name));
                 let follower = self
                     .context
-                    .handle()
+                    .coordinator()
                     .follow_keys(&caller, range)
                     .await
                     .map_err(status)?;
@@ -358,12 +356,14 @@ impl pb::election_server::Election for Election {
                 let leader = request
                     .leader
                     .ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-                self.context
-                    .handle()
-                    .elections()
-                    .resign(caller, leader.key, Revision::new(leader.rev))
-                    .await
-                    .map_err(status)?;
+                election::resign(
+                    self.context.coordinator(),
+                    caller,
+                    leader.key,
+                    Revision::new(leader.rev),
+                )
+                .await
+                .map_err(status)?;
                 Ok(pb::ResignResponse {
                     header: Some(self.context.header_now()),
                 })

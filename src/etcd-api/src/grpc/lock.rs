@@ -10,17 +10,18 @@
 //!   the errors of its own client.
 
 use bytes::Bytes;
+use coordination::lock::{self, ClaimOutcome, ClaimRequest};
+use coordination::session::SessionRequest;
 use model::{
     Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest,
 };
-use node::{ClaimOutcome, ClaimRequest, SessionRequest};
 use proto::v3lockpb as pb;
-use recipes::Release;
+use recipes::lock::Unlock;
+use server::methods::Method;
 use tonic::{Request, Status};
 
 use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::methods::Method;
 
 /// The error of etcd's client when its own key is gone after waiting.
 const SESSION_EXPIRED: &str = "mutex: session is expired";
@@ -48,19 +49,14 @@ impl Lock {
         let prefix = prefix_of(&name);
         // The name keeps the whole message in memory, with its unknown fields.
         drop(name);
-        self.context
-            .handle()
-            .locks()
-            .check_wait_queue(&caller, &prefix)
-            .map_err(status)?;
-        let session = claimant(&self.context, caller.clone(), lease).await?;
+        let session = claimant(&self.context, caller.clone(), &prefix, lease).await?;
         let request = ClaimRequest {
             wait: AS_LONG_AS_IT_TAKES,
             keep_position: false,
             ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
         };
         self.context.wake_queues().join(&caller);
-        let claim = self.context.handle().locks().claim(caller, request);
+        let claim = lock::claim(self.context.coordinator(), caller, request);
         match claim.await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => Ok(pb::LockResponse {
                 header: Some(self.context.header(claim.revision)),
@@ -77,7 +73,7 @@ impl Lock {
             | ClaimOutcome::Broken
             | ClaimOutcome::LimitExceeded { .. }
             | ClaimOutcome::NoSemaphore
-            | ClaimOutcome::QueueFull { .. } => {
+            | ClaimOutcome::WaitQueueFull { .. } => {
                 unreachable!("the claim is one key, and its queue has no limit")
             }
         }
@@ -132,7 +128,7 @@ impl pb::lock_server::Lock for Lock {
                 let handle = self.context.handle();
                 let key = request.key;
                 let revision = if needs_recipe(&caller, &key) {
-                    Box::pin(handle.run(caller, Release { key, token: None }))
+                    Box::pin(handle.run(caller, Unlock { key, token: None }))
                         .await
                         .map_err(status)?
                         .0

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{Grant, Identity, LeaseId, Rejection, Right};
 use node::Error;
+use server::error;
 use tonic::{Code, Status};
 
-use crate::error;
 use crate::grpc::service_context::ServiceContext;
 
 /// Longest wait of a call. A call without a deadline waits as long as its client; this is only a
@@ -32,7 +32,7 @@ pub(crate) fn needs_recipe(caller: &Identity, key: &[u8]) -> bool {
     })
 }
 
-/// The lease of a claim: the caller's, or a new one.
+/// The lease of a claim on `prefix`: the caller's, or a new one.
 ///
 /// # Errors
 ///
@@ -41,12 +41,17 @@ pub(crate) fn needs_recipe(caller: &Identity, key: &[u8]) -> bool {
 pub(crate) async fn claimant(
     context: &ServiceContext,
     caller: Identity,
+    prefix: &Bytes,
     lease: i64,
 ) -> Result<LeaseId, Status> {
     match lease {
         0 => {
-            let granted = context
-                .handle()
+            // A claim that is refused for its wait queue must not leave a lease behind.
+            let handle = context.handle();
+            handle
+                .check_wait_queues(&caller, [prefix])
+                .map_err(status)?;
+            let granted = handle
                 .leases()
                 .grant(caller, LeaseId::NONE, ORPHANED_LEASE_TTL)
                 .await;

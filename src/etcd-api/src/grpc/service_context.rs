@@ -3,37 +3,31 @@
 
 use std::sync::Arc;
 
-use admission::Limit;
-use admission::Share;
+use admission::{Limit, Share};
+use coordination::Coordinator;
 use http::HeaderName;
 use jwt::issuers::Refusal;
 use model::{Identity, Rejection, Revision};
 use node::{Handle, Unavailable};
 use proto::etcdserverpb::ResponseHeader;
+use server::audit::{AuditedRequest, AuditedResponse, Entry, SharedOrigin};
+use server::calls::Calls;
+use server::error::status;
+use server::frame::response_encoding;
+use server::large_messages::LargeMessages;
+use server::methods::Method;
+use server::{
+    AccessTokens, ApiContext, Callers, ClientVersions, Credentials, Draining, Login, LoginFrom,
+    Logins, UserRates, WakeQueues,
+};
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
-use crate::audit::{AuditedRequest, AuditedResponse, Entry, SharedOrigin};
-use crate::auth::AccessTokens;
-use crate::auth::Credentials;
-use crate::auth::callers::Callers;
-use crate::auth::logins::{Login, LoginFrom, Logins};
-use crate::calls::Calls;
-use crate::connection::admission::NeverRefused;
-use crate::draining::Draining;
-use crate::error::status;
-use crate::grpc::encoding;
 use crate::grpc::leader::{RequiredLeader, StreamEnd};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
 use crate::grpc::unary::Unary;
-use crate::large_messages::LargeMessages;
-use crate::methods::Method;
-use crate::metrics::ClientVersions;
-use crate::options::Options;
-use crate::user_rates::UserRates;
-use crate::wake_queue::WakeQueues;
 
 /// Metadata of a client that requests an error at once if there is no leader, instead of waiting
 /// for one.
@@ -48,12 +42,12 @@ pub(crate) type GrpcResult<T> = Result<Response<T>, Status>;
 /// Context that all services share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
-    shared: Arc<Shared>,
+    shared: Arc<ServiceState>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    handle: Handle,
+struct ServiceState {
+    coordinator: Coordinator,
     calls: Calls,
     client_versions: ClientVersions,
     draining: Draining,
@@ -65,24 +59,16 @@ struct Shared {
 }
 
 impl ServiceContext {
-    pub(crate) fn new(
-        handle: Handle,
-        calls: Calls,
-        client_versions: ClientVersions,
-        draining: Draining,
-        user_rates: UserRates,
-        wake_queues: WakeQueues,
-        options: &Options,
-    ) -> Self {
-        let shared = Shared {
-            handle,
-            calls,
-            client_versions,
-            draining,
-            message_bytes_max: options.message_bytes_max,
-            user_rates,
-            wake_queues,
-            access_tokens: options.access_tokens.clone(),
+    pub(crate) fn new(context: &ApiContext) -> Self {
+        let shared = ServiceState {
+            coordinator: context.coordinator.clone(),
+            calls: context.metrics.calls.clone(),
+            client_versions: context.metrics.client_versions.clone(),
+            draining: context.draining.clone(),
+            message_bytes_max: context.options.message_bytes_max,
+            user_rates: context.user_rates.clone(),
+            wake_queues: context.wake_queues.clone(),
+            access_tokens: context.options.access_tokens.clone(),
             logins: Logins::default(),
         };
         Self {
@@ -91,7 +77,11 @@ impl ServiceContext {
     }
 
     pub(crate) fn handle(&self) -> &Handle {
-        &self.shared.handle
+        self.shared.coordinator.handle()
+    }
+
+    pub(crate) fn coordinator(&self) -> &Coordinator {
+        &self.shared.coordinator
     }
 
     pub(crate) fn calls(&self) -> &Calls {
@@ -106,7 +96,7 @@ impl ServiceContext {
     pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
         LargeMessages::new(
             request.extensions(),
-            encoding::response_encoding(request.metadata()),
+            response_encoding(request.metadata()),
             self.encoding_share(&Identity::default()),
         )
     }
@@ -178,9 +168,7 @@ impl ServiceContext {
             .map_err(status)?
             .0;
         SharedOrigin::identify(extensions, &caller.user);
-        if extensions.get::<NeverRefused>().is_none()
-            && !self.shared.user_rates.try_acquire(&caller.client())
-        {
+        if !method.effect().is_exempt() && !self.shared.user_rates.try_acquire(&caller.client()) {
             return Err(status(Limit::UserRate));
         }
         let auth = self.handle().auth();
@@ -223,7 +211,10 @@ impl ServiceContext {
             .token_grant(self.handle(), &self.shared.access_tokens)
             .await
         {
-            Some(Ok(token_grant)) => Ok((token_grant.identity.clone(), token_grant.expires_at)),
+            Some(Ok(token_grant)) => Ok((
+                token_grant.identity.clone(),
+                token_grant.expires_at(self.handle()),
+            )),
             Some(Err(Refusal::Unconfirmed)) => Err(Unavailable::NoLeader.into()),
             Some(Err(_)) => Err(Rejection::InvalidAuthToken.into()),
             None => Ok((credentials.identify(self.handle()).await?, None)),

@@ -27,7 +27,6 @@ use recipes::names::notified_session;
 use state::{Auth, DataSize, User};
 use tokio::time::timeout;
 
-use crate::auth::authentication::Tokens;
 use crate::auth::jwt_tokens::Jwt;
 use crate::auth::passwords::LoginPriority;
 use crate::auth::simple_tokens::SimpleTokens;
@@ -48,9 +47,10 @@ impl AccessControl<'_> {
         let Some(token) = token.filter(|_| self.is_enabled()) else {
             return Ok(Identity::default());
         };
-        let identity = match &self.handle.inner().authentication.tokens {
-            Tokens::Jwt(tokens) => self.identify_jwt(tokens, token).await,
-            Tokens::Simple(tokens) => self.identify_simple(tokens, token).await,
+        let authentication = &self.handle.inner().authentication;
+        let identity = match authentication.jwt_for(token) {
+            Some(jwt) => self.identify_jwt(jwt, token).await,
+            None => self.identify_simple(&authentication.simple, token).await,
         };
         identity.ok_or(Rejection::InvalidAuthToken)
     }
@@ -72,8 +72,10 @@ impl AccessControl<'_> {
         let (user, login) = tokens.user(token).await?;
         // The table of tokens gets a new password later than the users do.
         let auth = self.current();
-        auth.is_login_current(&user, login)
-            .then(|| Self::with_tenant(&auth, Identity::of_user(user, auth.revision())))
+        auth.is_login_current(&user, login).then(|| Identity {
+            is_read_only: simple_tokens::is_local(token),
+            ..Self::with_tenant(&auth, Identity::from_user(user, auth.revision()))
+        })
     }
 
     /// Names the tenant of a user. The name changes with the password, and when a new user takes
@@ -90,9 +92,10 @@ impl AccessControl<'_> {
     /// Use it for limits, never to grant access.
     #[must_use]
     pub fn cached_user(self, token: &str) -> Option<Identity> {
-        let identity = match &self.handle.inner().authentication.tokens {
-            Tokens::Jwt(jwt) => jwt.cached_user(token),
-            Tokens::Simple(tokens) => tokens.cached_user(token),
+        let authentication = &self.handle.inner().authentication;
+        let identity = match authentication.jwt_for(token) {
+            Some(jwt) => jwt.cached_user(token),
+            None => authentication.simple.cached_user(token),
         };
         identity.map(|identity| Self::with_tenant(&self.current(), identity))
     }
@@ -139,6 +142,7 @@ impl AccessControl<'_> {
     /// A rejection: the client is not root; refuse the request. [`Unavailable::NoLeader`]: this
     /// member cannot confirm the rights; retry with backoff.
     pub async fn confirm_root(self, identity: &Identity) -> Result<(), Error> {
+        self.permit_change(identity)?;
         let is_confirmed = self.catch_up().await || self.is_off_at_leader().await;
         self.permit_root(identity)?;
         if is_confirmed {
@@ -146,6 +150,16 @@ impl AccessControl<'_> {
         } else {
             Err(Unavailable::NoLeader.into())
         }
+    }
+
+    /// Refuses a [local login](Self::authenticate_locally). Proposals have this check already.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable::NoLeader`]: retry with backoff. [`Rejection::InvalidAuthToken`]: there is a
+    /// leader, and the client must authenticate again.
+    pub fn permit_change(self, identity: &Identity) -> Result<(), Error> {
+        self.handle.context().proposer.permit(identity)
     }
 
     /// Whether authentication is off here and at the leader. A member with a wrong peer URL gets no
@@ -181,7 +195,7 @@ impl AccessControl<'_> {
         if auth.is_enabled() {
             Self::with_tenant(
                 &auth,
-                Identity::of_user(common_name.to_owned(), auth.revision()),
+                Identity::from_user(common_name.to_owned(), auth.revision()),
             )
         } else {
             Identity::default()
@@ -215,7 +229,7 @@ impl AccessControl<'_> {
         let auth = self.current();
         let is_old =
             auth.is_enabled() && identity.is_user() && identity.auth_revision < auth.revision();
-        if is_old && matches!(self.handle.inner().authentication.tokens, Tokens::Jwt(_)) {
+        if is_old && self.handle.inner().authentication.jwt.is_some() {
             return Err(Rejection::AuthOldRevision);
         }
         auth.permit_user(identity)
@@ -247,7 +261,7 @@ impl AccessControl<'_> {
     }
 
     /// Whether the issuer has withdrawn the key of an identity's access token.
-    pub(crate) fn is_withdrawn(identity: &Identity) -> bool {
+    pub fn is_withdrawn(identity: &Identity) -> bool {
         identity
             .grant
             .as_ref()
@@ -257,7 +271,7 @@ impl AccessControl<'_> {
 
     /// Whether only the time of an access token is over. Its subject has lost no right, and may
     /// come back with the next token.
-    pub(crate) fn has_only_expired(self, identity: &Identity) -> bool {
+    pub fn has_only_expired(self, identity: &Identity) -> bool {
         self.has_expired(identity) && !Self::is_withdrawn(identity)
     }
 
@@ -357,7 +371,7 @@ impl AccessControl<'_> {
     /// [`Self::if_enabled`] returned earlier. Unless the claim `is_new`, the client must own the
     /// lease: the owner can attach keys later that other clients may not delete. A client without a
     /// login owns no lease.
-    pub(crate) fn could_end(
+    pub fn could_end(
         self,
         earlier: Option<Arc<Auth>>,
         identity: &Identity,
@@ -384,6 +398,9 @@ impl AccessControl<'_> {
         // A waiting request renews the lease during its whole wait, so it may have authenticated
         // before a change.
         let rights = auth.present_rights(identity)?;
+        if identity.is_read_only {
+            return Err(Rejection::InvalidAuthToken);
+        }
         if lease.is_of_the_cluster() {
             return Err(Rejection::PermissionDenied);
         }
@@ -409,7 +426,7 @@ impl AccessControl<'_> {
     }
 
     /// As [`Self::current`]; `None` while authentication is off.
-    pub(crate) fn if_enabled(self) -> Option<Arc<Auth>> {
+    pub fn if_enabled(self) -> Option<Arc<Auth>> {
         self.is_enabled().then(|| self.current())
     }
 
@@ -431,6 +448,26 @@ impl AccessControl<'_> {
         self.handle.confirm_reads().await?;
         let auth_revision = self.check_password(&user, password, priority).await?;
         self.new_token(&user, auth_revision).await
+    }
+
+    /// Checks a password against this member's own state, which may be old, and needs no leader.
+    /// The token is valid only at this member, and only for reads.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::AuthNotEnabled`]: no token is needed. [`Rejection::AuthFailed`] or
+    /// [`Rejection::PasswordNotWanted`]: correct the credentials. [`Error::Unavailable`]: retry
+    /// with backoff.
+    pub async fn authenticate_locally(
+        self,
+        user: String,
+        password: String,
+        priority: LoginPriority,
+    ) -> Result<(Revision, String), Error> {
+        let auth_revision = self.check_password(&user, password, priority).await?;
+        let tokens = &self.handle.inner().authentication.simple;
+        let token = tokens.grant_local(user, auth_revision);
+        Ok((self.handle.revision(), token))
     }
 
     /// Checks a password. Returns the revision of the auth store at which it was valid.
@@ -465,8 +502,8 @@ impl AccessControl<'_> {
     }
 
     async fn new_token(self, user: &str, auth_revision: u64) -> Result<(Revision, String), Error> {
-        match &self.handle.inner().authentication.tokens {
-            Tokens::Jwt(jwt) => {
+        match &self.handle.inner().authentication.jwt {
+            Some(jwt) => {
                 let token = jwt
                     .token(
                         user,
@@ -476,7 +513,7 @@ impl AccessControl<'_> {
                     .ok_or(Error::VerifyOnly)?;
                 Ok((self.handle.revision(), token))
             }
-            Tokens::Simple(_) => {
+            None => {
                 let letters = simple_tokens::random_letters();
                 let token = simple_tokens::digest(&letters);
                 let grant = AuthCommand::GrantToken {

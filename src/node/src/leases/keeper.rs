@@ -228,7 +228,7 @@ impl Keeper {
             tokio::select! {
                 biased;
                 event = self.apply_events.recv() => match event {
-                    Some(event) => self.take_in(event),
+                    Some(event) => self.handle_event(event),
                     None => return,
                 },
                 changed = self.leadership.changed() => match changed {
@@ -255,7 +255,7 @@ impl Keeper {
         }
     }
 
-    fn take_in(&mut self, event: ApplyEvent) {
+    fn handle_event(&mut self, event: ApplyEvent) {
         match event {
             ApplyEvent::Applied(batch) => self.follow(&batch),
             ApplyEvent::Missed => self.resync(),
@@ -348,7 +348,7 @@ impl Keeper {
     /// Follows the events that are in the inbox.
     fn catch_up(&mut self) {
         while let Some(event) = self.apply_events.try_recv() {
-            self.take_in(event);
+            self.handle_event(event);
         }
     }
 
@@ -479,7 +479,7 @@ impl Keeper {
     /// Starts the job that ends an expired lease.
     fn revoke(&mut self, term: Term, id: LeaseId) {
         let reader = &self.context.reader;
-        let ending = EndingLease::of(reader, id);
+        let ending = EndingLease::new(reader, id);
         let owner = reader
             .lease(id)
             .map(|lease| lease.owner)
@@ -495,15 +495,17 @@ impl Keeper {
         let stay = self.context.proposer.ids().lease();
         let writer = Arc::clone(&self.context.writer);
         let source = Arc::clone(&self.source);
-        self.revocations.spawn(async move {
-            let job = source.begin(Payer::of_lease_owner(&owner)).await;
-            // The estimate of a large lease takes a millisecond. Keepalives pass between the jobs.
-            yield_now().await;
-            let expire = Command::LeaseExpire { id, stay, owner };
-            // On the heap, so that waiting jobs stay small.
-            let ended = Box::pin(writer.execute_as_leader(term, job, expire, Some(ending))).await;
-            (id, ended.map(drop))
-        });
+        self.revocations
+            .spawn(consensus::in_sim_process(async move {
+                let job = source.begin(Payer::from_lease_owner(&owner)).await;
+                // The estimate of a large lease takes a millisecond. Keepalives pass between the jobs.
+                yield_now().await;
+                let expire = Command::LeaseExpire { id, stay, owner };
+                // On the heap, so that waiting jobs stay small.
+                let ended =
+                    Box::pin(writer.execute_as_leader(term, job, expire, Some(ending))).await;
+                (id, ended.map(drop))
+            }));
     }
 
     fn revoked(&mut self, id: LeaseId, result: Result<(), Error>) {

@@ -5,11 +5,7 @@
 
 pub(crate) mod checkpoint_pace;
 pub(crate) mod checkpoints;
-pub(crate) mod disconnect_grace;
 pub(crate) mod keeper;
-pub(crate) mod session_renewal;
-pub(crate) mod session_streams;
-pub(crate) mod sessions;
 pub(crate) mod table;
 
 use std::collections::BTreeSet;
@@ -22,7 +18,8 @@ use model::{
     namespace_of,
 };
 use recipes::config::Expect;
-use recipes::{OpenSession, PutExpiring, PutExpiringOutcome};
+use recipes::session::OpenSession;
+use recipes::{PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
 use tokio::time::{Instant, timeout_at};
 
@@ -30,6 +27,7 @@ use crate::auth::may_list_keys;
 use crate::error::{Error, Unavailable};
 use crate::leases::keeper::KeeperHandle;
 use crate::sub_handles::{AccessControl, Leases};
+use crate::writes::writer::EndingLease;
 
 /// Largest TTL of a lease in seconds (etcd's figure).
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -85,7 +83,7 @@ impl Leases<'_> {
         ttl: i64,
         expect: Vec<Expect>,
     ) -> Result<(Revision, i64, PutExpiringOutcome), Error> {
-        let lease = self.plain(ttl)?;
+        let lease = self.new_lease(ttl)?;
         let ttl = lease.ttl;
         match self
             .handle
@@ -106,14 +104,19 @@ impl Leases<'_> {
     }
 
     /// Returns the TTL that is granted for a requested one.
-    pub(crate) fn granted_ttl(self, ttl: i64) -> Result<i64, Rejection> {
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::LeaseTtlTooLarge`]: choose a shorter TTL.
+    pub fn granted_ttl(self, ttl: i64) -> Result<i64, Rejection> {
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
         Ok(ttl.max(self.handle.inner().config.lease_ttl_min()))
     }
 
-    pub(crate) fn new_id(self) -> LeaseId {
+    /// Returns an id for a new lease.
+    pub fn new_id(self) -> LeaseId {
         self.handle.context().proposer.ids().lease()
     }
 
@@ -234,7 +237,7 @@ impl Leases<'_> {
 
     /// Calls `inspect` if the local state has a lease. Calls it again if another lease took the id
     /// meanwhile, because its reads may have seen both.
-    pub(crate) fn with_lease<T>(self, id: LeaseId, inspect: impl Fn() -> Option<T>) -> Option<T> {
+    pub fn with_lease<T>(self, id: LeaseId, inspect: impl Fn() -> Option<T>) -> Option<T> {
         let reader = &self.handle.context().reader;
         loop {
             let granted_at = reader.lease_granted_at(id)?;
@@ -262,11 +265,11 @@ impl Leases<'_> {
     }
 
     /// Refuses a foreign lease to root, who must not be told that a living lease does not exist.
-    pub(crate) fn deny_foreign_to_root(
-        self,
-        identity: &Identity,
-        id: LeaseId,
-    ) -> Result<(), Rejection> {
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::PermissionDenied`]: refuse the request.
+    pub fn deny_foreign_to_root(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
         if self.is_foreign(identity, id) && self.handle.is_root(identity) {
             return Err(Rejection::PermissionDenied);
         }
@@ -300,6 +303,51 @@ impl Leases<'_> {
         let ttl = self.granted_ttl(ttl)?;
         self.handle
             .propose(identity, Command::LeaseTtl { id, ttl })
+            .await
+            .map(drop)
+    }
+
+    /// Shortens the remaining life of a lease of `owner` to `seconds`, until its next renewal.
+    /// Never extends it. With 0, the lease expires at once.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::LeaseNotFound`]: the `ending` lease is gone. Another rejection: the client may
+    /// not renew it. [`Error::Unavailable`]: the write may still commit.
+    pub async fn shorten(
+        self,
+        identity: &Identity,
+        (lease, owner): (LeaseId, String),
+        ending: EndingLease,
+        seconds: i64,
+    ) -> Result<(), Error> {
+        // This member may be behind. Meanwhile authentication may be on, the client may have lost
+        // its rights, or the id may name another lease.
+        self.handle.confirm_reads().await?;
+        ending.check(&self.handle.context().reader)?;
+        if self.handle.auth().is_enabled() {
+            let check = || {
+                let is_same = self.info(lease)?.owner == owner && !self.is_foreign(identity, lease);
+                is_same.then(|| self.handle.auth().permit_renewal(identity, lease))
+            };
+            self.with_lease(lease, check)
+                .ok_or(Rejection::LeaseNotFound)??;
+        }
+        let command = if seconds > 0 {
+            Command::LeaseShorten {
+                id: lease,
+                remaining: seconds,
+                owner,
+            }
+        } else {
+            Command::LeaseExpire {
+                id: lease,
+                stay: self.new_id(),
+                owner,
+            }
+        };
+        self.handle
+            .propose(Identity::cluster(), command)
             .await
             .map(drop)
     }
@@ -430,7 +478,7 @@ impl Leases<'_> {
             let inner = self.handle.inner();
             let consensus = consensus.clone();
             let ids = ids.to_vec();
-            let calls = inner.lifetime_calls.of(tenant);
+            let calls = inner.lifetime_calls.get(tenant);
             let timeout = inner.config.timing().lease_grace();
             in_own_task(async move {
                 let permit = calls.acquire_owned().await;
@@ -620,7 +668,7 @@ impl Leases<'_> {
     /// # Errors
     ///
     /// [`model::Rejection::LeaseTtlTooLarge`]: choose a shorter TTL.
-    pub fn plain(self, ttl: i64) -> Result<OpenSession, Error> {
+    pub fn new_lease(self, ttl: i64) -> Result<OpenSession, Error> {
         Ok(OpenSession {
             lease: self.new_id(),
             ttl: self.granted_ttl(ttl)?,

@@ -1,14 +1,18 @@
 //! A running member, from its start to its end.
 
 use futures::future::BoxFuture;
+use model::AppliedBatch;
 use tokio::sync::{mpsc, watch as latest};
 use tokio::time::{Instant, sleep};
 
+use crate::apply_fanout::Subscriptions;
 use crate::handle::Handle;
+use crate::inbox::ApplyEventReceiver;
 use crate::lifecycle::announcement::RETRY_AFTER;
 use crate::lifecycle::data_dir::DataDir;
 use crate::lifecycle::failure::Failure;
 use crate::lifecycle::peer_port::PeerPort;
+use crate::privileged::Privileged;
 use crate::tasks::Tasks;
 
 /// A running member.
@@ -18,8 +22,9 @@ pub struct Node {
     pub(super) announced: latest::Receiver<bool>,
     pub(super) stop: latest::Sender<bool>,
     /// Closed after the consensus has ended: a leader that hands over still needs its peers.
-    pub(super) peer_port: Option<PeerPort>,
+    pub(crate) peer_port: Option<PeerPort>,
     pub(super) tasks: Tasks,
+    pub(super) subscriptions: Subscriptions,
     /// Turns true when this member differs from the majority.
     pub(super) diverged: latest::Receiver<bool>,
     pub(super) faults: mpsc::Receiver<consensus::Error>,
@@ -30,6 +35,26 @@ impl Node {
     #[must_use]
     pub fn handle(&self) -> Handle {
         self.handle.clone()
+    }
+
+    /// Returns access that checks no rights. Do not pass it to the handlers of requests.
+    #[must_use]
+    pub fn privileged(&self) -> Privileged {
+        Privileged(self.handle())
+    }
+
+    /// Returns an inbox for the applied batches that `filter` selects. Its first event is
+    /// [`Missed`](crate::privileged::ApplyEvent::Missed). The apply worker calls `filter`, so it
+    /// must be fast. A subscription lasts as long as the member.
+    #[must_use]
+    pub fn subscribe(&self, filter: fn(&AppliedBatch) -> bool) -> ApplyEventReceiver {
+        self.subscriptions.subscribe(filter)
+    }
+
+    /// Spawns a task that is dropped when the member stops. If the task ends before, the member
+    /// [fails](Self::failed).
+    pub fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(name, task);
     }
 
     /// Waits until the member can serve all requests: the membership contains its name and

@@ -49,7 +49,7 @@ impl PeerPort {
         Self {
             peer,
             stop,
-            task: tokio::spawn(listener.serve(served, stopped)),
+            task: consensus::spawn(listener.serve(served, stopped)),
         }
     }
 

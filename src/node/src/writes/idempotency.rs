@@ -10,9 +10,9 @@ use recipes::lock::{GiveUp, GiveUpExtent};
 use recipes::{Command, Idempotent, IdempotentOutcome, Outcome};
 use sha2::{Digest, Sha256};
 
-use crate::coordination::response_leases::leases_of_minute;
 use crate::error::Error;
 use crate::handle::Handle;
+use crate::writes::response_leases::leases_of_minute;
 
 /// TTL in seconds of a lease: a day from the end of its minute.
 const LEASE_TTL: i64 = 24 * 3600 + 60;
@@ -138,7 +138,11 @@ impl Handle {
     /// Deletes the response of this handle's request, because its effect was given up and the
     /// request was refused. The request was executed at the revision `executed`. A later response
     /// stays, because it can belong to a new user with the same name.
-    pub(crate) async fn forget_request(
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::run`]. The response may then stay until it expires.
+    pub async fn forget_request(
         &self,
         identity: &Identity,
         executed: Revision,
@@ -176,7 +180,7 @@ pub(crate) fn respond(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordination::response_leases::MINUTE_MS;
+    use crate::writes::response_leases::MINUTE_MS;
 
     fn once(user: &str, name: &str, now_ms: u64) -> Idempotent {
         let identity = Identity::from_user(user.to_owned(), 1);
@@ -200,17 +204,8 @@ mod tests {
                 name.to_string(),
                 [7; 16],
             ));
-            handle
-                .sessions()
-                .open(
-                    Identity::default(),
-                    None,
-                    60,
-                    "/ns/_sessions/".into(),
-                    Bytes::new(),
-                )
-                .await
-                .unwrap();
+            let open = handle.leases().new_lease(60).unwrap();
+            handle.run(Identity::default(), open).await.unwrap();
         }
         let leases = node
             .handle()

@@ -8,7 +8,11 @@
 pub(crate) mod backpressure;
 mod budget;
 mod estimate;
+pub(crate) mod idempotency;
+pub(crate) mod response_leases;
+mod response_limits;
 pub(crate) mod source;
+pub(crate) mod wait_queues;
 pub(crate) mod writer;
 
 use model::{Command, Identity, Revision};
@@ -56,8 +60,13 @@ impl Handle {
         }
         self.maintenance().admit_space(&command).await?;
 
+        // A job finishes a request that has passed this check.
+        if self.job().is_none() {
+            self.admit_wait_queues(&identity, &command, recipe)?;
+        }
+
         // Estimate.
-        let estimate = Estimate::of(reader, &identity, is_trusted, &command, recipe);
+        let estimate = Estimate::new(reader, &identity, is_trusted, &command, recipe);
         estimate.check_memory()?;
 
         // Admit and propose.
@@ -76,11 +85,11 @@ impl Handle {
     }
 
     /// The tenant whose permits the writes of a client take.
-    pub(crate) fn payer(&self, client: &Identity) -> Payer {
+    pub fn payer(&self, client: &Identity) -> Payer {
         if self.is_root(client) {
             Payer::Trusted
         } else {
-            Payer::of_lease_owner(&client.lease_owner())
+            Payer::from_lease_owner(&client.lease_owner())
         }
     }
 }

@@ -82,7 +82,7 @@ impl Handle {
         let handle = self.detached();
         let identity = identity.clone();
         let trim = recipes::Command::from(TrimResponses { folder, keep: KEPT });
-        tokio::spawn(async move {
+        consensus::spawn(async move {
             let command = Command::Recipe(trim.encode());
             if let Err(error) = handle.write(identity, command, Some(&trim)).await {
                 tracing::debug!(%error, "could not trim stored responses");

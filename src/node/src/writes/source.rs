@@ -15,7 +15,7 @@ use crate::keyed_semaphore::KeyedSemaphore;
 
 /// Default number of small jobs that a source submits for one tenant at a time (etcd's figure for
 /// expiries).
-pub(crate) const SMALL_JOBS_MAX: usize = 16;
+pub const SMALL_JOBS_MAX: usize = 16;
 
 /// Weight of the large jobs that a source submits for one tenant at a time. A heavier job runs
 /// alone.
@@ -23,21 +23,22 @@ const LARGE_WEIGHT_MAX: u32 = 100_000;
 
 /// The tenant whose permits a write takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Payer {
+pub enum Payer {
     /// Trusted clients, whose budgets have no limit.
     Trusted,
+    /// The tenant with this name.
     Tenant(String),
 }
 
 impl Payer {
     /// A lease stores only its owner. Requests use this name too, so that they share permits with
     /// the expiries of their tenant.
-    pub(crate) fn of_lease_owner(owner: &str) -> Self {
+    pub(crate) fn from_lease_owner(owner: &str) -> Self {
         Self::Tenant(Identity::tenant_in(owner).to_owned())
     }
 
     /// Timers have no owner, so each namespace counts as a tenant.
-    pub(crate) fn of_namespace(namespace: &[u8]) -> Self {
+    pub fn from_namespace(namespace: &[u8]) -> Self {
         Self::Tenant(format!("/{}/", namespace.escape_ascii()))
     }
 
@@ -49,7 +50,7 @@ impl Payer {
     }
 
     /// Its key in a [`KeyedSemaphore`].
-    pub(crate) fn key(&self) -> &[u8] {
+    pub fn key(&self) -> &[u8] {
         match self {
             Self::Trusted => &[],
             Self::Tenant(name) => name.as_bytes(),
@@ -59,7 +60,7 @@ impl Payer {
 
 /// One source of writes.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub struct Source {
     small: KeyedSemaphore,
     large: KeyedSemaphore,
 }
@@ -71,7 +72,8 @@ impl Default for Source {
 }
 
 impl Source {
-    pub(crate) fn new(small_jobs_max: usize) -> Self {
+    /// Creates a source that submits this many small jobs for one tenant at a time.
+    pub fn new(small_jobs_max: usize) -> Self {
         Self {
             small: KeyedSemaphore::new(small_jobs_max),
             large: KeyedSemaphore::new(LARGE_WEIGHT_MAX as usize),
@@ -79,11 +81,11 @@ impl Source {
     }
 
     /// Waits until the source may submit another job for a tenant. Each job begins as a small one.
-    pub(crate) async fn begin(&self, payer: Payer) -> Arc<Job> {
-        let small = self.small.of(payer.key()).acquire_owned().await;
+    pub async fn begin(&self, payer: Payer) -> Arc<Job> {
+        let small = self.small.get(payer.key()).acquire_owned().await;
         Arc::new(Job {
             small: Mutex::new(Some(small.expect("the semaphore is never closed"))),
-            large: self.large.of(payer.key()),
+            large: self.large.get(payer.key()),
             payer,
         })
     }
@@ -92,7 +94,7 @@ impl Source {
 /// A job of a source. Its writes wait for permits without a deadline, because no client would
 /// repeat them.
 #[derive(Debug)]
-pub(crate) struct Job {
+pub struct Job {
     payer: Payer,
     small: Mutex<Option<OwnedSemaphorePermit>>,
     large: Arc<Semaphore>,
@@ -122,7 +124,7 @@ mod tests {
     #[test]
     fn small_jobs_pass_large_ones_and_those_of_other_tenants() {
         let source = Source::default();
-        let begin = |user| source.begin(Payer::of_lease_owner(user)).now_or_never();
+        let begin = |user| source.begin(Payer::from_lease_owner(user)).now_or_never();
         let jobs: Vec<_> = std::iter::from_fn(|| begin("alice")).collect();
         assert_eq!(jobs.len(), SMALL_JOBS_MAX);
         assert!(begin("bob").is_some());

@@ -9,8 +9,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admission::{FairLimiter, Permit, Tenant};
+use bytes::Bytes;
 use consensus::Execution;
 use model::{DeleteRequest, Identity, KeyRange, LeaseId, Op, PutRequest, RangeRequest, TxnRequest};
+use recipes::lock::{Claim, ClaimTarget, Enqueue};
+use recipes::session::Session;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -50,7 +53,7 @@ impl Member {
         let handle = node.handle();
         let eve = testing::enable_auth(&handle).await;
         Self {
-            root: Identity::of_user(model::ROOT.to_owned(), eve.auth_revision),
+            root: Identity::from_user(model::ROOT.to_owned(), eve.auth_revision),
             eve,
             handle,
             disk_responds,
@@ -129,5 +132,18 @@ fn txn(success: Vec<Op>) -> TxnRequest {
     TxnRequest {
         success,
         ..TxnRequest::default()
+    }
+}
+
+fn mutex_claim(prefix: &str, session: Session) -> Claim {
+    let prefix = prefix.to_owned().into();
+    Claim {
+        session,
+        targets: vec![ClaimTarget::Mutex { prefix }],
+        record: None,
+        enqueue: Enqueue::Enqueue { waiting_max: None },
+        hold: Bytes::new(),
+        meta: Bytes::new(),
+        is_dated: false,
     }
 }

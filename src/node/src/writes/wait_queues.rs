@@ -4,10 +4,12 @@
 use admission::Limit;
 use bytes::Bytes;
 use consensus::block_in_place;
-use model::{KeyRange, RangeRequest};
+use model::{Command, Identity, KeyRange, RangeRequest};
+use recipes::lock::guarded_ranges;
 use state::{DataSize, Reader};
 
 use crate::error::Error;
+use crate::handle::Handle;
 
 /// Maximum number of keys in all wait queues of a request: reading them takes a third of a second.
 /// It is twice the number of claims that may wait for a lock over HTTP, so that waiting clients can
@@ -27,7 +29,11 @@ const REPEATED_GARBAGE_MAX: i64 = 200_000;
 
 /// Refuses wait queues that have more than [`WAIT_QUEUE_KEYS_MAX`] keys together, or too much data.
 /// The wait queues are given by their prefixes.
-pub(crate) fn check_wait_queues<'l>(
+///
+/// # Errors
+///
+/// [`Error::LimitReached`]: do not read them. [`Error::Fault`]: use another member.
+pub fn check_wait_queues<'l>(
     reader: &Reader,
     wait_queues: impl Iterator<Item = &'l Bytes>,
 ) -> Result<(), Error> {
@@ -80,4 +86,42 @@ pub(crate) fn check_wait_queues<'l>(
         }
     }
     Ok(())
+}
+
+impl Handle {
+    /// Checks the wait queues of a write's guards, and those of its recipe.
+    pub(super) fn admit_wait_queues(
+        &self,
+        identity: &Identity,
+        command: &Command,
+        recipe: Option<&recipes::Command>,
+    ) -> Result<(), Error> {
+        if let Command::Guarded { guards, .. } = command {
+            self.check_wait_queues(identity, guarded_ranges(guards).iter().map(KeyRange::start))?;
+        }
+        match recipe {
+            Some(recipe) => self.check_wait_queues(identity, recipe.facts().wait_queues),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses wait queues that have more than [`WAIT_QUEUE_KEYS_MAX`] keys together. Each write
+    /// makes this check by itself. A wait queue that the client may not read does not count,
+    /// because the response would show its size.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LimitReached`]: too many keys or too much data; refuse the request.
+    /// [`Error::Fault`]: the store cannot be read; use another member.
+    pub fn check_wait_queues<'l>(
+        &self,
+        identity: &Identity,
+        prefixes: impl IntoIterator<Item = &'l Bytes>,
+    ) -> Result<(), Error> {
+        let readable = prefixes.into_iter().filter(|&prefix| {
+            let keys = KeyRange::prefix(prefix.clone());
+            self.auth().permit_read(identity, &keys).is_ok()
+        });
+        check_wait_queues(&self.context().reader, readable)
+    }
 }

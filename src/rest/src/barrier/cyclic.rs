@@ -1,13 +1,12 @@
 //! Cyclic barriers: parties wait for each other in every generation.
 
-use std::iter::once;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use node::WaitOutcome;
-use recipes::Session;
-use recipes::sync::{Arrive, ArriveOutcome};
+use coordination::barrier::{self, WaitOutcome};
+use coordination::session;
+use recipes::barrier::{Arrive, ArriveOutcome};
+use recipes::session::Session;
 
 use crate::barrier::parties::{
     Party, Phase, RoundState, check_parties, lost, mismatch, parties_of,
@@ -136,12 +135,8 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
     } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
-    let session = rest
-        .handle
-        .sessions()
-        .of_request(session)
-        .map_err(Problem::of_write)?;
+    let session =
+        session::resolve(&rest.coordinator, session).map_err(Problem::from_write_error)?;
     let generation = body.generation;
     let arrive = Arrive {
         prefix: barrier.prefix(),
@@ -150,13 +145,14 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
         generation,
     };
     let arrived = rest
-        .unless_stopping(
-            rest.handle
-                .barriers()
-                .arrive(caller.identity(), arrive, wait),
-        )
+        .unless_stopping(barrier::arrive(
+            &rest.coordinator,
+            caller.identity(),
+            arrive,
+            wait,
+        ))
         .await?;
-    let (revision, outcome) = arrived.map_err(Problem::of_write)?;
+    let (revision, outcome) = arrived.map_err(Problem::from_write_error)?;
     let name = &barrier.name;
     let (state, lease, generation, arrived) = match outcome {
         WaitOutcome::Decided(ArriveOutcome::Tripped { generation }) => {
@@ -218,10 +214,10 @@ pub(crate) async fn withdraw(
         },
     ): Call<MemberPath>,
 ) -> Result<Response, Problem> {
-    let key = recipes::contender_key(&parties_of(&barrier), session.lease());
-    rest.handle
-        .run(caller.0, recipes::Release { key, token: None })
+    let key = recipes::lock::contender_key(&parties_of(&barrier), session.lease());
+    rest.handle()
+        .run(caller.0, recipes::lock::Unlock { key, token: None })
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

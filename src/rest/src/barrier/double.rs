@@ -1,25 +1,24 @@
 //! Double barriers: parties start together when all have entered, and finish together when all have
 //! left.
 
-use std::iter::once;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use node::{LeaveStatus, WaitOutcome};
-use recipes::sync::{Enter, EnterOutcome, Leave};
+use coordination::barrier::{self, LeaveStatus, WaitOutcome};
+use coordination::session;
+use recipes::barrier::{Enter, EnterOutcome, Leave};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
-use crate::barrier::parties::{
-    Party, Phase, RoundState, check_parties, lost, mismatch, parties_of,
-};
+use crate::barrier::parties::{Party, Phase, RoundState, check_parties, lost, mismatch};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
-use crate::request::query::Query;
-use crate::request::wait;
+use crate::request::query::{Positive, Query};
+use crate::request::wait::{self, WaitParams};
 use crate::session::new_session::bodies;
 use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
 use crate::state::Rest;
@@ -118,12 +117,8 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
-    let session = rest
-        .handle
-        .sessions()
-        .of_request(session)
-        .map_err(Problem::of_write)?;
+    let session =
+        session::resolve(&rest.coordinator, session).map_err(Problem::from_write_error)?;
     let enter = Enter {
         prefix: barrier.prefix(),
         record: barrier.record(),
@@ -131,9 +126,14 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
         count: parties,
     };
     let entered = rest
-        .unless_stopping(rest.handle.barriers().enter(caller.identity(), enter, wait))
+        .unless_stopping(barrier::enter(
+            &rest.coordinator,
+            caller.identity(),
+            enter,
+            wait,
+        ))
         .await?;
-    let (revision, outcome) = entered.map_err(Problem::of_write)?;
+    let (revision, outcome) = entered.map_err(Problem::from_write_error)?;
     let name = &barrier.name;
     let (state, party, generation, arrived) = match outcome {
         WaitOutcome::Decided(EnterOutcome::Ready {
@@ -176,6 +176,15 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     ))
 }
 
+/// The parameter of [`leave`].
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LeaveParams {
+    /// The round to leave. A finished round counts as left
+    #[param(value_type = Option<i64>)]
+    generation: Option<Positive>,
+}
+
 /// Leaves a double barrier, and waits until all parties have left. A repetition is safe. A party
 /// that leaves before all have entered withdraws its entry.
 #[utoipa::path(
@@ -186,16 +195,8 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     params(
         ("name" = String, Path, description = "Its name", example = "stage"),
         ("session" = String, Path, description = "The session"),
-        (
-            "generation" = Option<i64>,
-            Query,
-            description = "The round to leave. A finished round counts as left"
-        ),
-        (
-            "wait" = Option<String>,
-            Query,
-            description = "Longest wait for the other parties: up to `10m`"
-        ),
+        LeaveParams,
+        WaitParams,
     ),
     responses(
         (status = 204, description = "All parties have left, or this party has withdrawn"),
@@ -213,12 +214,10 @@ pub(crate) async fn leave(
         resource: barrier,
         session,
     }: MemberPath,
-    mut query: Query,
+    Query((params, wait)): Query<(LeaveParams, WaitParams)>,
 ) -> Result<Response, Problem> {
-    let generation = query.positive("generation")?.map(i64::cast_unsigned);
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
-    rest.check_wait_queues(&caller, once(&parties_of(&barrier)))?;
+    let generation = params.generation.map(Positive::unsigned);
+    let wait = wait.duration()?;
     let prefix = barrier.prefix();
     let lease = session.lease();
     let leave = Leave {
@@ -228,22 +227,24 @@ pub(crate) async fn leave(
         generation,
     };
     let left = rest
-        .unless_stopping(rest.handle.barriers().leave(caller.identity(), leave, wait))
+        .unless_stopping(barrier::leave(
+            &rest.coordinator,
+            caller.identity(),
+            leave,
+            wait,
+        ))
         .await?;
     let LeaveStatus {
         generation,
         remaining,
         revision,
-    } = left.map_err(Problem::of_write)?;
+    } = left.map_err(Problem::from_write_error)?;
     if remaining == 0 {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let parties = rest
-        .handle
-        .barriers()
-        .round(&caller, barrier.record())
+    let parties = barrier::round(&rest.coordinator, &caller, barrier.record())
         .await
-        .map_err(Problem::of_read)?
+        .map_err(Problem::from_read_error)?
         .count;
     let round = RoundState {
         state: Phase::Leaving,

@@ -1,16 +1,15 @@
 //! Countdown latches: parties count down, and clients wait until the count is 0. An open latch
 //! stays open.
 
-use std::iter::once;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use model::{Identity, KeyRange, Revision};
-use recipes::Recipe;
+use coordination::{ReadAt, barrier};
+use model::Revision;
+use recipes::Resource;
+use recipes::barrier::{CountDown, LATCH_COUNT_MAX, LatchOutcome, SetLatch};
 use recipes::names::check_name;
-use recipes::sync::{CountDown, DropLatch, LATCH_COUNT_MAX, LatchOutcome, SetLatch};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -23,9 +22,9 @@ use crate::request::caller::Caller;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::request::wait;
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::request::wait::WaitParams;
+use crate::state::Rest;
 
 /// A new latch.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -64,9 +63,9 @@ pub(crate) struct Latch {
 }
 
 impl Latch {
-    fn of(latch: &Resource, remaining: u64, count: u64, revision: Revision) -> Self {
+    fn new(latch: &Resource, remaining: u64, count: u64, revision: Revision) -> Self {
         Self {
-            named: latch.named(),
+            named: Named::new(latch),
             remaining,
             count,
             counted: None,
@@ -78,8 +77,8 @@ impl Latch {
 impl Item for Latch {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let known = at.key(key(&resource)).await?;
-        let known = known.and_then(|kv| recipes::sync::remaining(&kv.value));
-        Ok(known.map(|(remaining, count)| Self::of(&resource, remaining, count, at.revision)))
+        let known = known.and_then(|kv| recipes::barrier::remaining(&kv.value));
+        Ok(known.map(|(remaining, count)| Self::new(&resource, remaining, count, at.revision)))
     }
 }
 
@@ -87,30 +86,6 @@ list_of!(list, "/latches", "listLatches", "latches", Latches, Latch);
 
 fn key(latch: &Resource) -> Bytes {
     latch.etcd_name().into()
-}
-
-/// Runs `first`, and then repeats `further` until all parties of an earlier latch are deleted.
-async fn run_to_end<R>(
-    rest: &Rest,
-    caller: Identity,
-    first: R,
-    further: R,
-) -> Result<(Revision, LatchOutcome), Problem>
-where
-    R: Recipe<Outcome = LatchOutcome> + Clone,
-{
-    let mut recipe = first;
-    loop {
-        let response = rest
-            .handle
-            .run(caller.clone(), recipe)
-            .await
-            .map_err(Problem::of_write)?;
-        if response.1 != LatchOutcome::PartiesRemain {
-            return Ok(response);
-        }
-        recipe = further.clone();
-    }
 }
 
 fn missing(name: &str) -> Problem {
@@ -151,13 +126,13 @@ pub(crate) async fn set(
         Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}"))
     })?;
     let parties = latch.meta();
-    rest.check_wait_queues(&caller, once(&parties))?;
     let recipe = SetLatch {
         key: key(&latch),
         parties,
         count,
     };
-    match run_to_end(&rest, caller.0, recipe.clone(), recipe).await? {
+    let set = barrier::set_latch(&rest.coordinator, &caller, recipe).await;
+    match set.map_err(Problem::from_write_error)? {
         (
             revision,
             LatchOutcome::Counted {
@@ -175,7 +150,7 @@ pub(crate) async fn set(
                 status,
                 revision,
                 [],
-                &Latch::of(&latch, remaining, count, revision),
+                &Latch::new(&latch, remaining, count, revision),
             ))
         }
         (_, LatchOutcome::Mismatch { count }) => Err(Problem::new(
@@ -217,10 +192,10 @@ pub(crate) async fn count_down(
         by,
     };
     match rest
-        .handle
+        .handle()
         .run(caller.0, recipe)
         .await
-        .map_err(Problem::of_write)?
+        .map_err(Problem::from_write_error)?
     {
         (
             revision,
@@ -232,7 +207,7 @@ pub(crate) async fn count_down(
         ) => {
             let state = Latch {
                 counted: Some(is_changed),
-                ..Latch::of(&latch, remaining, count, revision)
+                ..Latch::new(&latch, remaining, count, revision)
             };
             Ok(reply(StatusCode::OK, revision, [], &state))
         }
@@ -249,11 +224,7 @@ pub(crate) async fn count_down(
     tag = "latches",
     params(
         ("name" = String, Path, description = "Its name", example = "start"),
-        (
-            "wait" = Option<String>,
-            Query,
-            description = "Longest wait until the latch is open: up to `10m`"
-        ),
+        WaitParams,
     ),
     responses(
         (status = 200, description = "The latch with its remaining count", body = Latch),
@@ -267,34 +238,22 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     latch: Resource,
-    mut query: Query,
+    Query(wait): Query<WaitParams>,
 ) -> Result<Response, Problem> {
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
-    let mut seen = (None, rest.handle.revision());
-    let open = rest
-        .handle
-        .wait_until(&caller, KeyRange::Single(key(&latch)), wait, |keys| {
-            seen = (
-                keys.first_created()
-                    .and_then(|kv| recipes::sync::remaining(&kv.value)),
-                keys.revision(),
-            );
-            seen.0
-                .is_none_or(|(remaining, _)| remaining == 0)
-                .then_some(())
-        });
-    rest.unless_stopping(open)
+    let wait = wait.duration()?;
+    let open = barrier::wait_for_latch(&rest.coordinator, &caller, &latch, wait);
+    let seen = rest
+        .unless_stopping(open)
         .await?
-        .map_err(Problem::of_read)?;
-    let (Some((remaining, count)), revision) = seen else {
+        .map_err(Problem::from_read_error)?;
+    let (revision, Some((remaining, count))) = seen else {
         return Err(missing(&latch.name));
     };
     Ok(reply(
         StatusCode::OK,
         revision,
         [],
-        &Latch::of(&latch, remaining, count, revision),
+        &Latch::new(&latch, remaining, count, revision),
     ))
 }
 
@@ -311,17 +270,8 @@ pub(crate) async fn drop_latch(
     Guarded(rest): Guarded,
     Call(caller, latch): Call,
 ) -> Result<Response, Problem> {
-    let parties = latch.meta();
-    rest.check_wait_queues(&caller, once(&parties))?;
-    let first = DropLatch {
-        key: key(&latch),
-        parties,
-        is_continued: false,
-    };
-    let further = DropLatch {
-        is_continued: true,
-        ..first.clone()
-    };
-    run_to_end(&rest, caller.0, first, further).await?;
+    barrier::drop_latch(&rest.coordinator, &caller, &latch)
+        .await
+        .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

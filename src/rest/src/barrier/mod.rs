@@ -7,12 +7,15 @@ pub(crate) mod cyclic;
 pub(crate) mod double;
 pub(crate) mod latch;
 pub(crate) mod parties;
+pub(crate) mod routes;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::{KeyRange, KeyValue, Revision};
-use recipes::sync::{HoldBarrier, HoldOutcome};
+use coordination::{ReadAt, barrier};
+use model::{KeyValue, Revision};
+use recipes::Resource;
+use recipes::barrier::{HoldBarrier, HoldOutcome};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -23,9 +26,9 @@ use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::request::wait;
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::request::wait::WaitParams;
+use crate::state::Rest;
 
 /// A barrier.
 #[derive(Debug, Serialize, ToSchema)]
@@ -47,9 +50,9 @@ pub(crate) struct Barrier {
 
 impl Barrier {
     /// The barrier with the key `kv`.
-    fn of(barrier: &Resource, kv: Option<&KeyValue>, revision: Revision) -> Self {
+    fn new(barrier: &Resource, kv: Option<&KeyValue>, revision: Revision) -> Self {
         Self {
-            named: barrier.named(),
+            named: Named::new(barrier),
             held: kv.is_some(),
             create_revision: kv.map(|kv| kv.create_revision.get()),
             etcd_key: barrier.etcd_name(),
@@ -61,7 +64,7 @@ impl Barrier {
 impl Item for Barrier {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let held = at.key(resource.etcd_name().into()).await?;
-        Ok(held.map(|kv| Self::of(&resource, Some(&kv), at.revision)))
+        Ok(held.map(|kv| Self::new(&resource, Some(&kv), at.revision)))
     }
 }
 
@@ -103,10 +106,10 @@ pub(crate) async fn hold(
         key: barrier.etcd_name().into(),
     };
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.0, hold)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let HoldOutcome {
         barrier: kv,
         is_new,
@@ -120,7 +123,7 @@ pub(crate) async fn hold(
         status,
         revision,
         [],
-        &Barrier::of(&barrier, Some(&kv), revision),
+        &Barrier::new(&barrier, Some(&kv), revision),
     ))
 }
 
@@ -132,7 +135,7 @@ pub(crate) async fn hold(
     tag = "barriers",
     params(
         ("name" = String, Path, description = "Its name", example = "migration"),
-        ("wait" = Option<String>, Query, description = "Longest wait for the release: up to `10m`"),
+        WaitParams,
     ),
     responses((status = 200, description = "The barrier, held or free", body = Barrier))
 )]
@@ -140,29 +143,19 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     barrier: Resource,
-    mut query: Query,
+    Query(wait): Query<WaitParams>,
 ) -> Result<Response, Problem> {
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
-    let mut seen = (None, rest.handle.revision());
-    let released = rest.handle.wait_until(
-        &caller,
-        KeyRange::Single(barrier.etcd_name().into()),
-        wait,
-        |keys| {
-            seen = (keys.first_created().cloned(), keys.revision());
-            keys.is_empty().then_some(())
-        },
-    );
-    rest.unless_stopping(released)
+    let wait = wait.duration()?;
+    let free = barrier::wait_until_free(&rest.coordinator, &caller, &barrier, wait);
+    let (revision, held) = rest
+        .unless_stopping(free)
         .await?
-        .map_err(Problem::of_read)?;
-    let (held, revision) = seen;
+        .map_err(Problem::from_read_error)?;
     Ok(reply(
         StatusCode::OK,
         revision,
         [],
-        &Barrier::of(&barrier, held.as_ref(), revision),
+        &Barrier::new(&barrier, held.as_ref(), revision),
     ))
 }
 
@@ -180,9 +173,9 @@ pub(crate) async fn release(
     Call(caller, barrier): Call,
 ) -> Result<Response, Problem> {
     let key = barrier.etcd_name().into();
-    rest.handle
-        .run(caller.0, recipes::Release { key, token: None })
+    rest.handle()
+        .run(caller.0, recipes::lock::Unlock { key, token: None })
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -6,10 +6,11 @@ use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::ReadAt;
 use model::{Identity, LeaseId, Revision};
-use recipes::ResourceKind;
+use recipes::barrier::Round;
 use recipes::names::SessionId;
-use recipes::sync::{self, Round};
+use recipes::{Resource, ResourceKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -20,9 +21,9 @@ use crate::lock::holder::session_of;
 use crate::problem::{Kind, Problem};
 use crate::request::call::Call;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::session::record::Lifetime;
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::session::lifetime::Lifetime;
+use crate::state::Rest;
 
 /// Maximum number of sessions in the document of a barrier.
 const SESSIONS_MAX: i64 = 1000;
@@ -191,13 +192,17 @@ pub(crate) async fn show_cyclic(
 async fn show(rest: &Rest, caller: &Identity, barrier: &Resource) -> Result<Response, Problem> {
     let wait_queue = by_creation(&parties_of(barrier)).with_limit(SESSIONS_MAX);
     let read = rest
-        .handle
+        .handle()
         .range(caller, wait_queue)
         .await
-        .map_err(Problem::of_read)?;
-    let found = PartyBarrier::of(rest.at(caller, read.revision), barrier, read.count)
-        .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
+    let found = PartyBarrier::read(
+        rest.coordinator.at(caller, read.revision),
+        barrier,
+        read.count,
+    )
+    .await
+    .map_err(Problem::from_read_error)?;
     let state = PartyBarrierState {
         barrier: found,
         sessions: read.kvs.iter().map(session_of).collect(),
@@ -265,9 +270,9 @@ impl Party {
             generation,
             parties,
             arrived,
-            session: session.map(|lease| SessionId::of(lease).to_string()),
+            session: session.map(|lease| SessionId::from_lease(lease).to_string()),
             lifetime: session
-                .map(|lease| Lifetime::of_named(rest, caller, &barrier.namespace, lease))
+                .map(|lease| Lifetime::from_lease(rest, caller, &barrier.namespace, lease))
                 .unwrap_or_default(),
             resource: barrier.url(),
             revision: revision.get(),
@@ -286,7 +291,7 @@ impl Party {
 
 impl PartyBarrier {
     /// The barrier at `revision`, with `arrived` parties.
-    async fn of(at: ReadAt<'_>, barrier: &Resource, arrived: i64) -> Result<Self, node::Error> {
+    async fn read(at: ReadAt<'_>, barrier: &Resource, arrived: i64) -> Result<Self, node::Error> {
         let part = |name: &str| Bytes::from(barrier.etcd_name() + name);
         let (generation, parties, is_ready) = if barrier.kind == ResourceKind::DoubleBarriers {
             let known = at.key(barrier.record()).await?;
@@ -296,7 +301,7 @@ impl PartyBarrier {
         } else {
             let known = at.key(part("/generation")).await?;
             let (generation, parties) = known
-                .and_then(|kv| sync::cycle(&kv.value))
+                .and_then(|kv| recipes::barrier::cycle(&kv.value))
                 .unwrap_or((1, 0));
             (generation, parties, false)
         };
@@ -307,7 +312,7 @@ impl PartyBarrier {
         };
         let parties = Some(parties).filter(|parties| *parties > 0 && arrived > 0);
         Ok(Self {
-            named: barrier.named(),
+            named: Named::new(barrier),
             state,
             generation,
             parties,
@@ -320,6 +325,6 @@ impl PartyBarrier {
 impl Item for PartyBarrier {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let arrived = at.count(parties_of(&resource)).await?;
-        Self::of(at, &resource, arrived).await.map(Some)
+        Self::read(at, &resource, arrived).await.map(Some)
     }
 }

@@ -4,23 +4,20 @@
 //! The schema describes one object with a member for each item: a JSON item as its value, a
 //! text as a string. It sees that a secret is present, but not its value.
 
-use std::time::Duration;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use configuration::schema::{Checker, Instance, Limits, SCHEMA_BYTES_MAX};
-use configuration::set::{ConfigSet, parse_version};
-use model::{Identity, KeyRange, RangeRequest, Right};
-use recipes::config::{EditDraft, Write};
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use configuration::schema::SCHEMA_BYTES_MAX;
+use configuration::set::ConfigSet;
+use coordination::config::{draft, release};
+use model::{KeyRange, Right};
+use recipes::config::part;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
-use crate::config::draft_items::{conditions_on, edit_draft};
-use crate::config::releases::read::release_at;
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
@@ -28,50 +25,21 @@ use crate::problem::{Kind, Problem};
 use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::conditions::etag;
-use crate::request::query::Query;
+use crate::request::conditions::{etag, expectations};
+use crate::request::query::{Positive, Query};
 use crate::request::reply::no_content;
 use crate::state::Rest;
 
 /// The media type of schemas.
 const SCHEMA_JSON: &str = "application/schema+json";
 
-/// Longest duration of a check, and longest wait for its permit.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Checks that a text is a valid schema, and validates the object of `items` against it.
-pub(crate) async fn check(
-    rest: &Rest,
-    caller: &Identity,
-    text: Bytes,
-    items: Option<Instance>,
-) -> Result<(), Problem> {
-    let Some(program) = rest.schema_program.clone() else {
-        return Err(Problem::new(
-            Kind::Internal,
-            "the member has no schema checker",
-        ));
-    };
-    let checker = Checker {
-        program,
-        limits: Limits::default(),
-        timeout: CHECK_TIMEOUT,
-    };
-    // A check counts as a scan, because watch events must not wait that long for their encoding.
-    // It weighs a whole share, so at most two child processes need memory.
-    let share = rest
-        .handle
-        .limiters()
-        .scans
-        .share(rest.handle.tenant(caller));
-    let permit = timeout(CHECK_TIMEOUT, share.acquire(u32::MAX))
-        .await
-        .map_err(|_| Problem::of_read(node::Error::from(node::Unavailable::TooManyRequests)))?;
-    let checked = spawn_blocking(move || {
-        let _permit = permit;
-        checker.check(&text, items)
-    });
-    Ok(node::output_of(checked.await).await?)
+/// The parameter of a read.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SchemaParams {
+    /// Shows the schema of this release, instead of the draft's
+    #[param(value_type = Option<i64>)]
+    version: Option<Positive>,
 }
 
 /// Shows the schema of the draft, or of a release.
@@ -82,11 +50,7 @@ pub(crate) async fn check(
     tag = "configuration",
     params(
         SetParams,
-        (
-            "version" = Option<i64>,
-            Query,
-            description = "Shows the schema of this release, instead of the draft's"
-        ),
+        SchemaParams,
     ),
     responses(
         (
@@ -106,26 +70,17 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    mut query: Query,
+    Query(params): Query<SchemaParams>,
 ) -> Result<Response, Problem> {
-    let version = query
-        .text("version")?
-        .map(|text| parse_version(&text))
-        .transpose()?;
-    query.finish()?;
+    let version = params.version.map(Positive::unsigned);
     let missing = || Problem::new(Kind::ConfigNotFound, "there is no schema");
     if let Some(version) = version {
-        let release = release_at(&rest, &caller, &set, version).await?;
+        let release = release::content(&rest.coordinator, &caller, &set, version).await?;
         let schema = release.schema.clone().ok_or_else(missing)?;
         return Ok(([(CONTENT_TYPE, SCHEMA_JSON)], schema).into_response());
     }
-    let read = RangeRequest::new(KeyRange::Single(set.key("schema")));
-    let read = rest
-        .handle
-        .range(&caller, read)
-        .await
-        .map_err(Problem::of_read)?;
-    let kv = read.kvs.into_iter().next().ok_or_else(missing)?;
+    let (revision, kv) = draft::read_schema(&rest.coordinator, &caller, &set).await?;
+    let kv = kv.ok_or_else(missing)?;
     let headers = [
         (CONTENT_TYPE, HeaderValue::from_static(SCHEMA_JSON)),
         (ETAG, etag(kv.mod_revision)),
@@ -133,7 +88,7 @@ pub(crate) async fn show(
     let mut response = (headers, Body::from(kv.value)).into_response();
     response
         .headers_mut()
-        .insert(REVISION, read.revision.get().into());
+        .insert(REVISION, revision.get().into());
     Ok(response)
 }
 
@@ -173,13 +128,12 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     // Checking a schema takes time from other clients. So the permission is
     // checked first.
-    let own = KeyRange::Single(set.key("schema"));
-    let auth = rest.handle.auth();
+    let own = KeyRange::Single(set.key(part::SCHEMA));
+    let auth = rest.handle().auth();
     auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own))
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
-    check(&rest, &caller, schema.clone(), None).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await
 }
 
@@ -214,17 +168,9 @@ async fn write(
     headers: &HeaderMap,
     value: Option<Bytes>,
 ) -> Result<Response, Problem> {
-    let conditions = conditions_on(headers, "schema")?;
-    let writes = vec![Write {
-        key: "schema".into(),
-        value,
-    }];
-    let edit = EditDraft {
-        set: set.prefix(),
-        writes,
-        conditions,
-        draft: None,
-    };
-    let (revision, _) = edit_draft(rest, caller, edit).await?;
-    Ok(no_content(revision))
+    let expected = expectations(headers)?;
+    let settings = &rest.config_settings;
+    let edited =
+        draft::set_schema(&rest.coordinator, caller, set, settings, value, expected).await?;
+    Ok(no_content(edited.revision))
 }

@@ -5,18 +5,16 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use configuration::set::{ConfigSet, all_sets, parts_of};
-use model::{Identity, KeyRange, RangeRequest, Revision};
-use recipes::config::{LIVE, Rollout, number};
-use recipes::names::Namespace;
+use configuration::set::ConfigSet;
+use coordination::config::sets::next_set;
+use coordination::config::{release, sets};
+use model::{Identity, KeyRange, Revision};
+use recipes::config::all_sets;
 use serde::Serialize;
 use tokio::task::yield_now;
 use utoipa::ToSchema;
 
-use crate::config::counts_cache::SetCounts;
-use crate::config::draft::read_together;
 use crate::config::releases::ReleaseSummary;
-use crate::config::releases::read::about;
 use crate::config::releases::rollout::RolloutDocument;
 use crate::config::set::set_url;
 use crate::lists::Listing;
@@ -108,11 +106,10 @@ pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
-    mut query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
     let folder = Bytes::from(all_sets(&namespace));
-    let page = Page::of(&mut query, &folder)?;
-    query.finish()?;
+    let page = Page::new(page, &folder)?;
     let (mut from, mut revision) = match &page.from {
         Some(cursor) => (cursor.after.clone(), cursor.revision),
         None => (folder.clone(), Revision::ZERO),
@@ -123,7 +120,7 @@ pub(crate) async fn list(
     let mut is_over = false;
     for _ in 0..page.limit {
         let next = next_set(
-            &rest,
+            &rest.coordinator,
             &caller,
             &namespace,
             &all.rest_from(from.clone()),
@@ -178,33 +175,10 @@ impl ListedConfig {
         set: ConfigSet,
         at: Revision,
     ) -> Result<Self, Problem> {
-        let keys = [
-            set.key(&format!("labels/{LIVE}")),
-            set.key("latest"),
-            set.key("rollout"),
-        ]
-        .map(KeyRange::Single);
-        let (_, [live, newest, rollout]) = read_together(rest, caller, keys, at).await?;
-        let version = live.first().and_then(|kv| number(&kv.value));
-        let live = release(rest, caller, &set, version).await?;
-        let newest = release(
-            rest,
-            caller,
-            &set,
-            newest.first().and_then(|kv| number(&kv.value)),
-        )
-        .await?;
-        let clients = rest
-            .at(caller, at)
-            .count(set.key("clients/"))
-            .await
-            .map_err(Problem::of_read)?;
-        let SetCounts {
-            flags,
-            draft_changes,
-        } = SetCounts::of(rest.at(caller, at), &set, version).await?;
-        let rollout = rollout.first().and_then(|kv| Rollout::parse(&kv.value));
-        let rollout = rollout.map(|rollout| RolloutDocument {
+        let summary = sets::summary(rest.coordinator.at(caller, at), &set).await?;
+        let live = summarize(rest, caller, &set, summary.live).await?;
+        let newest = summarize(rest, caller, &set, summary.newest).await?;
+        let rollout = summary.rollout.map(|rollout| RolloutDocument {
             reverted: Vec::new(),
             kept: Vec::new(),
             ..RolloutDocument::from(&rollout)
@@ -214,20 +188,20 @@ impl ListedConfig {
             namespace: set.namespace.as_str().to_owned(),
             app: set.app,
             env: set.env,
-            version,
+            version: summary.live,
             released_at: live.as_ref().and_then(|live| live.released_at),
             live,
             newest,
-            clients,
-            flags,
-            draft_changes,
+            clients: summary.clients,
+            flags: summary.counts.flags,
+            draft_changes: summary.counts.draft_changes,
             rollout,
         })
     }
 }
 
 /// The metadata of the release with this number, if there is one.
-async fn release(
+async fn summarize(
     rest: &Rest,
     caller: &Identity,
     set: &ConfigSet,
@@ -236,81 +210,8 @@ async fn release(
     let Some(version) = version else {
         return Ok(None);
     };
-    Ok(Some(ReleaseSummary::of(
+    Ok(Some(ReleaseSummary::new(
         version,
-        &about(rest, caller, set, version).await?,
+        &release::metadata(&rest.coordinator, caller, set, version).await?,
     )))
-}
-
-/// The set to which the first key of a range belongs, if it does, and the first key that can belong
-/// to another set.
-type Found = (Option<ConfigSet>, Bytes);
-
-/// Finds the set of the first key of `range` at revision `at`, and returns the store revision. Zero
-/// is the newest. The range is a part of all sets of `namespace`.
-pub(crate) async fn next_set(
-    rest: &Rest,
-    caller: &Identity,
-    namespace: &Namespace,
-    range: &KeyRange,
-    at: Revision,
-) -> Result<(Revision, Option<Found>), node::Error> {
-    let serializable = at > Revision::ZERO;
-    let read = RangeRequest {
-        keys_only: true,
-        serializable,
-        ..RangeRequest::new(range.clone()).at(at).with_limit(1)
-    };
-    let read = rest.handle.range(caller, read).await?;
-    Ok((
-        read.revision,
-        read.kvs.first().map(|kv| set_of_key(namespace, &kv.key)),
-    ))
-}
-
-fn set_of_key(namespace: &Namespace, key: &Bytes) -> Found {
-    let rest = std::str::from_utf8(key)
-        .ok()
-        .and_then(|key| key.strip_prefix(&all_sets(namespace)));
-    let Some((app, env, part)) = rest.and_then(parts_of) else {
-        return (None, [&key[..], b"\0"].concat().into());
-    };
-    // `0` is the character after the slash, so it sorts behind all keys of the set.
-    let after = [&key[..key.len() - part.len() - 1], b"0"].concat().into();
-    (ConfigSet::parse(namespace.clone(), app, env).ok(), after)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::set::set_url;
-
-    #[test]
-    fn a_set_is_found_once_and_the_next_begins_behind_its_keys() {
-        let found = |key: &'static str| {
-            let (set, after) =
-                set_of_key(&Namespace::default(), &Bytes::from_static(key.as_bytes()));
-            (
-                set.map(|set| set_url(&set)),
-                String::from_utf8(after.into()).unwrap(),
-            )
-        };
-        let url = |env: &str| Some(format!("/v1/configs/shop/{env}"));
-        assert_eq!(
-            found("/default/config/shop/prod/items/a/b"),
-            (url("prod"), "/default/config/shop/prod0".to_owned())
-        );
-        assert_eq!(
-            found("/default/config/shop/prod.eu/x"),
-            (url("prod.eu"), "/default/config/shop/prod.eu0".to_owned())
-        );
-        assert_eq!(
-            found("/default/config/a b/c/d"),
-            (None, "/default/config/a b/c0".to_owned())
-        );
-        assert_eq!(
-            found("/default/config/shop/prod"),
-            (None, "/default/config/shop/prod\0".to_owned())
-        );
-    }
 }

@@ -8,40 +8,34 @@
 //!   the whole configuration.
 //! - A slow client does not hold up the stream. Changes that pile up become one event, marked
 //!   `coalesced`.
-//! - Streams with the same releases and options share one event. The first one reads the releases
-//!   and renders it. The others check their rights, and send the same bytes.
+//! - Streams with the same releases and options share one event: see [`Follower`].
 //! - Unsent events count for the user, as the keys that it follows. Above that limit, a stream ends
 //!   with a problem.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
-use configuration::layers::Selection;
+use configuration::Error;
+use configuration::selection::Selection;
+use coordination::config::{Change, Follower, HeldRelease};
 use model::Revision;
-use node::MemoryReservation;
-use recipes::config::Item;
+use recipes::config::followed_range;
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
-use crate::config::cache::Key;
-use crate::config::changes::{Change, Changes, NextStep};
-use crate::config::document::{ConfigDocument, LayerDocument, document_json, layers};
-use crate::config::draft_items::reveals_secrets;
-use crate::config::item::{ItemDocument, View};
-use crate::config::layers::{local_pointers, name_of, selection_of};
-use crate::config::releases::layered::Effective;
-use crate::config::releases::read::permit_layers;
-use crate::config::set::{SetParams, SetPath};
-use crate::config::shared::{Counted, Shared};
-use crate::config::state::{Transition, TransitionKey};
+use crate::config::document::{ConfigDocument, document_json};
+use crate::config::item::{ItemDocument, SecretsParams, View, ViewParams, shown};
+use crate::config::selection::SelectionParams;
+use crate::config::set::{LIVE, SetParams, SetPath};
+use crate::config::stream::{NextStep, next_step};
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
-use crate::events::resume::{CursorReset, ResetReason, StreamStart};
-use crate::problem::{Kind, Problem};
+use crate::events::resume::{CursorParams, CursorReset, ResetReason, StreamStart};
+use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
@@ -69,27 +63,23 @@ pub(crate) struct ConfigReset {
 #[schema(example = json!({
     "version": 42,
     "label": "live",
-    "layers": [{"env": "base", "version": 3}, {"env": "prod", "version": 42}],
     "changes": [{
         "type": "put",
         "key": "pool.size",
         "value": 50,
         "encoding": "json",
         "content_type": "application/json",
-        "layer": "prod",
         "prev": {"value": 20, "encoding": "json", "content_type": "application/json"}
     }],
     "revision": 18423
 }))]
 pub(crate) struct ConfigChange {
-    /// The release of the environment's own layer.
+    /// The release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<u64>,
-    /// The label that the client follows; absent for a pinned version.
+    /// `live`; absent for a pinned version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) label: Option<String>,
-    /// The layers, lowest first, and the release of each.
-    pub(crate) layers: Vec<LayerDocument>,
+    pub(crate) label: Option<&'static str>,
     /// Changed items in the order of their keys.
     pub(crate) changes: Vec<ItemChange>,
     /// Store revision of the change.
@@ -110,8 +100,6 @@ pub(crate) enum ItemChange {
         /// The item.
         #[serde(flatten)]
         item: ItemDocument,
-        /// The environment whose release it is from.
-        layer: String,
         /// The item before the change, if it existed.
         #[serde(skip_serializing_if = "Option::is_none")]
         prev: Option<ItemDocument>,
@@ -140,76 +128,37 @@ pub(crate) enum ItemChange {
     tag = "configuration",
     params(
         SetParams,
-        (
-            "cursor" = Option<String>,
-            Query,
-            description = "The id of the last event, or the `cursor` of a configuration"
-        ),
-        (
-            "label" = Option<String>,
-            Query,
-            description = "The label to follow; `live` is the default"
-        ),
-        (
-            "version" = Option<i64>,
-            Query,
-            description = "Pins this release: only the other layers can change"
-        ),
-        (
-            "cluster" = Option<String>,
-            Query,
-            description = "Puts the environment `{env}.{cluster}` on top"
-        ),
-        (
-            "layers" = Option<String>,
-            Query,
-            description = "Environments of the layers, lowest first, instead of `base,{env}`"
-        ),
-        (
-            "client" = Option<String>,
-            Query,
-            description = "Name of the client: decides which steps of a rollout include it"
-        ),
-        (
-            "client_labels" = Option<String>,
-            Query,
-            description = "Labels of the client: `zone:a,tier:web`"
-        ),
-        (
-            "view" = Option<String>,
-            Query,
-            description = "`full` adds `layers` and `items` to `snapshot` and `reset`"
-        ),
-        (
-            "secrets" = Option<String>,
-            Query,
-            description = "`reveal` to get secrets in the clear; `hide` is the default"
-        ),
+        CursorParams, SelectionParams, ViewParams, SecretsParams,
     ),
-    responses((status = 400, description = "`invalid-request`"))
+    responses(
+        (status = 400, description = "`invalid-request`"),
+        (status = 404, description = "`config-not-found`: the pinned release does not exist"),
+    )
 )]
 pub(crate) async fn watch(
     State(rest): State<Rest>,
     caller: Caller,
     Extension(request_id): Extension<RequestId>,
     SetPath(set): SetPath,
-    mut query: Query,
+    Query((cursor, selection, view, secrets)): Query<(
+        CursorParams,
+        SelectionParams,
+        ViewParams,
+        SecretsParams,
+    )>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let selection = selection_of(set, &mut query)?;
-    let view = View::of(&mut query)?;
-    let reveals = reveals_secrets(&mut query, &caller, &selection.layers)?;
-    let since = StreamStart::of_request(&headers, &mut query)?;
-    query.finish()?;
+    let selection = selection.into_selection(set)?;
+    let view = view.view();
+    let reveals = secrets.reveals(&caller, &selection.set)?;
+    let since = StreamStart::from_request(&headers, cursor);
     if view == View::Values {
         return Err(Problem::invalid(
             "a stream has no view \"values\"; use \"full\", or leave it out",
         ));
     }
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let variant = (selection.version, reveals, framing);
     let options = WatchOptions {
-        variant: format!("{} {variant:?}", name_of(&selection)).into(),
         framing,
         caller,
         selection,
@@ -231,122 +180,64 @@ struct WatchOptions {
     /// Whether secrets are shown in the clear.
     reveals: bool,
     framing: Framing,
-    /// A text that is the same for all streams that show a change with the same bytes.
-    variant: Arc<str>,
     request_id: String,
-}
-
-/// A change of a configuration that a stream announces.
-struct Announcement<'a> {
-    rest: &'a Rest,
-    options: &'a WatchOptions,
-    before: &'a Effective,
-    now: &'a Effective,
-    revision: Revision,
-    /// Whether several changes became one.
-    coalesced: bool,
 }
 
 /// The event stream of a client.
 struct ConfigStream {
     rest: Rest,
     options: WatchOptions,
-    changes: Changes,
-    /// The configuration that the client has after the last event.
-    sent: Arc<Effective>,
-    /// The versions that the pointers named at the last change.
-    named: Vec<Option<u64>>,
-    /// The last event, and the index of its next frame. It stays until the next step, so that
-    /// slower streams find it.
-    ready: Option<(Shared<Transition>, usize)>,
+    follower: Follower,
     heartbeat: Heartbeat,
     is_over: bool,
 }
 
 impl WatchOptions {
-    /// Counts the memory of frames for the user. Refuses a user that is above the limit already.
-    fn reserve(&self, rest: &Rest, frames: &[Frame]) -> Result<MemoryReservation, Problem> {
-        let namespace = self.selection.set().namespace.as_str();
-        let bytes = frames.iter().map(Frame::memory).sum();
-        rest.handle
-            .reserve_followed(&self.caller, namespace.as_bytes(), bytes)
-            .map_err(Problem::of_read)
+    /// A text that is the same for all streams of a set that show a change with the same bytes.
+    fn variant(&self) -> String {
+        format!("{:?}", (self.selection.version, self.reveals, self.framing))
     }
 
-    /// The configuration at a revision of this member, and its later changes. Zero is the newest.
-    async fn read_at(&self, rest: &Rest, at: Revision) -> Result<(Effective, Changes), Problem> {
-        let Self {
-            caller, selection, ..
-        } = self;
-        let (revision, pointers) = local_pointers(rest, caller, selection, at).await?;
-        let versions = pointers.versions(selection);
-        let changes = Changes::after(rest, caller, selection, revision, pointers);
-        let effective = Effective::read(rest, caller, selection, &versions).await?;
-        Ok((effective, changes))
-    }
-}
-
-impl ConfigStream {
-    /// Opens the stream. All refusals happen here, while the response can still have a status.
-    async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
-        // This is all that a stream ever asks of the leader.
-        rest.handle
-            .confirm_reads()
-            .await
-            .map_err(Problem::of_read)?;
-        let reset = match since.check(rest.epoch(), rest.handle.revision()) {
-            Ok(cursor) => match options.read_at(&rest, cursor.revision).await {
-                Ok((sent, changes)) if sent.deleted_after(cursor.revision).is_empty() => {
-                    return Ok(Self::new(rest, options, sent, changes));
-                }
-                Err(problem) if problem.kind() != Kind::RevisionCompacted => return Err(problem),
-                Ok(_) | Err(_) => Some(CursorReset {
-                    reason: ResetReason::Compacted,
-                    from: cursor.to_string(),
-                }),
-            },
-            Err(reset) => reset,
+    /// Resumes from a cursor, or else starts with the whole configuration.
+    async fn follow(&self, rest: &Rest, since: StreamStart) -> Result<Follower, Problem> {
+        let cursor = match since.check(rest.epoch(), rest.handle().revision()) {
+            Ok(cursor) => cursor,
+            Err(reset) => return self.start(rest, reset).await,
         };
-        let (sent, changes) = options.read_at(&rest, Revision::ZERO).await?;
-        let mut stream = Self::new(rest, options, sent, changes);
-        stream.prepare_snapshot(reset).await?;
-        Ok(stream)
-    }
-
-    fn new(rest: Rest, options: WatchOptions, sent: Effective, changes: Changes) -> Self {
-        // Sends changes of other layers only while the client may read the set itself.
-        let own = options.selection.range_of(options.selection.own);
-        let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
-        let heartbeat = heartbeat.while_readable(&rest.handle, &options.caller, own);
-        Self {
-            rest,
-            options,
-            changes,
-            named: sent.versions(),
-            sent: Arc::new(sent),
-            ready: None,
-            heartbeat,
-            is_over: false,
+        let variant = self.variant();
+        let resumed = Follower::resume(
+            &rest.coordinator,
+            &self.caller,
+            &self.selection,
+            &variant,
+            cursor.revision,
+        );
+        match resumed.await? {
+            Some(follower) => Ok(follower),
+            None => self.start_again(rest, cursor.revision).await,
         }
     }
 
-    /// Prepares an event with the whole configuration.
-    async fn prepare_snapshot(&mut self, reset: Option<CursorReset>) -> Result<(), Problem> {
-        let rest = &self.rest;
-        let options = &self.options;
-        // A user above the limit is refused before the work.
-        options.reserve(rest, &[])?;
-        let revision = self.changes.seen();
-        let view = (options.view, options.reveals);
-        let document = document_json(
-            rest,
-            &options.caller,
-            &options.selection,
-            view,
-            &self.sent,
-            revision,
-        )
-        .await?;
+    /// Starts with the whole configuration, because the history after `seen` is compacted.
+    async fn start_again(&self, rest: &Rest, seen: Revision) -> Result<Follower, Problem> {
+        let reset = CursorReset {
+            reason: ResetReason::Compacted,
+            from: rest.cursor(seen).to_string(),
+        };
+        self.start(rest, Some(reset)).await
+    }
+
+    /// Starts with an event that has the whole configuration.
+    async fn start(&self, rest: &Rest, reset: Option<CursorReset>) -> Result<Follower, Problem> {
+        let Self {
+            caller, selection, ..
+        } = self;
+        let mut follower =
+            Follower::start(&rest.coordinator, caller, selection, &self.variant()).await?;
+        let revision = follower.changes.seen();
+        let view = (self.view, self.reveals);
+        let document =
+            document_json(rest, caller, selection, view, follower.release(), revision).await?;
         let to = rest.cursor(revision).to_string();
         let (name, data) = match reset {
             None => ("snapshot", document),
@@ -362,57 +253,120 @@ impl ConfigStream {
             name,
             data,
         };
-        let frames = Arc::new(vec![Frame::Encoded(options.framing.encode(&event))]);
-        let memory = options.reserve(rest, &frames)?;
-        let after = Arc::clone(&self.sent);
-        self.ready = Some((Shared::alone((Transition { frames, after }, memory)), 0));
-        Ok(())
+        follower.set_snapshot(&rest.coordinator, caller, self.framing.encode(&event))?;
+        Ok(follower)
+    }
+
+    /// The encoded frames that lead from one release to another.
+    fn frames(
+        &self,
+        rest: &Rest,
+        change: Change,
+        before: &HeldRelease,
+        after: &HeldRelease,
+    ) -> Result<Vec<Bytes>, Error> {
+        // The copy has no spare capacity.
+        let encode = |frame| Bytes::copy_from_slice(&self.framing.encode(&frame));
+        let mut changes = self.difference(rest, before, after)?;
+        let mut frames = Vec::new();
+        loop {
+            let later = changes.split_off(changes.len().min(CHANGES_MAX));
+            let document = ConfigChange {
+                version: after.id.version,
+                label: self.selection.version.is_none().then_some(LIVE),
+                changes,
+                revision: change.revision.get(),
+                coalesced: change.coalesced,
+            };
+            if later.is_empty() {
+                let cursor = rest.cursor(change.revision);
+                frames.push(encode(
+                    Frame::event("release", &document).resumable(&cursor),
+                ));
+                return Ok(frames);
+            }
+            frames.push(encode(Frame::event("part", &document)));
+            changes = later;
+        }
+    }
+
+    fn difference(
+        &self,
+        rest: &Rest,
+        before: &HeldRelease,
+        after: &HeldRelease,
+    ) -> Result<Vec<ItemChange>, Error> {
+        let before = before.items()?;
+        let after = after.items()?;
+        let vault = self.reveals.then_some(&rest.config_settings.vault);
+        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        let mut changes = Vec::new();
+        for key in keys {
+            let show = |item| shown(vault, &self.selection.set, key, item);
+            match (before.get(key), after.get(key)) {
+                (old, Some(new)) if old != Some(new) => changes.push(ItemChange::Put {
+                    key: key.clone(),
+                    item: show(new)?,
+                    prev: old.map(show).transpose()?,
+                }),
+                (Some(old), None) => changes.push(ItemChange::Delete {
+                    key: key.clone(),
+                    prev: show(old)?,
+                }),
+                (_, _) => {}
+            }
+        }
+        Ok(changes)
+    }
+}
+
+impl ConfigStream {
+    /// Opens the stream. All refusals happen here, while the response can still have a status.
+    async fn open(rest: Rest, options: WatchOptions, since: StreamStart) -> Result<Self, Problem> {
+        // This is all that a stream ever asks of the leader.
+        rest.handle()
+            .confirm_reads()
+            .await
+            .map_err(Problem::from_read_error)?;
+        let follower = options.follow(&rest, since).await?;
+        let followed = followed_range(&options.selection.set.prefix());
+        let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at())
+            .while_readable(rest.handle(), &options.caller, followed);
+        Ok(Self {
+            rest,
+            options,
+            follower,
+            heartbeat,
+            is_over: false,
+        })
     }
 
     /// Prepares the event for a change, if the change reaches this client.
     async fn announce(&mut self, change: Change) -> Result<(), Problem> {
-        if !change.can_differ_from(&self.named) {
-            return Ok(());
-        }
-        let rest = &self.rest;
-        let options = &self.options;
-        let before = &self.sent;
-        // The clients of a tenant can have different rights.
-        permit_layers(rest, &options.caller, &options.selection, &change.versions)?;
-        let key = TransitionKey {
-            revision: change.revision,
-            coalesced: change.coalesced,
-            tenant: options.caller.tenant().to_owned(),
-            variant: Arc::clone(&options.variant),
-            before: before.ids.clone(),
-            versions: change.versions.clone(),
-        };
-        let make = || transition(rest, options, before, &change);
-        let event = rest.configs.transitions.get_or_create(key, make).await?;
-        self.named = change.versions;
-        self.sent = Arc::clone(&event.after);
-        self.ready = Some((event, 0));
-        Ok(())
+        let Self {
+            rest,
+            options,
+            follower,
+            ..
+        } = self;
+        let render =
+            |before: &HeldRelease, after: &HeldRelease| options.frames(rest, change, before, after);
+        Ok(follower
+            .advance(&rest.coordinator, &options.caller, change, render)
+            .await?)
     }
 
-    /// Sends the whole configuration again, because the history is compacted.
     async fn start_again(&mut self) -> Result<(), Problem> {
-        let reset = CursorReset {
-            reason: ResetReason::Compacted,
-            from: self.rest.cursor(self.changes.seen()).to_string(),
-        };
-        let (sent, changes) = self.options.read_at(&self.rest, Revision::ZERO).await?;
-        self.changes = changes;
-        self.named = sent.versions();
-        self.sent = Arc::new(sent);
-        self.prepare_snapshot(Some(reset)).await
+        let seen = self.follower.changes.seen();
+        self.follower = self.options.start_again(&self.rest, seen).await?;
+        Ok(())
     }
 
     /// Ends the stream with a problem. If the cause persists, the client gets it as a proper
     /// response when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.is_over = true;
-        let revision = self.rest.handle.revision();
+        let revision = self.rest.handle().revision();
         Frame::event(
             "problem",
             &problem.into_document(self.options.request_id.clone(), revision),
@@ -420,162 +374,17 @@ impl ConfigStream {
     }
 }
 
-/// Reads the releases after a change, and makes the event for the clients that have `before`.
-async fn transition(
-    rest: &Rest,
-    options: &WatchOptions,
-    before: &Effective,
-    change: &Change,
-) -> Result<Counted<Transition>, Problem> {
-    // A user above the limit is refused before the work.
-    options.reserve(rest, &[])?;
-    let selection = &options.selection;
-    let mut now = Effective::read(rest, &options.caller, selection, &change.versions).await?;
-    // A deleted label or release leaves the clients with what they have.
-    let unlabelled = change.versions[selection.own]
-        .is_none()
-        .then_some(selection.own);
-    for layer in now
-        .deleted_after(change.revision)
-        .into_iter()
-        .chain(unlabelled)
-    {
-        now.keep(layer, before);
-    }
-    let frames = if now.ids == before.ids {
-        Arc::default()
-    } else {
-        let announcement = Announcement {
-            rest,
-            options,
-            before,
-            now: &now,
-            revision: change.revision,
-            coalesced: change.coalesced,
-        };
-        announcement.encoded().await?
-    };
-    let memory = options.reserve(rest, &frames)?;
-    let after = Arc::new(now);
-    Ok((Transition { frames, after }, memory))
-}
-
-impl Announcement<'_> {
-    /// The encoded frames of the event. The cache keeps them for other tenants, and for streams
-    /// that are late or resume.
-    async fn encoded(&self) -> Result<Arc<Vec<Frame>>, Problem> {
-        let WatchOptions {
-            caller,
-            framing,
-            variant,
-            ..
-        } = self.options;
-        let render = || {
-            // The copy has no spare capacity.
-            let encode = |frame| Frame::Encoded(Bytes::copy_from_slice(&framing.encode(&frame)));
-            let frames = self.frames(self.difference()?);
-            let frames: Vec<Frame> = frames.into_iter().map(encode).collect();
-            let bytes = frames.iter().map(Frame::memory).sum();
-            Ok((frames, bytes))
-        };
-        let change = (
-            &self.before.ids,
-            &self.now.ids,
-            self.revision,
-            self.coalesced,
-        );
-        let key = Key::Event(format!("{variant} {change:?}"));
-        let make = || {
-            self.rest
-                .render(caller, self.before.size() + self.now.size(), render)
-        };
-        self.rest
-            .configs
-            .cache
-            .get_or_make(caller.tenant(), key, make)
-            .await
-    }
-
-    fn difference(&self) -> Result<Vec<ItemChange>, Problem> {
-        self.before.check_memory()?;
-        self.now.check_memory()?;
-        let selection = &self.options.selection;
-        let before = self.before.items();
-        let after = self.now.items();
-        let show = |key: &str, (layer, item): (usize, &Item)| {
-            self.rest
-                .shown(&selection.layers[layer], key, item, self.options.reveals)
-        };
-        let mut changes = Vec::new();
-        let keys: std::collections::BTreeSet<&str> =
-            before.keys().chain(after.keys()).copied().collect();
-        for key in keys {
-            match (before.get(key), after.get(key)) {
-                (old, Some(new)) if old.is_none_or(|old| old.1 != new.1) => {
-                    let key = key.to_owned();
-                    let layer = selection.layers[new.0].env.clone();
-                    let prev = old.map(|old| show(&key, *old)).transpose()?;
-                    changes.push(ItemChange::Put {
-                        item: show(&key, *new)?,
-                        key,
-                        layer,
-                        prev,
-                    });
-                }
-                (Some(old), None) => changes.push(ItemChange::Delete {
-                    key: key.to_owned(),
-                    prev: show(key, *old)?,
-                }),
-                (_, _) => {}
-            }
-        }
-        Ok(changes)
-    }
-
-    fn frames(&self, mut changes: Vec<ItemChange>) -> Vec<Frame> {
-        let selection = &self.options.selection;
-        let mut frames = Vec::new();
-        loop {
-            let rest = changes.split_off(changes.len().min(CHANGES_MAX));
-            let is_last = rest.is_empty();
-            let document = ConfigChange {
-                version: self.now.ids[selection.own].version,
-                label: selection.version.is_none().then(|| selection.label.clone()),
-                layers: layers(selection, &self.now.versions()),
-                changes,
-                revision: self.revision.get(),
-                coalesced: self.coalesced,
-            };
-            if is_last {
-                frames.push(
-                    Frame::event("release", &document).resumable(&self.rest.cursor(self.revision)),
-                );
-                return frames;
-            }
-            frames.push(Frame::event("part", &document));
-            changes = rest;
-        }
-    }
-}
-
 impl Source for ConfigStream {
     async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some((event, next)) = &mut self.ready
-                && let Some(frame) = event.frames.get(*next)
-            {
-                *next += 1;
-                return Some(frame.clone());
+            if let Some(frame) = self.follower.next_frame() {
+                return Some(Frame::Encoded(frame));
             }
-            self.ready.take_if(|(event, _)| !event.is_findable());
             if self.is_over {
                 return None;
             }
-            let step = self
-                .changes
-                .next_step(&self.rest, &self.options.selection, &mut self.heartbeat)
-                .await;
-            self.ready = None;
+            let step = next_step(&self.rest, &mut self.follower.changes, &mut self.heartbeat).await;
+            self.follower.drop_event();
             let done = match step {
                 // On the heap, because an idle stream holds the whole future.
                 NextStep::Announce(change) => Box::pin(self.announce(change)).await,

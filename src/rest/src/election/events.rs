@@ -5,20 +5,20 @@
 
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::Keys;
 use model::{KeyValue, Revision};
-use node::Keys;
+use recipes::Resource;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::election::candidate::{Candidate, Leader};
 use crate::election::{CANDIDATES_MAX, candidates};
 use crate::events::framing::Frame;
-use crate::events::queue_front::QueueFront;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
+use crate::events::wait_queue_front::WaitQueueFront;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::resource::Resource;
 use crate::state::Rest;
 
 /// The changed list of waiting candidates.
@@ -47,7 +47,7 @@ pub(crate) async fn follow(
 ) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
     let prefix = election.prefix();
-    let front = QueueFront::default();
+    let front = WaitQueueFront::default();
     subscription
         .stream(
             prefix,
@@ -66,7 +66,7 @@ pub(crate) async fn follow(
 struct ElectionEvents {
     caller: Caller,
     election: Resource,
-    front: QueueFront,
+    front: WaitQueueFront,
     /// Token of the leader, and revision of its value.
     leader: Option<(Revision, Revision)>,
     waiting: Waiting,
@@ -102,9 +102,9 @@ impl ElectionEvents {
         front: &[&KeyValue],
         revision: Revision,
     ) -> Frame {
-        let at = rest.at(&self.caller, revision);
+        let at = rest.coordinator.at(&self.caller, revision);
         match front.first() {
-            Some(kv) => Frame::event(name, &Leader::of(at, &self.election, kv).await),
+            Some(kv) => Frame::event(name, &Leader::new(at, &self.election, kv).await),
             None => Frame::event(
                 "no-leader",
                 &NoLeader {

@@ -9,38 +9,41 @@ pub(crate) mod candidate;
 pub(crate) mod events;
 pub(crate) mod routes;
 
-use std::iter::once;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use coordination::ReadAt;
+use coordination::election::{self, CampaignRequest};
+use coordination::lock::ClaimOutcome;
+use coordination::session::SessionRequest;
 use model::{Identity, KeyRange, KeyValue, Revision};
-use node::{CampaignRequest, ClaimOutcome, SessionRequest};
-use recipes::{Proclaim, ProclaimOutcome, Release, ReleaseOutcome, ValueMetadata};
+use recipes::Resource;
+use recipes::election::{Proclaim, ProclaimOutcome, ValueMetadata};
+use recipes::lock::{Unlock, UnlockOutcome};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::election::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader};
-use crate::events::queue_front::QueueFront;
+use crate::events::wait_queue_front::WaitQueueFront;
 use crate::lists::Item;
 use crate::lock::by_creation;
 use crate::lock::claim::{claim_response, claim_status, poll, tag_of, token_in};
 use crate::problem::{Kind, Problem, ProblemExtensions};
-use crate::request::body;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::duration::ApiDuration;
 use crate::request::page::PageSize;
 use crate::request::path::MemberPath;
-use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
+use crate::request::resource::Named;
 use crate::request::value::InputEncoding;
-use crate::request::wait;
+use crate::request::{body, wait};
 use crate::session::new_session::bodies;
 use crate::session::participation::Participation;
-use crate::state::{ReadAt, Rest};
+use crate::state::Rest;
 
 /// Maximum number of candidates in the document of an election.
 const CANDIDATES_MAX: usize = 1000;
@@ -120,7 +123,6 @@ pub(crate) async fn campaign(
     let content_type = content_type.map(check_content_type).transpose()?;
     let prefix = election.prefix();
     let identity = caller.identity();
-    rest.check_wait_queues(&caller, once(&prefix))?;
 
     let about = Some(about(&election, content_type));
     let request = CampaignRequest {
@@ -132,20 +134,21 @@ pub(crate) async fn campaign(
         keep_position: true,
     };
     let outcome = rest
-        .unless_stopping(rest.handle.elections().campaign(identity, request))
+        .unless_stopping(election::campaign(&rest.coordinator, identity, request))
         .await?;
-    let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
-        Ok(made) => made,
-        Err(ClaimOutcome::SessionNotFound) => {
-            return Err(Problem::new(
-                Kind::SessionNotFound,
-                "there is no such session",
-            ));
-        }
-        Err(ClaimOutcome::Lost) => return Err(lost(&election)),
-        Err(refused) => unreachable!("a candidacy is never refused: {refused:?}"),
-    };
-    let document = Candidacy::of(&rest, &caller, &election, &claim).await;
+    let (status, claim) =
+        match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
+            Ok(made) => made,
+            Err(ClaimOutcome::SessionNotFound) => {
+                return Err(Problem::new(
+                    Kind::SessionNotFound,
+                    "there is no such session",
+                ));
+            }
+            Err(ClaimOutcome::Lost) => return Err(lost(&election)),
+            Err(refused) => unreachable!("a candidacy is never refused: {refused:?}"),
+        };
+    let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     Ok(claim_response(
         status,
         &claim,
@@ -191,10 +194,8 @@ pub(crate) async fn show_candidacy(
         resource: election,
         session,
     }: MemberPath,
-    mut query: Query,
+    wait: Duration,
 ) -> Result<Response, Problem> {
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
     let claim = poll(&rest, &caller, &election, session, None, wait)
         .await?
         .ok_or_else(|| {
@@ -203,7 +204,7 @@ pub(crate) async fn show_candidacy(
                 format!("session {session} is not a candidate of {}", election.name),
             )
         })?;
-    let document = Candidacy::of(&rest, &caller, &election, &claim).await;
+    let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     if !claim.is_held() {
         return Ok(reply(StatusCode::OK, claim.revision, [], &document));
     }
@@ -220,28 +221,26 @@ pub(crate) async fn resign(
     rest: Rest,
     caller: Caller,
     of: MemberPath,
-    query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let token = token_in(&headers)?;
-    query.finish()?;
     let MemberPath {
         resource: election,
         session,
     } = of;
     let key = election.claimable().record_key(session.lease());
     match rest
-        .handle
-        .run(caller.identity(), Release { key, token })
+        .handle()
+        .run(caller.identity(), Unlock { key, token })
         .await
-        .map_err(Problem::of_write)?
+        .map_err(Problem::from_write_error)?
         .1
     {
-        ReleaseOutcome::Released { .. } | ReleaseOutcome::NotHeld => {
+        UnlockOutcome::Unlocked { .. } | UnlockOutcome::NotHeld => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         // The response has no current token, because it may be that of a waiting candidate.
-        ReleaseOutcome::Stale { .. } => Err(not_leader(&election, None)),
+        UnlockOutcome::Stale { .. } => Err(not_leader(&election, None)),
     }
 }
 
@@ -271,7 +270,6 @@ pub(crate) async fn proclaim(
     let media_type = media_type.map(check_content_type).transpose()?;
     let value = body::read_value(&rest, body).await?;
     let prefix = election.prefix();
-    rest.check_wait_queues(&caller, once(&prefix))?;
     let proclaim = Proclaim {
         prefix,
         term,
@@ -279,10 +277,10 @@ pub(crate) async fn proclaim(
         about: Some(about(&election, media_type)),
     };
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.identity(), proclaim)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let kv = match outcome {
         ProclaimOutcome::Proclaimed { leader } => leader,
         ProclaimOutcome::NotLeader { leader } => {
@@ -290,7 +288,7 @@ pub(crate) async fn proclaim(
             return Err(not_leader(&election, current).seen_at(revision));
         }
     };
-    let leader = Leader::of(rest.at(&caller, revision), &election, &kv).await;
+    let leader = Leader::new(rest.coordinator.at(&caller, revision), &election, &kv).await;
     Ok(reply(
         StatusCode::OK,
         revision,
@@ -305,16 +303,20 @@ pub(crate) async fn show(
     caller: Caller,
     election: Resource,
 ) -> Result<Response, Problem> {
-    rest.check_wait_queues(&caller, once(&election.prefix()))?;
+    rest.handle()
+        .check_wait_queues(&caller, [&election.prefix()])
+        .map_err(Problem::from_read_error)?;
     let keys = rest
-        .handle
+        .coordinator
         .keys(&caller, KeyRange::prefix(election.prefix()))
         .await
-        .map_err(Problem::of_read)?;
-    let front = QueueFront::default().first(&keys, 1 + CANDIDATES_MAX);
+        .map_err(Problem::from_read_error)?;
+    let front = WaitQueueFront::default().first(&keys, 1 + CANDIDATES_MAX);
     let revision = keys.revision();
     let leader = match front.first() {
-        Some(kv) => Some(Leader::with_expiry(rest.at(&caller, revision), &election, kv).await),
+        Some(kv) => {
+            Some(Leader::with_expiry(rest.coordinator.at(&caller, revision), &election, kv).await)
+        }
         None => None,
     };
     let candidates = candidates(&rest, &caller, &election, &front).await;
@@ -336,7 +338,7 @@ pub(crate) async fn candidates(
     let mut candidates = Vec::new();
     let mut size = PageSize::default();
     for kv in front.iter().skip(1) {
-        candidates.push(size.count(Candidate::of(rest, caller, election, kv).await));
+        candidates.push(size.count(Candidate::new(&rest.coordinator, caller, election, kv).await));
         if size.is_full() {
             break;
         }
@@ -353,7 +355,7 @@ impl Election {
         revision: Revision,
     ) -> Self {
         Self {
-            named: election.named(),
+            named: Named::new(election),
             leader,
             waiting: candidates.saturating_sub(1),
             etcd_prefix: election.etcd_name(),
@@ -369,7 +371,7 @@ impl Item for Election {
         let Some(kv) = read.kvs.first() else {
             return Ok(None);
         };
-        let leader = Leader::of(at, &resource, kv).await;
+        let leader = Leader::new(at, &resource, kv).await;
         let count = usize::try_from(read.count).unwrap_or(0);
         Ok(Some(Self::new(&resource, Some(leader), count, at.revision)))
     }

@@ -8,8 +8,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use coordination::{KeyFollower, Keys, KeysUpdate};
 use model::{KeyRange, Rejection, Revision};
-use node::{Error, KeyFollower, Keys, KeysUpdate, MemoryReservation};
+use node::{Error, MemoryReservation};
 use tokio::task::yield_now;
 
 use crate::events::framing::{Awaited, Frame, Heartbeat, Source};
@@ -61,7 +62,7 @@ impl<T: ResourceEvents> ResourceStream<T> {
         // Reading the keys below refuses a revision that does not exist yet.
         let (resumed, reset) = match since.check(rest.epoch(), Revision::new(i64::MAX)) {
             Ok(cursor) => match rest
-                .handle
+                .coordinator
                 .follow_keys_since(caller, range.clone(), cursor.revision)
                 .await
             {
@@ -73,7 +74,7 @@ impl<T: ResourceEvents> ResourceStream<T> {
                         from: cursor.to_string(),
                     }),
                 ),
-                Err(error) => return Err(Problem::of_read(error)),
+                Err(error) => return Err(Problem::from_read_error(error)),
             },
             Err(reset) => (None, reset),
         };
@@ -88,23 +89,24 @@ impl<T: ResourceEvents> ResourceStream<T> {
             }
             None => {
                 let follower = rest
-                    .handle
+                    .coordinator
                     .follow_keys(caller, range)
                     .await
-                    .map_err(Problem::of_read)?;
+                    .map_err(Problem::from_read_error)?;
                 let frames = events.snapshot(&rest, follower.keys()).await;
                 ready.extend(resumable(&rest, frames, follower.keys().revision()));
                 follower
             }
         };
         let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(
-            &rest.handle,
+            rest.handle(),
             caller,
             range_read,
         );
         let memory = rest
+            .coordinator
             .count_kept(caller, &prefix, ready.iter().map(Frame::memory).sum())
-            .map_err(Problem::of_read)?;
+            .map_err(Problem::from_read_error)?;
         let caller = caller.clone();
         Ok(Self {
             rest,
@@ -121,7 +123,12 @@ impl<T: ResourceEvents> ResourceStream<T> {
     }
 
     async fn queue_events(&mut self, update: KeysUpdate) -> Result<(), Error> {
-        let _permit = self.rest.rendering.permit_to_read(&self.caller).await;
+        let _permit = self
+            .rest
+            .coordinator
+            .read_permits()
+            .permit_to_read(&self.caller)
+            .await;
         let keys = self.follower.keys();
         let frames = match update {
             KeysUpdate::Changed => self.events.changes(&self.rest, keys).await,
@@ -143,7 +150,7 @@ impl<T: ResourceEvents> ResourceStream<T> {
             )],
         };
         // The connection is waiting for the first frame, and counts it.
-        self.memory = self.rest.count_kept(
+        self.memory = self.rest.coordinator.count_kept(
             &self.caller,
             &self.prefix,
             frames.iter().skip(1).map(Frame::memory).sum(),
@@ -155,10 +162,10 @@ impl<T: ResourceEvents> ResourceStream<T> {
 
     fn fail(&mut self, error: Error) -> Frame {
         self.is_over = true;
-        let revision = self.rest.handle.revision();
+        let revision = self.rest.handle().revision();
         Frame::event(
             "problem",
-            &Problem::of_read(error).into_document(self.request_id.clone(), revision),
+            &Problem::from_read_error(error).into_document(self.request_id.clone(), revision),
         )
     }
 }

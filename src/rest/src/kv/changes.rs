@@ -1,15 +1,15 @@
 //! Documents of changes: one event for each revision. A large revision is split into parts, and the
 //! last one completes it.
 
-use api::ResponsePermit;
+use coordination::bytes_of;
 use model::{Event, EventKind, Revision};
 use node::WatchMessage;
 use serde::Serialize;
+use server::ResponsePermit;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
 use crate::kv::snapshot::WatchOptions;
-use crate::rendering::bytes_of;
 use crate::request::value::{Encoding, KeyDocument, RequestedEncoding, show_key};
 use crate::state::Rest;
 
@@ -49,7 +49,7 @@ pub(crate) struct DeletedKey {
 }
 
 impl KeyChange {
-    fn of(event: &Event, wanted: RequestedEncoding) -> Self {
+    fn new(event: &Event, wanted: RequestedEncoding) -> Self {
         match event.kind {
             EventKind::Put => Self::Put(wanted.document(&event.kv)),
             EventKind::Delete => {
@@ -105,7 +105,7 @@ impl PendingChanges {
         let render = || {
             let changes = part
                 .iter()
-                .map(|event| KeyChange::of(event, options.wanted))
+                .map(|event| KeyChange::new(event, options.wanted))
                 .collect();
             Frame::event(
                 if is_last { "change" } else { "part" },
@@ -117,7 +117,10 @@ impl PendingChanges {
         };
         let bytes = bytes_of(part.iter().map(|event| &event.kv));
         let memory = ResponsePermit::wait(bytes).await;
-        let frame = rest.render(&options.caller, bytes, render).await;
+        let frame = rest
+            .coordinator
+            .render(&options.caller, bytes, render)
+            .await;
         memory.attach();
         if !is_last {
             self.event += part.len();

@@ -3,28 +3,28 @@
 //! All pages show the revision of the first. The response has the cursor from which a watch
 //! continues without a gap.
 
-use api::{range_bytes, read_with_memory};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::bytes_of;
 use model::{Identity, KeyRange};
 use node::{Entry, FolderRequest};
 use recipes::is_managed;
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use server::{range_bytes, read_with_memory};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::Cursor;
-use crate::kv::ReadConsistency;
+use crate::kv::{ReadConsistency, ReadParams};
 use crate::lists::start_of;
 use crate::problem::Problem;
-use crate::rendering::bytes_of;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageToken};
-use crate::request::query::Query;
+use crate::request::query::{Binary, Query};
 use crate::request::range::after;
 use crate::request::reply::reply;
-use crate::request::value::{Encoding, KeyDocument, RequestedEncoding, show_key};
+use crate::request::value::{Encoding, EncodingParams, KeyDocument, RequestedEncoding, show_key};
 use crate::state::Rest;
 
 /// Longest delimiter in bytes.
@@ -68,6 +68,19 @@ pub(crate) struct KeyFolder {
     pub(crate) managed: bool,
 }
 
+/// The parameters that select the keys.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct KeyListParams {
+    /// Prefix of the keys; empty for all keys
+    #[param(value_type = String, example = "app/")]
+    prefix: Binary,
+    /// Groups keys with this text behind the prefix into folders, which count as entries of the
+    /// page: 1 to 16 bytes, such as `/`
+    #[param(value_type = Option<String>)]
+    delimiter: Option<Binary>,
+}
+
 /// Lists the keys of a prefix.
 ///
 /// With a delimiter, it lists only the keys directly below the prefix. All others appear as folders
@@ -78,37 +91,10 @@ pub(crate) struct KeyFolder {
     operation_id = "listKeys",
     tag = "kv",
     params(
-        (
-            "prefix" = String,
-            Query,
-            description = "Prefix of the keys; empty for all keys",
-            example = "app/"
-        ),
+        KeyListParams,
         PageParams,
-        (
-            "consistency" = Option<String>,
-            Query,
-            description = "`linearizable`, which is the default, or `stale`"
-        ),
-        (
-            "revision" = Option<i64>,
-            Query,
-            description = "Reads at this revision; not together with `page_token`, which has its \
-                own"
-        ),
-        (
-            "min_revision" = Option<i64>,
-            Query,
-            description = "Shows no older state, even with `consistency=stale`: the `Revision` of \
-                an earlier response by any member"
-        ),
-        ("encoding" = Option<String>, Query, description = "`auto`, `base64` or `json`"),
-        (
-            "delimiter" = Option<String>,
-            Query,
-            description = "Groups keys with this text behind the prefix into folders, which count \
-                as entries of the page: 1 to 16 bytes, such as `/`"
-        ),
+        ReadParams,
+        EncodingParams,
     ),
     responses(
         (status = 200, description = "A page of keys", body = KeyPage),
@@ -118,16 +104,18 @@ pub(crate) struct KeyFolder {
 pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
-    mut query: Query,
+    Query((keys, page, read, values)): Query<(
+        KeyListParams,
+        PageParams,
+        ReadParams,
+        EncodingParams,
+    )>,
 ) -> Result<Response, Problem> {
-    let prefix = query
-        .bytes("prefix")
-        .ok_or_else(|| Problem::invalid("parameter \"prefix\" is missing; it may be empty"))?;
-    let page = Page::of(&mut query, &prefix)?;
-    let consistency = ReadConsistency::of(&mut query)?;
-    let wanted = RequestedEncoding::of(&mut query)?;
-    let delimiter = query.bytes("delimiter");
-    query.finish()?;
+    let Binary(prefix) = keys.prefix;
+    let page = Page::new(page, &prefix)?;
+    let consistency = ReadConsistency::new(&read);
+    let wanted = values.encoding;
+    let delimiter = keys.delimiter.map(|delimiter| delimiter.0);
     if page.from.is_some() && consistency.revision.get() > 0 {
         return Err(Problem::invalid(
             "give either \"page_token\" or \"revision\"",
@@ -161,7 +149,7 @@ pub(crate) async fn list(
     let request = request.with_limit(page.limit);
     let read = read_with_memory(
         0,
-        || rest.handle.first_of_range(&caller, request.clone()),
+        || rest.handle().first_of_range(&caller, request.clone()),
         range_bytes,
     )
     .await;
@@ -200,7 +188,7 @@ pub(crate) async fn list(
         };
         reply(StatusCode::OK, read.revision, [], &document)
     };
-    Ok(rest.render(&caller, bytes, response).await)
+    Ok(rest.coordinator.render(&caller, bytes, response).await)
 }
 
 /// Lists the keys and folders directly below a prefix.
@@ -225,7 +213,7 @@ async fn list_folder(
         serializable: consistency.serializable,
         names_only: false,
     };
-    let read = || rest.handle.folder(caller, request.clone());
+    let read = || rest.handle().folder(caller, request.clone());
     let mut part = read_with_memory(0, read, |part| bytes_of_entries(&part.entries))
         .await
         .map_err(|error| page.problem(error))?;
@@ -277,7 +265,7 @@ async fn list_folder(
         };
         reply(StatusCode::OK, revision, [], &document)
     };
-    Ok(rest.render(caller, bytes, response).await)
+    Ok(rest.coordinator.render(caller, bytes, response).await)
 }
 
 fn bytes_of_entries(entries: &[Entry]) -> usize {

@@ -4,29 +4,32 @@
 
 pub(crate) mod changes;
 pub(crate) mod list;
+pub(crate) mod routes;
 pub(crate) mod snapshot;
 pub(crate) mod watch;
 pub(crate) mod watch_stream;
 pub(crate) mod write;
 
-use api::{range_bytes, read_with_memory};
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH, VARY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use coordination::Keys;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
-use node::Keys;
+use serde::Deserialize;
+use server::{range_bytes, read_with_memory};
+use utoipa::IntoParams;
 
 use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, accepts, etag};
 use crate::request::path::KeyPath;
-use crate::request::query::Query;
+use crate::request::query::{Positive, Query};
 use crate::request::reply::{json_response, with_content};
-use crate::request::value::{KeyDocument, RequestedEncoding};
-use crate::request::wait;
-use crate::session::record::expires_in;
+use crate::request::value::{EncodingParams, KeyDocument};
+use crate::request::wait::WaitParams;
+use crate::session::lifetime::expires_in;
 use crate::state::Rest;
 
 /// Consistency of a read, and the revision that it requires.
@@ -40,34 +43,50 @@ pub(crate) struct ReadConsistency {
     min_revision: Revision,
 }
 
+/// The parameters of a read of keys.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ReadParams {
+    /// `linearizable`, which is the default, or `stale`
+    #[param(value_type = Option<String>)]
+    consistency: Option<Consistency>,
+    /// Reads at this revision. A `page_token` has its own
+    #[param(value_type = Option<i64>)]
+    revision: Option<Positive>,
+    /// Shows no older state, even with `consistency=stale`: the `Revision` of an earlier response
+    /// by any member
+    #[param(value_type = Option<i64>)]
+    min_revision: Option<Positive>,
+}
+
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Consistency {
+    Linearizable,
+    Stale,
+}
+
 impl ReadConsistency {
-    /// Reads parameters `consistency`, `revision` and `min_revision`.
-    pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
-        let choices = [("linearizable", false), ("stale", true)];
-        let serializable = query.choice("consistency", &choices)?.unwrap_or(false);
-        let mut revision = |name| {
-            query
-                .positive(name)
-                .map(|revision| revision.map_or(Revision::ZERO, Revision::new))
-        };
-        Ok(Self {
-            serializable,
-            revision: revision("revision")?,
-            min_revision: revision("min_revision")?,
-        })
+    pub(crate) fn new(params: &ReadParams) -> Self {
+        let revision = |Positive(number)| Revision::new(number);
+        Self {
+            serializable: params.consistency == Some(Consistency::Stale),
+            revision: params.revision.map_or(Revision::ZERO, revision),
+            min_revision: params.min_revision.map_or(Revision::ZERO, revision),
+        }
     }
 
     /// Waits until this member has reached `min_revision`. It contacts other members only if it is
     /// behind.
     pub(crate) async fn wait_for_min_revision(self, rest: &Rest) -> Result<(), Problem> {
-        if self.min_revision <= rest.handle.revision() {
+        if self.min_revision <= rest.handle().revision() {
             return Ok(());
         }
-        rest.handle
+        rest.handle()
             .confirm_reads()
             .await
-            .map_err(Problem::of_read)?;
-        if self.min_revision <= rest.handle.revision() {
+            .map_err(Problem::from_read_error)?;
+        if self.min_revision <= rest.handle().revision() {
             return Ok(());
         }
         let detail = format!(
@@ -103,29 +122,9 @@ impl ReadConsistency {
                 key that begins with a slash: `%2F…`",
             example = "app/color"
         ),
-        (
-            "consistency" = Option<String>,
-            Query,
-            description = "`linearizable`, which is the default, or `stale`"
-        ),
-        ("revision" = Option<i64>, Query, description = "Reads at this revision"),
-        (
-            "min_revision" = Option<i64>,
-            Query,
-            description = "Shows no older state, even with `consistency=stale`: the `Revision` of \
-                an earlier response by any member"
-        ),
-        (
-            "wait" = Option<String>,
-            Query,
-            description = "Longest wait for a change, or for the key: up to `10m`",
-            example = "30s"
-        ),
-        (
-            "encoding" = Option<String>,
-            Query,
-            description = "For a document: `auto`, `base64` or `json`"
-        ),
+        ReadParams,
+        WaitParams,
+        EncodingParams,
         (
             "If-None-Match" = Option<String>,
             Header,
@@ -146,15 +145,14 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     KeyPath(key): KeyPath,
-    mut query: Query,
+    Query((read, wait, values)): Query<(ReadParams, WaitParams, EncodingParams)>,
     request: Request,
 ) -> Result<Response, Problem> {
     // The extractor `HeaderMap` would copy them.
     let headers = request.into_parts().0.headers;
-    let consistency = ReadConsistency::of(&mut query)?;
-    let wanted = RequestedEncoding::of(&mut query)?;
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
+    let consistency = ReadConsistency::new(&read);
+    let wanted = values.encoding;
+    let wait = wait.duration()?;
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
     if !wait.is_zero() {
         if consistency.revision.get() > 0 {
@@ -168,21 +166,21 @@ pub(crate) async fn show(
         };
         let range = KeyRange::Single(key.clone());
         let update = rest
-            .handle
+            .coordinator
             .wait_until(&caller, range, wait, |keys| has_changed(keys).then_some(()));
         rest.unless_stopping(update)
             .await?
-            .map_err(Problem::of_read)?;
+            .map_err(Problem::from_read_error)?;
     }
     consistency.wait_for_min_revision(&rest).await?;
     let request = consistency.read(KeyRange::Single(key));
     let read = read_with_memory(
         0,
-        || rest.handle.range(&caller, request.clone()),
+        || rest.handle().range(&caller, request.clone()),
         range_bytes,
     )
     .await
-    .map_err(Problem::of_read)?;
+    .map_err(Problem::from_read_error)?;
     let Some(kv) = read.kvs.into_iter().next() else {
         return Err(Problem::new(Kind::KeyNotFound, "there is no such key").seen_at(read.revision));
     };
@@ -194,7 +192,7 @@ pub(crate) async fn show(
             && !consistency.serializable
             && consistency.revision == Revision::ZERO;
         let expires_in = if is_present {
-            expires_in(&rest, &kv).await
+            expires_in(&rest.coordinator, &kv).await
         } else {
             None
         };
@@ -204,7 +202,9 @@ pub(crate) async fn show(
                 ..wanted.document(&kv)
             })
         };
-        rest.render(&caller, kv.value.len(), response).await
+        rest.coordinator
+            .render(&caller, kv.value.len(), response)
+            .await
     } else {
         raw(&kv)
     };

@@ -4,11 +4,12 @@
 //! rest of the range, so the work grows with the square of the number of parts.
 
 use bytes::Bytes;
+use coordination::bytes_of;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
 use node::MemoryReservation;
 
 use crate::problem::{Kind, Problem};
-use crate::rendering::{bytes_of, render};
+use crate::rendering::render;
 use crate::request::caller::Caller;
 use crate::request::value::RequestedEncoding;
 use crate::state::Rest;
@@ -76,17 +77,18 @@ async fn read(
     request: RangeRequest,
 ) -> Result<(SnapshotPart, i64), Problem> {
     let read = rest
-        .handle
+        .handle()
         .first_of_range(&options.caller, request.with_limit(PIECE_KEYS))
         .await;
-    let mut read = read.map_err(Problem::of_read)?;
+    let mut read = read.map_err(Problem::from_read_error)?;
     let bytes = bytes_of(&read.kvs);
     render(bytes, || options.wanted.cut(&mut read));
     let last = read.kvs.last().filter(|_| read.more);
     let next = last.map(|kv| Bytes::from([kv.key.as_ref(), &[0]].concat()));
     let memory = rest
+        .coordinator
         .count_kept(&options.caller, options.range.start(), bytes)
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     Ok((
         SnapshotPart {
             kvs: read.kvs,

@@ -9,6 +9,7 @@
 //!   history when the client catches up. If that history is compacted meanwhile, the client gets a
 //!   reset.
 
+use coordination::bytes_of;
 use model::{KeyValue, Revision};
 use node::{WatchMessage, WatchRequest, WatchStream};
 use serde::Serialize;
@@ -19,7 +20,6 @@ use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
 use crate::kv::changes::PendingChanges;
 use crate::kv::snapshot::{self, SnapshotPart, WatchOptions};
 use crate::problem::Problem;
-use crate::rendering::bytes_of;
 use crate::request::value::KeyDocument;
 use crate::state::Rest;
 
@@ -83,17 +83,17 @@ impl KeyStream {
         options: WatchOptions,
         since: StreamStart,
     ) -> Result<Self, Problem> {
-        rest.handle
+        rest.handle()
             .confirm_reads()
             .await
-            .map_err(Problem::of_read)?;
-        rest.handle
+            .map_err(Problem::from_read_error)?;
+        rest.handle()
             .auth()
             .permit_read(&options.caller, &options.range)
-            .map_err(Problem::of_read)?;
+            .map_err(Problem::from_read_error)?;
         let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
         let heartbeat =
-            heartbeat.while_readable(&rest.handle, &options.caller, options.range.clone());
+            heartbeat.while_readable(rest.handle(), &options.caller, options.range.clone());
         let sent = Revision::ZERO;
         let mut stream = Self {
             rest,
@@ -102,7 +102,7 @@ impl KeyStream {
             sent,
             heartbeat,
         };
-        stream.phase = match since.check(stream.rest.epoch(), stream.rest.handle.revision()) {
+        stream.phase = match since.check(stream.rest.epoch(), stream.rest.handle().revision()) {
             Ok(cursor) => stream.live_after(cursor.revision).await,
             Err(reset) => stream.restart(reset).await?,
         };
@@ -120,7 +120,7 @@ impl KeyStream {
         self.sent = revision;
         let stream = self
             .rest
-            .handle
+            .handle()
             .watch_for(&self.options.caller, QUEUED_MESSAGES);
         stream
             .create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next()))
@@ -173,6 +173,7 @@ impl KeyStream {
             })
         };
         self.rest
+            .coordinator
             .render(&self.options.caller, bytes_of(kvs), render)
             .await
     }
@@ -201,7 +202,7 @@ impl KeyStream {
     /// response when it connects again.
     fn fail(&mut self, problem: Problem) -> Frame {
         self.phase = Phase::Over;
-        let revision = self.rest.handle.revision();
+        let revision = self.rest.handle().revision();
         Frame::event(
             "problem",
             &problem.into_document(self.options.request_id.clone(), revision),

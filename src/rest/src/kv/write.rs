@@ -12,8 +12,8 @@ use model::{
 };
 use recipes::PutExpiringOutcome;
 use recipes::names::SessionId;
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::problem::Problem;
@@ -26,7 +26,7 @@ use crate::request::path::KeyPath;
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::request::value::{Encoding, show_key};
-use crate::session::record::Lifetime;
+use crate::session::lifetime::Lifetime;
 use crate::session::settings::ttl_seconds;
 use crate::state::Rest;
 
@@ -48,6 +48,19 @@ pub(crate) struct WrittenKey {
     pub(crate) ttl: Option<ApiDuration>,
 }
 
+/// The parameters that end a key.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LifetimeParams {
+    /// Lifetime of the key from this write on, such as `30s`: up to `8760h`, raised to whole
+    /// seconds and to the least TTL of a session. A later write without `ttl` makes the key
+    /// permanent
+    #[param(value_type = Option<String>)]
+    ttl: Option<ApiDuration>,
+    /// Instead of `ttl`: the key ends with this session
+    session: Option<String>,
+}
+
 /// Writes a key. The body is the value, byte by byte; its `Content-Type` does not matter.
 #[utoipa::path(
     put,
@@ -61,18 +74,7 @@ pub(crate) struct WrittenKey {
             description = "The key: the rest of the path, slashes included",
             example = "app/color"
         ),
-        (
-            "ttl" = Option<String>,
-            Query,
-            description = "Lifetime of the key from this write on, such as `30s`: up to `8760h`, \
-                raised to whole seconds and to the least TTL of a session. A later write without \
-                `ttl` makes the key permanent"
-        ),
-        (
-            "session" = Option<String>,
-            Query,
-            description = "Instead of `ttl`: the key ends with this session"
-        ),
+        LifetimeParams,
         (
             "If-Match" = Option<String>,
             Header,
@@ -103,16 +105,15 @@ pub(crate) async fn put(
     Guarded(rest): Guarded,
     caller: Caller,
     KeyPath(key): KeyPath,
-    mut query: Query,
+    Query(lifetime): Query<LifetimeParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let session = query
-        .text("session")?
+    let session = lifetime
+        .session
         .map(|id| SessionId::parse(&id))
         .transpose()?;
-    let ttl = query.span("ttl")?.map(ttl_seconds).transpose()?;
-    query.finish()?;
+    let ttl = lifetime.ttl.map(ttl_seconds).transpose()?;
     if ttl.is_some() && session.is_some() {
         return Err(Problem::invalid(
             "ttl and session exclude each other: send one of them",
@@ -167,11 +168,11 @@ async fn put_expiring(
     headers: &HeaderMap,
 ) -> Result<(Revision, bool, Option<ApiDuration>), Problem> {
     let put = rest
-        .handle
+        .handle()
         .leases()
         .put_expiring(caller.0, written, ttl, expectations(headers)?)
         .await;
-    match put.map_err(Problem::of_write)? {
+    match put.map_err(Problem::from_write_error)? {
         (revision, ttl, PutExpiringOutcome::Written { is_new }) => {
             Ok((revision, is_new, Lifetime::new(ttl, None).ttl))
         }
@@ -242,10 +243,10 @@ async fn write_if(
         failure: vec![Op::Range(read)],
     };
     let done = rest
-        .handle
+        .handle()
         .txn(caller.0, txn)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     if done.succeeded {
         return Ok(done);
     }

@@ -15,16 +15,16 @@ use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
 use node::{Error, FolderRequest, MemoryReservation, WatchMessage, WatchRequest, WatchStream};
-use recipes::ResourceKind;
 use recipes::names::Namespace;
-use serde::Serialize;
+use recipes::{Resource, ResourceKind};
+use serde::{Deserialize, Serialize};
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::election::Election;
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
-use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
+use crate::events::resume::{CursorParams, CursorReset, Progress, ResetReason, StreamStart};
 use crate::lists::{Item, name_of, start_of};
 use crate::lock::Lock;
 use crate::problem::{Kind, Problem};
@@ -33,7 +33,6 @@ use crate::request::page::PageSize;
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
-use crate::request::resource::Resource;
 use crate::session::Session;
 use crate::session::list::session_of;
 use crate::state::Rest;
@@ -63,12 +62,25 @@ const ENTRY_BYTES: usize = 64;
 /// Capacity of the queue between the hub and the connection, in messages.
 const QUEUED_MESSAGES: usize = 16;
 
-/// The lists, by the value of `kind`. `None` is the list of sessions.
-const CHOICES: [(&str, Option<ResourceKind>); 3] = [
-    ("locks", Some(ResourceKind::Locks)),
-    ("elections", Some(ResourceKind::Elections)),
-    ("sessions", None),
-];
+/// A list that has a stream.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ListKind {
+    Locks,
+    Elections,
+    Sessions,
+}
+
+impl ListKind {
+    /// `None` for sessions, which are not resources.
+    pub(crate) const fn resource_kind(self) -> Option<ResourceKind> {
+        match self {
+            Self::Locks => Some(ResourceKind::Locks),
+            Self::Elections => Some(ResourceKind::Elections),
+            Self::Sessions => None,
+        }
+    }
+}
 
 /// An entry, in the same form as in the list.
 #[derive(Debug, Serialize, ToSchema)]
@@ -103,6 +115,15 @@ pub(crate) struct ListChange {
     pub(crate) revision: i64,
 }
 
+/// The parameter that names the list.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ListParams {
+    /// `locks`, `elections` or `sessions`
+    #[param(value_type = String, example = "locks")]
+    pub(crate) kind: ListKind,
+}
+
 /// Follows the locks, the elections or the sessions of the namespace: sends the list, and then its
 /// changes.
 ///
@@ -117,13 +138,8 @@ pub(crate) struct ListChange {
     operation_id = "followList",
     tag = "namespaces",
     params(
-        (
-            "kind" = String,
-            Query,
-            description = "`locks`, `elections` or `sessions`",
-            example = "locks"
-        ),
-        ("cursor" = Option<String>, Query, description = "The id of the last event"),
+        ListParams,
+        CursorParams,
     ),
     responses((
         status = 413,
@@ -135,15 +151,11 @@ pub(crate) async fn follow(
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
     Extension(request_id): Extension<RequestId>,
-    mut query: Query,
+    Query((params, cursor)): Query<(ListParams, CursorParams)>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let kind = query.choice("kind", &CHOICES)?;
-    let kind = kind.ok_or_else(|| {
-        Problem::invalid("parameter \"kind\" is missing: locks, elections or sessions")
-    })?;
-    let since = StreamStart::of_request(&headers, &mut query)?;
-    query.finish()?;
+    let kind = params.kind.resource_kind();
+    let since = StreamStart::from_request(&headers, cursor);
     let prefix = match kind {
         Some(kind) => kind.names_in(&namespace).into(),
         None => namespace.session_records(),
@@ -187,7 +199,7 @@ impl List {
         name: &[u8],
         revision: Revision,
     ) -> Result<Option<ListItem>, Error> {
-        let at = rest.at(&self.caller, revision);
+        let at = rest.coordinator.at(&self.caller, revision);
         let Some(kind) = self.kind else {
             let record = at.key([&self.prefix, name].concat().into()).await?;
             let session = record.and_then(|kv| session_of(rest, &self.prefix, &kv, revision));
@@ -221,7 +233,7 @@ impl List {
             serializable: revision > Revision::ZERO,
             names_only: true,
         };
-        let found = rest.handle.folder(&self.caller, request).await?;
+        let found = rest.handle().folder(&self.caller, request).await?;
         let mut items = Vec::new();
         let mut size = PageSize::default();
         let mut next = found.next;
@@ -307,7 +319,9 @@ impl ChangedNames {
     /// Counts the present memory of the names for the user of their list.
     fn count(&mut self, rest: &Rest, list: &List) -> Result<(), Error> {
         self.memory = None;
-        self.memory = rest.count_kept(&list.caller, &list.prefix, self.bytes)?;
+        self.memory = rest
+            .coordinator
+            .count_kept(&list.caller, &list.prefix, self.bytes)?;
         Ok(())
     }
 }
@@ -322,10 +336,10 @@ impl ListStream {
     ) -> Result<Self, Problem> {
         let range = KeyRange::prefix(list.prefix.clone());
         let (count, revision) = rest
-            .handle
+            .coordinator
             .count(&list.caller, range.clone())
             .await
-            .map_err(Problem::of_read)?;
+            .map_err(Problem::from_read_error)?;
         if count > KEYS_MAX {
             let detail = format!(
                 "there are {count} keys behind the list; a stream of it has at most {KEYS_MAX}"
@@ -333,9 +347,9 @@ impl ListStream {
             return Err(Problem::new(Kind::SnapshotTooLarge, detail).seen_at(revision));
         }
         let heartbeat = Heartbeat::new(rest.draining.clone(), list.caller.expires_at());
-        let mut heartbeat = heartbeat.while_readable(&rest.handle, &list.caller, range);
+        let mut heartbeat = heartbeat.while_readable(rest.handle(), &list.caller, range);
         heartbeat.limit_heartbeat_interval(PROGRESS_INTERVAL);
-        let since = since.check(rest.epoch(), rest.handle.revision());
+        let since = since.check(rest.epoch(), rest.handle().revision());
         let changed = ChangedNames::default();
         let seen = Revision::ZERO;
         let due = Instant::now();
@@ -365,7 +379,7 @@ impl ListStream {
         self.changed = ChangedNames::default();
         let stream = self
             .rest
-            .handle
+            .handle()
             .watch_for(&self.list.caller, QUEUED_MESSAGES);
         let range = KeyRange::prefix(self.list.prefix.clone());
         stream
@@ -376,7 +390,12 @@ impl ListStream {
 
     /// Renders a part of the list.
     async fn send_part(&mut self, from: Bytes, revision: Revision) -> Frame {
-        let _permit = self.rest.rendering.permit_to_read(&self.list.caller).await;
+        let _permit = self
+            .rest
+            .coordinator
+            .read_permits()
+            .permit_to_read(&self.list.caller)
+            .await;
         let (part, next) = match self.list.part(&self.rest, from, revision).await {
             Ok(part) => part,
             Err(error) => return self.fail(error),
@@ -392,10 +411,15 @@ impl ListStream {
 
     /// Renders the changes, or as many as fit in an event.
     async fn send_changes(&mut self) -> Option<Frame> {
-        let _permit = self.rest.rendering.permit_to_read(&self.list.caller).await;
+        let _permit = self
+            .rest
+            .coordinator
+            .read_permits()
+            .permit_to_read(&self.list.caller)
+            .await;
         self.due = Instant::now() + UPDATE_INTERVAL;
         let names: Vec<Bytes> = self.changed.names.iter().take(ITEMS_MAX).cloned().collect();
-        let revision = self.rest.handle.revision();
+        let revision = self.rest.handle().revision();
         let mut change = ListChange {
             items: Vec::new(),
             gone: Vec::new(),
@@ -433,10 +457,10 @@ impl ListStream {
     /// response when it connects again.
     fn fail(&mut self, error: Error) -> Frame {
         (self.phase, self.changed) = (Phase::Over, ChangedNames::default());
-        let revision = self.rest.handle.revision();
+        let revision = self.rest.handle().revision();
         Frame::event(
             "problem",
-            &Problem::of_read(error).into_document(self.request_id.clone(), revision),
+            &Problem::from_read_error(error).into_document(self.request_id.clone(), revision),
         )
     }
 
@@ -454,6 +478,7 @@ impl ListStream {
                             .for_each(|event| changed.insert(list.name_in(&event.kv.key)))
                     };
                     self.rest
+                        .coordinator
                         .render(&list.caller, selection.len() * NAME_BYTES, names)
                         .await;
                     if let Err(error) = self.changed.count(&self.rest, &self.list) {

@@ -5,27 +5,27 @@
 
 pub(crate) mod events;
 pub(crate) mod resources;
+pub(crate) mod routes;
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::ReadAt;
 use futures::future::BoxFuture;
 use model::Identity;
 use node::{Entry, FolderRequest};
 use percent_encoding::percent_decode_str;
-use recipes::ResourceKind;
 use recipes::names::{Namespace, escape};
-use serde::Serialize;
+use recipes::{Resource, ResourceKind};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::task::coop::consume_budget;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::problem::Problem;
-use crate::request::page::{Page, PageSize, PageToken};
-use crate::request::query::Query;
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::reply::reply;
-use crate::request::resource::Resource;
-use crate::state::{ReadAt, Rest};
+use crate::state::Rest;
 
 /// Fields that identify a resource.
 const IDENTITY: [&str; 6] = [
@@ -59,12 +59,23 @@ pub(crate) trait Item: Serialize + Send + Sized {
     ) -> impl Future<Output = Result<Option<Self>, node::Error>> + Send;
 }
 
+/// The filter of a list of resources.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PrefixParams {
+    /// Only names with this prefix
+    prefix: Option<String>,
+}
+
 /// Declares the list of one kind, for readers: the function with its route, path, operation, tag,
 /// kind, and the type of an entry. The search over all kinds shows the fields of the same entries.
 macro_rules! list_of {
     ($name:ident, $path:tt, $operation:tt, $tag:tt, $kind:ident, $item:ident) => {
         mod $name {
             use super::$item;
+            use $crate::lists::PrefixParams;
+            use $crate::request::page::PageParams;
+            use $crate::request::query::Query;
             use $crate::lists::Listing;
 
             /// Lists the resources of this kind by name.
@@ -74,18 +85,8 @@ macro_rules! list_of {
                 operation_id = $operation,
                 tag = $tag,
                 params(
-                    ("prefix" = Option<String>, Query, description = "Only names with this prefix"),
-                    (
-                        "limit" = Option<i64>,
-                        Query,
-                        description = "Maximum number of entries of the page: 1 to 1000, 100 by \
-                            default"
-                    ),
-                    (
-                        "page_token" = Option<String>,
-                        Query,
-                        description = "`next_page_token` of the previous page"
-                    ),
+                    PrefixParams,
+                    PageParams,
                 ),
                 responses((status = 200, description = "A page of the list", body = Listing<$item>))
             )]
@@ -94,18 +95,20 @@ macro_rules! list_of {
                 caller: $crate::request::caller::Caller,
                 $crate::request::path::NamespacePath(namespace):
                     $crate::request::path::NamespacePath,
-                query: $crate::request::query::Query,
+                Query(params): Query<(PrefixParams, PageParams)>,
             ) -> Result<axum::response::Response, $crate::problem::Problem> {
                 let kind = ::recipes::ResourceKind::$kind;
-                $crate::lists::list::<$item>(&rest, &caller, &namespace, kind, query).await
+                $crate::lists::list::<$item>(&rest, &caller, &namespace, kind, params).await
             }
         }
 
         /// The route of the list.
-        pub(crate) fn $name() -> $crate::routes::Routes {
-            let mut routes = $crate::routes::Routes::default()
-                .routes($crate::routes::routes!($name::page => Readers));
-            routes.lists.insert(::recipes::ResourceKind::$kind, $crate::lists::fields::<$item>);
+        pub(crate) fn $name() -> Vec<$crate::routes::Route> {
+            let mut routes = $crate::routes::routes! {
+                $crate::operation::Target::Resource(::recipes::ResourceKind::$kind);
+                $name::page: Readers, Read, Nothing, scope "read", audit Read;
+            };
+            routes[0].list_fields = Some($crate::lists::fields::<$item>);
             routes
         }
     };
@@ -119,12 +122,11 @@ pub(crate) async fn list<T: Item>(
     caller: &Identity,
     namespace: &Namespace,
     kind: ResourceKind,
-    mut query: Query,
+    (filter, page): (PrefixParams, PageParams),
 ) -> Result<Response, Problem> {
     let names = kind.names_in(namespace);
-    let begin = Bytes::from(names.clone() + &escape(&query.text("prefix")?.unwrap_or_default()));
-    let page = Page::of(&mut query, &begin)?;
-    query.finish()?;
+    let begin = Bytes::from(names.clone() + &escape(&filter.prefix.unwrap_or_default()));
+    let page = Page::new(page, &begin)?;
     let request = FolderRequest {
         prefix: begin.clone(),
         delimiter: Bytes::from_static(b"/"),
@@ -139,7 +141,7 @@ pub(crate) async fn list<T: Item>(
         names_only: true,
     };
     let found = rest
-        .handle
+        .handle()
         .folder(caller, request)
         .await
         .map_err(|error| page.problem(error))?;
@@ -155,7 +157,7 @@ pub(crate) async fn list<T: Item>(
         let Some(resource) = resource_of(namespace, kind, entry) else {
             continue;
         };
-        let item = T::read(rest.at(caller, revision), resource)
+        let item = T::read(rest.coordinator.at(caller, revision), resource)
             .await
             .map_err(|error| page.problem(error))?;
         items.extend(size.count(item));

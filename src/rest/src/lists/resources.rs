@@ -7,18 +7,20 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::config::sets::next_set;
+use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, Rejection, Revision};
 use node::{Entry, FolderRequest};
 use percent_encoding::percent_decode_str;
 use recipes::ResourceKind;
-use recipes::names::Namespace;
-use serde::Serialize;
+use recipes::config::all_sets;
+use recipes::names::{Namespace, escape_in_path, namespace_url};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::task::coop::consume_budget;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::config::set::set_url;
-use crate::config::set_list::next_set;
 use crate::lists::{Listing, resource_of, start_of};
 use crate::problem::Problem;
 use crate::request::caller::Caller;
@@ -26,9 +28,7 @@ use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::url::{self, escape_in_path};
 use crate::session::list::session_of;
-use crate::session::record::SessionRecord;
 use crate::state::Rest;
 
 /// Maximum number of names that a request looks at.
@@ -84,7 +84,7 @@ impl Kind {
     }
 
     /// The kinds in a list with commas, in the order of [`Self::all`].
-    fn of_words(list: &str) -> Result<Vec<Self>, Problem> {
+    fn from_words(list: &str) -> Result<Vec<Self>, Problem> {
         let is_known = |word: &&str| Self::all().any(|kind| kind.word() == *word);
         if let Some(word) = list.split(',').find(|word| !is_known(word)) {
             let words: Vec<&str> = Self::all().map(Self::word).collect();
@@ -102,7 +102,7 @@ impl Kind {
     fn names(self, namespace: &Namespace) -> Bytes {
         match self {
             Self::Resources(kind) => kind.names_in(namespace).into(),
-            Self::Configs => format!("/{}/config/", namespace.as_str()).into(),
+            Self::Configs => all_sets(namespace).into(),
             Self::Sessions => namespace.session_records(),
             Self::Keys => format!("/{}/kv/", namespace.as_str()).into(),
         }
@@ -115,19 +115,32 @@ impl Kind {
         caller: &Identity,
         namespace: &Namespace,
     ) -> Result<(), Rejection> {
-        rest.handle
+        rest.handle()
             .auth()
             .permit_read(caller, &KeyRange::prefix(self.names(namespace)))?;
         match self {
             Self::Resources(kind) => {
                 let keys = format!("/{}/{}/", namespace.as_str(), kind.folder());
-                rest.handle
+                rest.handle()
                     .auth()
                     .permit_read(caller, &KeyRange::prefix(keys.into()))
             }
             Self::Configs | Self::Sessions | Self::Keys => Ok(()),
         }
     }
+}
+
+/// The filters of the search.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SearchParams {
+    /// Only these kinds, separated by commas: `locks,queues`. Default: all that the caller may read
+    pub(crate) kind: Option<String>,
+    /// Not these kinds, separated by commas
+    pub(crate) except: Option<String>,
+    /// Only names that contain this text, in upper or lower case
+    #[serde(rename = "match")]
+    pattern: Option<String>,
 }
 
 /// Lists resources of all kinds in the namespace: locks, elections, queues and the like,
@@ -138,18 +151,7 @@ impl Kind {
     operation_id = "listResources",
     tag = "namespaces",
     params(
-        (
-            "kind" = Option<String>,
-            Query,
-            description = "Only these kinds, separated by commas: `locks,queues`. Default: all \
-                that the caller may read"
-        ),
-        ("except" = Option<String>, Query, description = "Not these kinds, separated by commas"),
-        (
-            "match" = Option<String>,
-            Query,
-            description = "Only names that contain this text, in upper or lower case"
-        ),
+        SearchParams,
         PageParams,
     ),
     responses(
@@ -165,20 +167,19 @@ pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
-    mut query: Query,
+    Query((search, page)): Query<(SearchParams, PageParams)>,
 ) -> Result<Response, Problem> {
-    let requested = query.text("kind")?;
-    let except = query.text("except")?;
-    let pattern = query.text("match")?.unwrap_or_default().to_lowercase();
+    let requested = search.kind;
+    let except = search.except;
+    let pattern = search.pattern.unwrap_or_default().to_lowercase();
     let list = Bytes::from(format!(
         "{}?{requested:?}&{except:?}&{pattern}",
         namespace.as_str()
     ));
-    let page = Page::of(&mut query, &list)?;
-    query.finish()?;
+    let page = Page::new(page, &list)?;
     let mut kinds = kinds(&rest, &caller, &namespace, requested.as_deref()).await?;
     if let Some(except) = except {
-        let except = Kind::of_words(&except)?;
+        let except = Kind::from_words(&except)?;
         kinds.retain(|kind| !except.contains(kind));
     }
     let mut search = Search {
@@ -244,7 +245,7 @@ async fn kinds(
     requested: Option<&str>,
 ) -> Result<Vec<Kind>, Problem> {
     let permit = |kind: &Kind| kind.permit(rest, caller, namespace);
-    let requested = requested.map(Kind::of_words).transpose()?;
+    let requested = requested.map(Kind::from_words).transpose()?;
     let permitted = || {
         if let Some(kinds) = &requested {
             return kinds.iter().try_for_each(permit).map(|()| kinds.clone());
@@ -255,11 +256,11 @@ async fn kinds(
         }
         Ok(kinds)
     };
-    rest.handle
+    rest.handle()
         .auth()
         .with_catch_up(caller, permitted)
         .await
-        .map_err(Problem::of_read)
+        .map_err(Problem::from_read_error)
 }
 
 /// Splits the position in a page token: the index of the kind, and the start within it.
@@ -308,7 +309,7 @@ impl Search<'_> {
         let fits = move |entry: &Entry| is_wanted(kind, entry, skipped, &pattern);
         let found = self
             .rest
-            .handle
+            .handle()
             .search(self.caller, request, self.names_left, fits)
             .await?;
         self.revision = found.at;
@@ -328,8 +329,11 @@ impl Search<'_> {
                     };
                     let name = resource.name.clone();
                     let url = resource.url();
-                    if let Some(state) =
-                        read_fields(self.rest.at(self.caller, self.revision), resource).await?
+                    if let Some(state) = read_fields(
+                        self.rest.coordinator.at(self.caller, self.revision),
+                        resource,
+                    )
+                    .await?
                     {
                         self.add(kind, name, url, state);
                     }
@@ -339,11 +343,8 @@ impl Search<'_> {
                         continue;
                     };
                     let state = json!({"id": session.id, "ttl": session.lifetime.ttl});
-                    let resource = format!(
-                        "{}/sessions/{}",
-                        url::of_namespace(self.namespace),
-                        session.id
-                    );
+                    let resource =
+                        format!("{}/sessions/{}", namespace_url(self.namespace), session.id);
                     let state = state.as_object().cloned().unwrap_or_default();
                     self.add(kind, session.name.unwrap_or(session.id), resource, state);
                 }
@@ -366,7 +367,7 @@ impl Search<'_> {
         while self.items_left > 0 && self.names_left > 0 {
             let range = all.rest_from(from.clone());
             let (seen_at, next) = next_set(
-                self.rest,
+                &self.rest.coordinator,
                 self.caller,
                 self.namespace,
                 &range,

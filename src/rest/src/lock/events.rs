@@ -4,21 +4,22 @@
 //! hold the lock.
 
 use axum::response::Response;
+use coordination::Keys;
 use model::{KeyValue, Revision};
-use node::Keys;
+use recipes::Resource;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
-use crate::events::queue_front::QueueFront;
 use crate::events::resource_stream::ResourceEvents;
+use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
+use crate::events::wait_queue_front::WaitQueueFront;
 use crate::lock::holder::Waiter;
 use crate::lock::queue_of;
 use crate::problem::Problem;
 use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
-use crate::request::resource::Resource;
 use crate::state::Rest;
 
 /// Maximum number of waiting claims in an event, because a queue may be long and changes often.
@@ -71,7 +72,7 @@ pub(crate) struct LockQueue {
             description = "Its name; a slash in it is written %2F",
             example = "nightly"
         ),
-        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+        CursorParams,
     )
 )]
 pub(crate) async fn follow(
@@ -85,8 +86,8 @@ pub(crate) async fn follow(
             LockEvents {
                 caller,
                 lock,
-                front: QueueFront::default(),
-                sent: QueueSummary::default(),
+                front: WaitQueueFront::default(),
+                sent: WaitQueueSummary::default(),
             },
         )
         .await
@@ -95,14 +96,14 @@ pub(crate) async fn follow(
 struct LockEvents {
     caller: Caller,
     lock: Resource,
-    front: QueueFront,
+    front: WaitQueueFront,
     /// The state that was sent last.
-    sent: QueueSummary,
+    sent: WaitQueueSummary,
 }
 
 /// The parts of a queue that events show, for comparisons.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct QueueSummary {
+struct WaitQueueSummary {
     /// Token of the first claim, and whether its session has ended.
     holder: Option<(Revision, bool)>,
     /// Tokens of the waiting claims that events show.
@@ -110,12 +111,12 @@ struct QueueSummary {
     waiting: usize,
 }
 
-impl QueueSummary {
-    fn of(wait_queue: &[&KeyValue], keys: &Keys) -> Self {
+impl WaitQueueSummary {
+    fn new(wait_queue: &[&KeyValue], keys: &Keys) -> Self {
         Self {
             holder: wait_queue
                 .first()
-                .map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
+                .map(|kv| (kv.create_revision, recipes::lock::is_ended(&kv.value))),
             queue: wait_queue
                 .iter()
                 .skip(1)
@@ -136,7 +137,7 @@ impl LockEvents {
         let Some(kv) = wait_queue.first() else {
             return Frame::event("free", &LockFree { revision });
         };
-        let holder = Holder::of(rest, &self.caller, &self.lock, kv).await;
+        let holder = Holder::new(&rest.coordinator, &self.caller, &self.lock, kv).await;
         Frame::event("held", &LockHeld { holder, revision })
     }
 
@@ -175,7 +176,7 @@ impl ResourceEvents for LockEvents {
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         let wait_queue = self.shown(keys);
         let revision = keys.revision().get();
-        let now = QueueSummary::of(&wait_queue, keys);
+        let now = WaitQueueSummary::new(&wait_queue, keys);
         let mut frames = Vec::new();
         if now.holder != self.sent.holder {
             frames.push(self.holder(rest, &wait_queue, revision).await);
@@ -188,6 +189,6 @@ impl ResourceEvents for LockEvents {
     }
 
     fn resume_from(&mut self, keys: &Keys) {
-        self.sent = QueueSummary::of(&self.shown(keys), keys);
+        self.sent = WaitQueueSummary::new(&self.shown(keys), keys);
     }
 }

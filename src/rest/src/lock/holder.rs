@@ -1,8 +1,11 @@
 //! Documents of the claims in the queue of a lock: of the holder, and of claims that wait.
 
+use coordination::session::SessionRecord;
+use coordination::{Coordinator, ReadAt, lock};
 use model::{Identity, KeyValue, LeaseId};
+use recipes::lock::{ClaimRecord, contender_key, sharers};
 use recipes::names::{Namespace, SessionId};
-use recipes::{ClaimRecord, ResourceKind, contender_key, sharers};
+use recipes::{Resource, ResourceKind, claim_of_key};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::task::coop::consume_budget;
@@ -10,10 +13,8 @@ use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, Mode};
 use crate::request::duration::ApiDuration;
-use crate::request::resource::{Resource, claim_of_key};
 use crate::request::timestamp::Timestamp;
-use crate::session::record::SessionRecord;
-use crate::state::{ReadAt, Rest};
+use crate::state::Rest;
 
 /// A claim that waits.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
@@ -44,14 +45,14 @@ pub(crate) struct Waiter {
 
 impl Holder {
     /// The holder whose claim has the key `kv`. The name of its session comes from the local store.
-    pub(crate) async fn of(
-        rest: &Rest,
+    pub(crate) async fn new(
+        coordinator: &Coordinator,
         caller: &Identity,
         resource: &Resource,
         kv: &KeyValue,
     ) -> Self {
         let session = session_of(kv);
-        let name = name_of_session(rest.latest(caller), &resource.namespace, &session).await;
+        let name = name_of_session(coordinator.latest(caller), &resource.namespace, &session).await;
         let record = ClaimRecord::read(&kv.value);
         let mode = mode_of(resource.kind, kv);
         let permits = permits_of(resource.kind, &record);
@@ -68,22 +69,20 @@ impl Holder {
                 .collect(),
         };
         let is_alone = permits.is_none() && mode != Some(Mode::Shared);
-        let first_since = wait_queues.into_iter().map(|wait_queue| {
-            rest.handle
-                .locks()
-                .first_since(wait_queue, kv.create_revision)
-        });
+        let first_since = wait_queues
+            .into_iter()
+            .map(|wait_queue| lock::first_since(coordinator, wait_queue, kv.create_revision));
         let first_since = first_since
             .collect::<Option<Vec<u64>>>()
             .filter(|_| is_alone);
         let first_since = first_since.and_then(|since| since.into_iter().max());
         let is_downgraded = mode == Some(Mode::Exclusive)
-            && admits_readers(rest.latest(caller), &whole, kv.lease).await;
+            && admits_readers(coordinator.latest(caller), &whole, kv.lease).await;
         Self {
             session,
             name,
             token: kv.create_revision.get(),
-            since: first_since.or(record.held_at).and_then(Timestamp::of_ms),
+            since: first_since.or(record.held_at).and_then(Timestamp::from_ms),
             expires_in: None,
             session_ended: record.ended,
             mode: is_downgraded.then_some(Mode::Shared).or(mode),
@@ -101,12 +100,12 @@ impl Holder {
 
 impl Waiter {
     /// The claim on `resource` with the key `kv`.
-    pub(crate) fn of(resource: &Resource, kv: &KeyValue) -> Self {
+    pub(crate) fn new(resource: &Resource, kv: &KeyValue) -> Self {
         let record = ClaimRecord::read(&kv.value);
         Self {
             session: session_of(kv),
             name: None,
-            since: record.queued_at.and_then(Timestamp::of_ms),
+            since: record.queued_at.and_then(Timestamp::from_ms),
             mode: mode_of(resource.kind, kv),
             permits: permits_of(resource.kind, &record),
             locks: locks_of(resource, &record),
@@ -122,7 +121,12 @@ impl Waiter {
         resource: &Resource,
     ) -> Self {
         Self {
-            name: name_of_session(rest.latest(caller), &resource.namespace, &self.session).await,
+            name: name_of_session(
+                rest.coordinator.latest(caller),
+                &resource.namespace,
+                &self.session,
+            )
+            .await,
             ..self
         }
     }
@@ -201,7 +205,7 @@ mod tests {
             create_revision,
             ..KeyValue::default()
         };
-        Waiter::of(
+        Waiter::new(
             &Resource::new(Namespace::default(), kind, "a").unwrap(),
             &kv,
         )
@@ -213,7 +217,7 @@ mod tests {
         let ours = claim(ResourceKind::Locks, "/default/locks/a/1f", value);
         assert_eq!(
             (ours.session.as_str(), ours.since),
-            ("1f", Timestamp::of_ms(1_797_562_800_000))
+            ("1f", Timestamp::from_ms(1_797_562_800_000))
         );
         assert_eq!(ours.meta, Some(serde_json::json!({"pod": "a-7"})));
         for value in [&b""[..], b"text", b"7", b"\xff"] {

@@ -14,22 +14,22 @@
 
 use std::sync::{Arc, OnceLock};
 
-use api::ScopeKind;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::{IntoResponse, Response};
 use model::{KeyRange, Rejection, Revision};
+use recipes::lock::{GUARDS_MAX, Guard};
 use recipes::names::Namespace;
-use recipes::{GUARDS_MAX, Guard, ResourceKind};
+use recipes::{Resource, ResourceKind};
+use server::ScopeKind;
 use utoipa::IntoParams;
 
+use crate::operation::Operation;
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::identify;
 use crate::request::path::Params;
-use crate::request::resource::Resource;
-use crate::routes::Rules;
 use crate::state::Rest;
 
 /// The header.
@@ -70,8 +70,8 @@ where
     if !request.headers().contains_key(IF_LOCK) {
         return next(request).await;
     }
-    if let Some(rules) = request.extensions().get::<Rules>()
-        && !rules.takes_if_lock
+    if let Some(operation) = Operation::from_extensions(request.extensions())
+        && !operation.takes("If-Lock")
     {
         return Problem::invalid("this operation does not take If-Lock").into_response();
     }
@@ -92,16 +92,19 @@ impl FromRequestParts<Rest> for Guarded {
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
         let mut rest = rest.clone();
         if parts.headers.contains_key(IF_LOCK) {
-            let namespace = Params::of(parts, &rest).await?.namespace()?;
+            let namespace = Params::extract(parts, &rest).await?.namespace()?;
             let conditions = if_lock(&parts.headers, &namespace)?;
             if let Some(GuardPaths(paths)) = parts.extensions.get() {
                 paths.get_or_init(|| conditions.iter().map(|(lock, _)| lock.url()).collect());
             }
-            let identity = identify(parts, &rest).await.map_err(Problem::of_read)?.0;
+            let identity = identify(parts, &rest)
+                .await
+                .map_err(Problem::from_read_error)?
+                .0;
             let mut guards = Vec::new();
             for (resource, token) in conditions {
                 let prefix = resource.prefix();
-                let auth = rest.handle.auth();
+                let auth = rest.handle().auth();
                 let wait_queue = KeyRange::prefix(prefix.clone());
                 let permitted = auth
                     .with_catch_up(&identity, || auth.permit_read(&identity, &wait_queue))
@@ -109,11 +112,11 @@ impl FromRequestParts<Rest> for Guarded {
                 permitted.map_err(|rejection| unreadable(rejection, &resource))?;
                 guards.push(Guard { prefix, token });
             }
-            rest.check_wait_queues(&identity, guards.iter().map(|guard| &guard.prefix))?;
-            rest.handle = rest
-                .handle
+            let guarded = rest
+                .handle()
                 .while_held(&guards)
                 .map_err(|invalid| Problem::invalid(invalid.to_string()))?;
+            rest.coordinator = rest.coordinator.with_handle(guarded);
         }
         Ok(Self(rest))
     }
@@ -146,11 +149,14 @@ fn if_lock(headers: &HeaderMap, namespace: &Namespace) -> Result<Vec<Condition>,
 /// The refusal of a caller that may not read a lock or an election. It names that one, because
 /// the path names another resource.
 fn unreadable(rejection: Rejection, resource: &Resource) -> Problem {
-    let problem = Problem::of_read(rejection);
+    let problem = Problem::from_read_error(rejection);
     if problem.kind() != Kind::PermissionDenied {
         return problem;
     }
-    let scope = format!("{}:read", ScopeKind::of(resource.kind).name());
+    let scope = format!(
+        "{}:read",
+        ScopeKind::from_resource_kind(resource.kind).name()
+    );
     let missing = Some(RequiredScope::new(scope, resource.etcd_name()));
     problem.with(ProblemExtensions {
         missing,
@@ -313,7 +319,7 @@ mod tests {
     fn claims_in_a_header_fuzzed() {
         let good = br#""orders";token=1842, "a\"b";ns="n" ; token=1"#.to_vec();
         bolero::check!()
-            .with_generator(testkit::Edits::of([good]))
+            .with_generator(testkit::Edits::new([good]))
             .for_each(|input| {
                 let Ok(value) = HeaderValue::from_bytes(input) else {
                     return;

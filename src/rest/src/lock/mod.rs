@@ -7,15 +7,17 @@ pub(crate) mod claim;
 pub(crate) mod events;
 pub(crate) mod holder;
 pub(crate) mod if_lock;
+pub(crate) mod routes;
 pub(crate) mod sets;
 pub(crate) mod shared;
-pub(crate) mod signed_token;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::{Buf, Bytes};
+use coordination::ReadAt;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, SortTarget};
+use recipes::Resource;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -27,9 +29,9 @@ use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::session::record::expires_in;
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::session::lifetime::expires_in;
+use crate::state::Rest;
 
 /// A lock.
 #[derive(Debug, Serialize, ToSchema)]
@@ -97,26 +99,25 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     resource: Resource,
-    mut query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
     let prefix = resource.prefix();
-    let page = Page::of(&mut query, &prefix)?;
-    query.finish()?;
-    let QueuePage {
+    let page = Page::new(page, &prefix)?;
+    let WaitQueuePage {
         holder,
         waiters,
         has_more,
         claims,
         revision,
-    } = QueuePage::read(&rest, &caller, &prefix, &page)
+    } = WaitQueuePage::read(&rest, &caller, &prefix, &page)
         .await
         .map_err(|error| page.problem(error))?;
     let lifetime = match &holder {
-        Some(kv) => expires_in(&rest, kv).await,
+        Some(kv) => expires_in(&rest.coordinator, kv).await,
         None => None,
     };
-    let mut lock = Lock::of(
-        rest.at(&caller, revision),
+    let mut lock = Lock::new(
+        rest.coordinator.at(&caller, revision),
         &resource,
         holder.as_ref(),
         claims,
@@ -146,7 +147,7 @@ pub(crate) async fn queue_of(
     let mut queue = Vec::new();
     let mut size = PageSize::default();
     for kv in waiters {
-        queue.push(size.count(Waiter::of(lock, kv).with_name(rest, caller, lock).await));
+        queue.push(size.count(Waiter::new(lock, kv).with_name(rest, caller, lock).await));
         if size.is_full() {
             break;
         }
@@ -156,18 +157,18 @@ pub(crate) async fn queue_of(
 
 impl Lock {
     /// The lock with `claims` claims, of which `first` is the first one.
-    async fn of(
+    async fn new(
         at: ReadAt<'_>,
         resource: &Resource,
         first: Option<&KeyValue>,
         claims: i64,
     ) -> Self {
         let holder = match first {
-            Some(kv) => Some(Holder::of(at.rest, at.caller, resource, kv).await),
+            Some(kv) => Some(Holder::new(at.coordinator, at.caller, resource, kv).await),
             None => None,
         };
         Self {
-            named: resource.named(),
+            named: Named::new(resource),
             state: if holder.is_some() {
                 LockStatus::Held
             } else {
@@ -190,13 +191,13 @@ impl Item for Lock {
             return Ok(None);
         };
         Ok(Some(
-            Self::of(at, &resource, Some(first), wait_queue.count).await,
+            Self::new(at, &resource, Some(first), wait_queue.count).await,
         ))
     }
 }
 
 /// A part of the queue of a lock.
-struct QueuePage {
+struct WaitQueuePage {
     holder: Option<KeyValue>,
     waiters: Vec<KeyValue>,
     has_more: bool,
@@ -205,7 +206,7 @@ struct QueuePage {
     revision: Revision,
 }
 
-impl QueuePage {
+impl WaitQueuePage {
     async fn read(
         rest: &Rest,
         caller: &Identity,
@@ -214,7 +215,7 @@ impl QueuePage {
     ) -> Result<Self, node::Error> {
         let Some(cursor) = &page.from else {
             let read = rest
-                .handle
+                .handle()
                 .range(caller, by_creation(prefix).with_limit(page.limit + 1))
                 .await?;
             let mut kvs = read.kvs.into_iter();
@@ -229,14 +230,17 @@ impl QueuePage {
             });
         };
         let at = by_creation(prefix).at(cursor.revision);
-        let head = rest.handle.range(caller, at.clone().with_limit(1)).await?;
+        let head = rest
+            .handle()
+            .range(caller, at.clone().with_limit(1))
+            .await?;
         let min_create_revision = last_seen(cursor).next();
         let rest_of_queue = RangeRequest {
             min_create_revision,
             ..at
         }
         .with_limit(page.limit);
-        let read = rest.handle.range(caller, rest_of_queue).await?;
+        let read = rest.handle().range(caller, rest_of_queue).await?;
         Ok(Self {
             holder: head.kvs.into_iter().next(),
             waiters: read.kvs,
@@ -263,10 +267,9 @@ impl Claims {
         rest: &Rest,
         caller: &Identity,
         prefix: &Bytes,
-        mut query: Query,
+        page: PageParams,
     ) -> Result<Self, Problem> {
-        let page = Page::of(&mut query, prefix)?;
-        query.finish()?;
+        let page = Page::new(page, prefix)?;
         let min_create_revision = page
             .from
             .as_ref()
@@ -276,7 +279,7 @@ impl Claims {
             ..by_creation(prefix).at(page.revision())
         };
         let read = rest
-            .handle
+            .handle()
             .range(caller, range.with_limit(page.limit))
             .await
             .map_err(|error| page.problem(error))?;

@@ -6,6 +6,8 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use coordination::{ReadAt, lock};
+use recipes::Resource;
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
@@ -19,8 +21,8 @@ use crate::request::caller::Caller;
 use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::state::Rest;
 
 /// A lock set.
 #[derive(Debug, Serialize, ToSchema)]
@@ -80,9 +82,9 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     resource: Resource,
-    query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
-    let claims = Claims::read(&rest, &caller, &resource.prefix(), query).await?;
+    let claims = Claims::read(&rest, &caller, &resource.prefix(), page).await?;
     let mut holders = Vec::new();
     let mut queue = Vec::new();
     let mut size = PageSize::default();
@@ -90,18 +92,14 @@ pub(crate) async fn show(
     while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
         used += 1;
         // The record has the names of the locks. Their queues decide whether the claim holds.
-        let claim = rest
-            .handle
-            .locks()
-            .known_claim_of(&caller, &resource.claimable(), kv.lease)
-            .await;
-        match claim.map_err(Problem::of_read)? {
-            Some(claim) if claim.is_held() => {
-                holders.push(size.count(Holder::of(&rest, &caller, &resource, kv).await))
-            }
+        let claim =
+            lock::known_claim_of(&rest.coordinator, &caller, &resource.claimable(), kv.lease).await;
+        match claim.map_err(Problem::from_read_error)? {
+            Some(claim) if claim.is_held() => holders
+                .push(size.count(Holder::new(&rest.coordinator, &caller, &resource, kv).await)),
             Some(_) => queue.push(
                 size.count(
-                    Waiter::of(&resource, kv)
+                    Waiter::new(&resource, kv)
                         .with_name(&rest, &caller, &resource)
                         .await,
                 ),
@@ -112,7 +110,7 @@ pub(crate) async fn show(
     let revision = claims.revision;
     let next_page_token = claims.next_page_token(&resource.prefix(), used);
     let set = LockSet {
-        named: resource.named(),
+        named: Named::new(&resource),
         claims: claims.count,
         revision: revision.get(),
     };
@@ -133,7 +131,7 @@ impl Item for LockSet {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
         let claims = at.count(resource.prefix()).await?;
         Ok((claims > 0).then(|| Self {
-            named: resource.named(),
+            named: Named::new(&resource),
             claims,
             revision: at.revision.get(),
         }))

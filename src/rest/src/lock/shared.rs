@@ -1,13 +1,13 @@
 //! Locks with several holders: read-write locks, and semaphores with their limits.
 
-use std::iter::once;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use coordination::ReadAt;
+use coordination::lock::{self, ClaimCounts};
 use model::{Identity, Revision};
-use node::ClaimCounts;
-use recipes::{ClaimTarget, ResourceKind, SemaphoreLimit, SetLimit, sharers};
+use recipes::lock::{ClaimTarget, SemaphoreLimit, SetLimit, sharers};
+use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -22,8 +22,8 @@ use crate::request::caller::Caller;
 use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
-use crate::request::resource::{Named, Resource};
-use crate::state::{ReadAt, Rest};
+use crate::request::resource::Named;
+use crate::state::Rest;
 
 /// Advice for a semaphore without a limit.
 pub(crate) const NO_LIMIT: &str =
@@ -138,9 +138,9 @@ pub(crate) async fn show_rw_lock(
     State(rest): State<Rest>,
     caller: Caller,
     resource: Resource,
-    query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
-    show(&rest, &caller, &resource, query).await
+    show(&rest, &caller, &resource, page).await
 }
 
 /// Shows the holders and the queue of a semaphore.
@@ -167,23 +167,23 @@ pub(crate) async fn show_semaphore(
     State(rest): State<Rest>,
     caller: Caller,
     resource: Resource,
-    query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
-    show(&rest, &caller, &resource, query).await
+    show(&rest, &caller, &resource, page).await
 }
 
 async fn show(
     rest: &Rest,
     caller: &Identity,
     resource: &Resource,
-    query: Query,
+    page: PageParams,
 ) -> Result<Response, Problem> {
     let prefix = resource.prefix();
-    let claims = Claims::read(rest, caller, &prefix, query).await?;
+    let claims = Claims::read(rest, caller, &prefix, page).await?;
     let revision = claims.revision;
-    let found = SharedLock::of(rest.at(caller, revision), resource)
+    let found = SharedLock::read(rest.coordinator.at(caller, revision), resource)
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let (lock, last_holder) = found.ok_or_else(|| {
         Problem::new(
             Kind::SemaphoreNotFound,
@@ -200,11 +200,11 @@ async fn show(
             continue;
         }
         if kv.create_revision <= last_holder {
-            holders.push(size.count(Holder::of(rest, caller, resource, kv).await));
+            holders.push(size.count(Holder::new(&rest.coordinator, caller, resource, kv).await));
         } else {
             queue.push(
                 size.count(
-                    Waiter::of(resource, kv)
+                    Waiter::new(resource, kv)
                         .with_name(rest, caller, resource)
                         .await,
                 ),
@@ -228,7 +228,7 @@ async fn show(
 impl SharedLock {
     /// The lock, with the create revision of the last holding claim; `None` for a semaphore without
     /// a limit.
-    async fn of(
+    async fn read(
         at: ReadAt<'_>,
         resource: &Resource,
     ) -> Result<Option<(Self, Revision)>, node::Error> {
@@ -256,19 +256,14 @@ impl SharedLock {
             last_holder,
             held,
             is_shared,
-        } = at
-            .rest
-            .handle
-            .locks()
-            .count(at.caller, &target, at.revision)
-            .await?;
+        } = lock::count(at.coordinator, at.caller, &target, at.revision).await?;
         let mode = if is_shared {
             Mode::Shared
         } else {
             Mode::Exclusive
         };
         let lock = Self {
-            named: resource.named(),
+            named: Named::new(resource),
             limit,
             used: limit.is_some().then_some(held),
             mode: (limit.is_none() && counts.holders > 0).then_some(mode),
@@ -283,7 +278,7 @@ impl SharedLock {
 
 impl Item for SharedLock {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        Ok(Self::of(at, &resource).await?.map(|(lock, _)| lock))
+        Ok(Self::read(at, &resource).await?.map(|(lock, _)| lock))
     }
 }
 
@@ -315,24 +310,23 @@ pub(crate) async fn set_limit(
         .limit
         .ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
     let prefix = resource.prefix();
-    rest.check_wait_queues(&caller, once(&prefix))?;
     let set = SetLimit {
         prefix,
         key: resource.record(),
         limit,
     };
     let (revision, outcome) = rest
-        .handle
+        .handle()
         .run(caller.0, set)
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let status = if outcome.previous.is_some() {
         StatusCode::OK
     } else {
         StatusCode::CREATED
     };
     let document = LimitState {
-        named: resource.named(),
+        named: Named::new(&resource),
         limit,
         previous: outcome.previous,
         revision: revision.get(),

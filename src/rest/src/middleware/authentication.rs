@@ -3,19 +3,18 @@
 
 use std::sync::Arc;
 
-use api::{Callers, Credentials};
 use axum::extract::Request;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jwt::issuers::Refusal;
 use node::Unavailable;
+use server::{Callers, Credentials};
 
+use crate::operation::Operation;
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body::until_expiry;
-use crate::request::caller::callers_of;
-use crate::routes::Rules;
 use crate::state::Rest;
 
 /// Verifies the access token of a request, if it has one, and adds the result to the request.
@@ -28,12 +27,12 @@ pub(crate) async fn authenticate<F>(
 where
     F: Future<Output = Response>,
 {
-    if !rest.handle.auth().is_enabled() {
+    if !rest.handle().auth().is_enabled() {
         return next(request).await;
     }
-    let credentials = Credentials::of_http(request.headers(), request.extensions());
+    let credentials = Credentials::from_http(request.headers(), request.extensions());
     let token_grant = match credentials
-        .token_grant(&rest.handle, &rest.access_tokens)
+        .token_grant(rest.handle(), &rest.access_tokens)
         .await
     {
         Some(Err(refusal)) => return refused(refusal),
@@ -41,10 +40,10 @@ where
         None => None,
     };
     let uri = request.uri().clone();
-    let rules = request.extensions().get::<Rules>().copied();
+    let operation = Operation::from_extensions(request.extensions());
     if let Some(token_grant) = &token_grant {
         request.extensions_mut().insert(Arc::clone(token_grant));
-        let handle = rest.handle.clone();
+        let handle = rest.handle().clone();
         let token_grant = Arc::clone(token_grant);
         request = request.map(|body| {
             until_expiry(body, move || {
@@ -71,13 +70,15 @@ where
                 .as_ref()
                 .map(|token_grant| token_grant.home.clone())
                 .unwrap_or_default();
-            let callers = rules.map(|rules| callers_of(rules, &uri));
-            callers.and_then(|callers| Some((callers, RequiredScope::of(callers, &uri, &home)?)))
+            operation.and_then(|operation| {
+                let required = RequiredScope::for_request(operation, &uri, &home)?;
+                Some((operation.facts_for(&uri).callers, required))
+            })
         }
     };
     match required {
         Some((_, required)) if token_grant.is_some() => required.into_response(),
-        Some((callers, required)) => required.of_role(callers).into_response(),
+        Some((callers, required)) => required.role_problem(callers).into_response(),
         None => response,
     }
 }
@@ -85,7 +86,7 @@ where
 /// The response to an invalid token, with its reason (RFC 6750).
 fn refused(refusal: Refusal) -> Response {
     if refusal == Refusal::Unconfirmed {
-        return Problem::of_read(Unavailable::NoLeader).into_response();
+        return Problem::from_read_error(Unavailable::NoLeader).into_response();
     }
     let detail = format!("the access token is not accepted: {refusal}");
     let header = format!("Bearer error=\"invalid_token\", error_description=\"{detail}\"");

@@ -24,14 +24,16 @@ pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 /// Completes the response to the request `id`.
 pub(crate) fn complete(rest: &Rest, id: RequestId, response: &mut Response) {
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
-        let revision = problem.revision().unwrap_or_else(|| rest.handle.revision());
+        let revision = problem
+            .revision()
+            .unwrap_or_else(|| rest.handle().revision());
         response
             .headers_mut()
             .entry(REVISION)
             .or_insert(revision.get().into());
         if problem.kind() == Kind::StorageFull {
             problem.extensions_mut().cause =
-                Some(if rest.handle.maintenance().is_short_of_disk() {
+                Some(if rest.handle().maintenance().is_short_of_disk() {
                     "disk"
                 } else {
                     "quota"
@@ -42,7 +44,7 @@ pub(crate) fn complete(rest: &Rest, id: RequestId, response: &mut Response) {
     let headers = response.headers_mut();
     headers
         .entry(REVISION)
-        .or_insert_with(|| rest.handle.revision().get().into());
+        .or_insert_with(|| rest.handle().revision().get().into());
     headers.insert(REQUEST_ID, short_header(id));
 }
 
@@ -97,7 +99,5 @@ pub(crate) async fn method_not_allowed(request: Request) -> Problem {
 /// The path as the client sent it, shortened for people.
 fn path(request: &Request) -> String {
     const SHOWN_CHARS: usize = 200;
-    let original = request.extensions().get::<axum::extract::OriginalUri>();
-    let path = original.map_or_else(|| request.uri().path(), |uri| uri.path());
-    path.chars().take(SHOWN_CHARS).collect()
+    request.uri().path().chars().take(SHOWN_CHARS).collect()
 }

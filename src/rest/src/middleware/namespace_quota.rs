@@ -12,24 +12,21 @@
 //! the namespace count, so a stranger cannot use up a share. A refused write counts only for its
 //! subject.
 
-use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::TokenGrant;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::{Identity, KeyRange, Quota, Right, namespace_of};
-use percent_encoding::percent_decode_str;
+use server::{Effect, Holds, TokenGrant};
 
-use crate::events::framing::{Framing, keep_with_stream};
-use crate::middleware::audit;
+use crate::events::framing::keep_with_stream;
 use crate::middleware::quota_usage::{NamespaceUsage, Slot, take_slot};
+use crate::operation::{Facts, Operation, Target, namespace_in};
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller;
-use crate::request::query::Query;
 use crate::state::Rest;
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
@@ -57,38 +54,40 @@ const AT_A_TIME: [&str; 2] = [";qu=\"concurrent-requests\"", ""];
 /// Refuses requests beyond the namespace's share, and adds the remainder to responses.
 pub(crate) async fn enforce<F>(
     rest: &Rest,
+    operation: Option<&Operation>,
     request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response
 where
     F: Future<Output = Response>,
 {
-    let quota = namespace_requested(&request).and_then(|name| {
-        rest.handle
+    let Some(operation) = operation.filter(|operation| !operation.facts.effect.is_exempt()) else {
+        return next(request).await;
+    };
+    let quota = namespace_requested(operation, &request).and_then(|name| {
+        rest.handle()
             .namespaces()
-            .tenant(&name)
-            .map(|tenant| (name, tenant.quota))
+            .quota_account(&name)
+            .map(|account| (name, account.quota))
     });
     let Some((namespace, quota)) = quota else {
         return next(request).await;
     };
-    if api::is_never_refused(request.method(), request.uri().path()) {
-        return next(request).await;
-    }
     let (parts, body) = request.into_parts();
     let subject = caller::identify(&parts, rest).await;
     let request = Request::from_parts(parts, body);
     let Ok((subject, _)) = subject else {
         return next(request).await;
     };
-    if !may_use(rest, &subject, &namespace, &request) {
+    let facts = operation.facts_for(request.uri());
+    if !may_use(rest, &subject, &namespace, facts) {
         return next(request).await;
     }
-    let members = rest.handle.cluster().serving_count().max(1) as u64;
+    let members = rest.handle().cluster().serving_count().max(1) as u64;
     let quota = share_of(quota, members);
     let mut states = Vec::new();
-    let usage = rest.quota_usage.of(&namespace);
-    let admitted = admit(&usage, &quota, &request, &subject.user, &mut states);
+    let usage = rest.quota_usage.get(&namespace);
+    let admitted = admit(&usage, &quota, facts, &subject.user, &mut states);
     let is_counted = admitted.as_ref().err() != Some(&WRITES)
         && states.iter().any(|state| state.policy == WRITES);
     let mut response = match admitted {
@@ -124,19 +123,19 @@ fn is_refusal(status: StatusCode) -> bool {
 
 /// Whether the caller may read or change some keys of the namespace. Requests of others are
 /// refused, and must not use up its quotas.
-fn may_use(rest: &Rest, subject: &Identity, namespace: &str, request: &Request) -> bool {
+fn may_use(rest: &Rest, subject: &Identity, namespace: &str, facts: Facts) -> bool {
     const TO_CHANGE: &[Right] = &[
         Right::Write,
-        Right::TakePart,
+        Right::Participate,
         Right::Acknowledge,
         Right::Edit,
         Right::Publish,
     ];
     let keys = KeyRange::prefix(format!("/{namespace}/").into());
-    let is_write = audit::changes_something(request.method(), request.uri().path());
+    let is_write = facts.effect == Effect::Write;
     let rights = if is_write { TO_CHANGE } else { &[Right::Read] };
     rights.iter().any(|right| {
-        rest.handle
+        rest.handle()
             .auth()
             .permit_some(subject, *right, &keys)
             .is_ok()
@@ -163,11 +162,11 @@ fn share_of(quota: Quota, members: u64) -> Quota {
 fn admit(
     usage: &NamespaceUsage,
     quota: &Quota,
-    request: &Request,
+    facts: Facts,
     subject: &str,
     states: &mut Vec<QuotaState>,
 ) -> Result<Option<Slot>, &'static str> {
-    let is_write = audit::changes_something(request.method(), request.uri().path());
+    let is_write = facts.effect == Effect::Write;
     // The quota of the subject comes first, so that a greedy subject does not use up the quota of
     // all.
     for (policy, limit, writes, who) in [
@@ -191,16 +190,16 @@ fn admit(
         });
         left.ok_or(policy)?;
     }
-    let (policy, limit, slots) = if is_stream(request) {
-        ("streams", quota.streams, &usage.streams)
-    } else if may_wait(request) {
-        // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
-        let limit = quota
-            .waiters
-            .map(|limit| if is_write { limit } else { limit - limit / 4 });
-        ("waiters", limit, &usage.waiters)
-    } else {
-        return Ok(None);
+    let (policy, limit, slots) = match facts.holds {
+        Holds::Nothing => return Ok(None),
+        Holds::Stream => ("streams", quota.streams, &usage.streams),
+        Holds::Waiter => {
+            // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
+            let limit = quota
+                .waiters
+                .map(|limit| if is_write { limit } else { limit - limit / 4 });
+            ("waiters", limit, &usage.waiters)
+        }
     };
     let Some(limit) = limit else { return Ok(None) };
     let taken = take_slot(slots, limit);
@@ -215,59 +214,20 @@ fn admit(
 }
 
 /// The namespace of a request, if it has one.
-fn namespace_requested(request: &Request) -> Option<String> {
-    let of_key = |key: &[u8]| String::from_utf8(namespace_of(key)?.0.to_vec()).ok();
-    let path = request.uri().path().strip_prefix("/v1/")?;
-    let (folder, rest) = path.split_once('/').unwrap_or((path, ""));
-    match folder {
-        "namespaces" | "tokens" => None,
-        "ns" => Some(
-            percent_decode_str(rest.split('/').next()?)
-                .decode_utf8()
-                .ok()?
-                .into_owned(),
-        ),
-        "kv" if !rest.is_empty() => of_key(&Cow::from(percent_decode_str(rest))),
-        "kv" | "watch" => {
-            let mut query = Query::parse(request.uri().query()?).ok()?;
-            of_key(&query.bytes("prefix").or_else(|| query.bytes("key"))?)
-        }
-        _ => {
-            let token_grant = request.extensions().get::<Arc<TokenGrant>>();
-            Some(
-                token_grant
-                    .map(|token_grant| token_grant.home.clone())
-                    .unwrap_or_default()
-                    .as_str()
-                    .to_owned(),
-            )
-        }
+fn namespace_requested(operation: &Operation, request: &Request) -> Option<String> {
+    let target = operation.facts.target;
+    if target == Target::Keys {
+        let keys = operation.keys(request.uri())?;
+        return String::from_utf8(namespace_of(&keys)?.0.to_vec()).ok();
     }
-}
-
-/// Whether a request opens a stream of events.
-fn is_stream(request: &Request) -> bool {
-    let last = request.uri().path().rsplit('/').next();
-    Framing::accepted(request.headers()).is_some() || matches!(last, Some("watch" | "events"))
-}
-
-/// Whether a request may have to wait for other clients: for a lock, for a message, for a change.
-fn may_wait(request: &Request) -> bool {
-    let mut segments = request.uri().path().rsplit('/');
-    let part = match *request.method() {
-        Method::GET => {
-            // Parsed, because a client can escape the name.
-            let query = request
-                .uri()
-                .query()
-                .and_then(|query| Query::parse(query).ok());
-            return query.is_some_and(|mut query| query.bytes("wait").is_some());
-        }
-        Method::POST => segments.next(),
-        Method::PUT => segments.nth(1),
-        _ => None,
-    };
-    matches!(part, Some("claims" | "candidates" | "members" | "parties"))
+    if !target.is_in_namespace() {
+        return None;
+    }
+    let token_grant = request.extensions().get::<Arc<TokenGrant>>();
+    let home = token_grant
+        .map(|token_grant| token_grant.home.clone())
+        .unwrap_or_default();
+    Some(namespace_in(request.uri(), home)?.as_str().to_owned())
 }
 
 fn exceeded(namespace: &str, policy: &'static str, states: &[QuotaState]) -> Problem {
@@ -315,14 +275,7 @@ mod tests {
     use axum::body::Body;
 
     use super::*;
-
-    fn request(method: Method, uri: &str) -> Request {
-        Request::builder()
-            .method(method)
-            .uri(uri)
-            .body(Body::empty())
-            .expect("a request")
-    }
+    use crate::operation::tests::operation_at;
 
     #[test]
     fn a_request_counts_for_its_namespace() {
@@ -337,33 +290,18 @@ mod tests {
             ("/v1/watch?prefix=%2Fpay%2Fkv%2F", Some("pay")),
             ("/v1/watch?prefix=", None),
             ("/v1/namespaces/pay", None),
-            ("/docs", None),
+            ("/v1/kv/ns/pay/a", None),
+            ("/v1/kv/color?prefix=/pay/", None),
+            ("/v1/cluster", None),
+            ("/problems", None),
         ] {
+            let request = Request::get(uri).body(Body::empty()).unwrap();
+            let (operation, _) = operation_at(&format!("GET {uri}"));
             assert_eq!(
-                namespace_requested(&request(Method::GET, uri)).as_deref(),
+                namespace_requested(operation, &request).as_deref(),
                 namespace,
                 "{uri}"
             );
-        }
-    }
-
-    #[test]
-    fn method_and_path_decide_whether_a_request_may_wait() {
-        for (method, uri, expected) in [
-            (Method::PUT, "/v1/locks/a/claims/1f", true),
-            (Method::POST, "/v1/ns/pay/elections/a/candidates", true),
-            (Method::POST, "/v1/queues/a/claims", true),
-            (Method::GET, "/v1/barriers/a?wait=30s", true),
-            (Method::GET, "/v1/barriers/a", false),
-            (Method::PUT, "/v1/barriers/a", false),
-            (
-                Method::POST,
-                "/v1/locks/a/claims/1f/revocation-requests",
-                false,
-            ),
-            (Method::POST, "/v1/queues/a/messages", false),
-        ] {
-            assert_eq!(may_wait(&request(method, uri)), expected, "{uri}");
         }
     }
 }

@@ -6,140 +6,158 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{RefusedPage, Requests, RouteMetrics};
 use axum::Router;
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::Request;
 use axum::handler::Handler;
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::MethodRouter;
+use axum::routing::{MethodFilter, MethodRouter, any, get};
+use coordination::recording_waits;
 use futures::future::BoxFuture;
-use node::recording_waits;
+use server::{Holds, OTHER_ROUTE, RefusedPage, RouteMetrics};
 
 use crate::events::framing::keep_with_stream;
 use crate::lock::if_lock;
 use crate::middleware::{audit, authentication, envelope, namespace_quota, rate_limit};
+use crate::operation::{BASE, KEY_SEGMENT, Operation, Target};
 use crate::problem::{Kind, Problem};
-use crate::routes::{HandlerFn, Operation, Operations, Routes, Rules, method_filter};
+use crate::routes::{HandlerFn, Route};
+use crate::site::compression::compress;
 use crate::state::Rest;
 
-/// A handler inside the layers.
+/// An endpoint inside the layers.
 #[derive(Clone)]
-struct Layered {
-    route: Arc<Route>,
-    handler: HandlerFn,
-    /// `None` for the methods that the route does not have.
-    rules: Option<Rules>,
-}
+struct Layered(Arc<Endpoint>);
 
-/// What the handlers of one path share.
-struct Route {
+struct Endpoint {
     rest: Rest,
-    metrics: RouteMetrics,
+    responder: Responder,
+    operation: Option<&'static Operation>,
+    /// `None` outside `/v1`. The audit log omits the same requests.
+    metrics: Option<RouteMetrics>,
 }
 
-/// The router of `operations` and of `others`, whose speed matters less.
-pub(crate) fn router(rest: Rest, operations: Operations, others: Routes) -> Router {
-    let state = Arc::new((rest.clone(), others.operations));
-    let mut router = others
-        .router
-        .method_not_allowed_fallback(envelope::method_not_allowed)
-        .layer(from_fn_with_state(state, serve_other))
-        .with_state(rest.clone());
-    let mut by_path = BTreeMap::<String, Vec<Operation>>::new();
-    for operation in operations.0 {
-        by_path
-            .entry(operation.path.clone())
-            .or_default()
-            .push(operation);
-    }
-    for (path, operations) in by_path {
-        let route = Route {
+enum Responder {
+    Handler(HandlerFn),
+    /// A page with its compression.
+    Page(Box<MethodRouter>),
+}
+
+/// The router of all operations and `files`, and of unknown paths below `/v1`.
+pub(crate) fn router(
+    rest: &Rest,
+    routes: &'static [Route],
+    files: Vec<(String, MethodRouter)>,
+) -> Router {
+    let layered = |responder, operation, label: Option<&str>| {
+        Layered(Arc::new(Endpoint {
             rest: rest.clone(),
-            metrics: metrics_of(&rest.requests, &path),
-        };
-        router = router.route(&path, methods(&Arc::new(route), operations));
+            responder,
+            operation,
+            metrics: label.map(|label| rest.requests.route_metrics(label.to_owned())),
+        }))
+    };
+    let without_methods = |label: Option<&str>| {
+        let refuse: HandlerFn =
+            |request, rest| Handler::call(envelope::method_not_allowed, request, rest);
+        MethodRouter::new().fallback(layered(Responder::Handler(refuse), None, label))
+    };
+    let mut by_path = BTreeMap::<String, MethodRouter>::new();
+    for route in routes {
+        let operation = &route.operation;
+        let label = label_of(operation);
+        let endpoint = layered(
+            Responder::new(rest, route),
+            Some(operation),
+            label.as_deref(),
+        );
+        let method = MethodFilter::try_from(operation.method.clone()).expect("a standard method");
+        let mut paths = operation.routes();
+        // The wildcard does not match an empty key, which the handler refuses with a reason.
+        paths.extend(
+            operation
+                .path
+                .strip_suffix(KEY_SEGMENT)
+                .map(|path| format!("{BASE}{path}")),
+        );
+        for path in paths {
+            let methods = by_path
+                .remove(&path)
+                .unwrap_or_else(|| without_methods(label.as_deref()));
+            by_path.insert(path, methods.on(method, endpoint.clone()));
+        }
     }
-    router
+    for (path, file) in files {
+        let endpoint = layered(Responder::page(file), None, None);
+        by_path.insert(path, without_methods(None).get(endpoint));
+    }
+    let not_found: HandlerFn = |request, rest| Handler::call(envelope::not_found, request, rest);
+    let not_found = layered(Responder::Handler(not_found), None, Some(OTHER_ROUTE));
+    for path in ["", "/", "/{*unknown}"] {
+        by_path.insert(format!("{BASE}{path}"), any(not_found.clone()));
+    }
+    // Without a state, axum would convert the handler into a service for each request.
+    by_path
+        .into_iter()
+        .fold(Router::new(), |router, (path, methods)| {
+            router.route(&path, methods.with_state(()))
+        })
 }
 
-/// The router for the operations of one path.
-fn methods(route: &Arc<Route>, operations: Vec<Operation>) -> MethodRouter {
-    let layered = |handler, rules| Layered {
-        route: Arc::clone(route),
-        handler,
-        rules,
-    };
-    let not_allowed: HandlerFn =
-        |request, rest| Handler::call(envelope::method_not_allowed, request, rest);
-    let mut methods = MethodRouter::new().fallback(layered(not_allowed, None));
-    for operation in operations {
-        let method = method_filter(&operation.method);
-        methods = methods.on(method, layered(operation.handler, Some(operation.rules)));
+/// The route in the metrics: without a namespace, and in the notation of OpenAPI.
+fn label_of(operation: &Operation) -> Option<String> {
+    (operation.facts.target != Target::Page)
+        .then(|| format!("{BASE}{}", operation.path.replace("{*", "{")))
+}
+
+impl Responder {
+    fn new(rest: &Rest, route: &Route) -> Self {
+        let handler = route.handler;
+        if route.operation.facts.target != Target::Page {
+            return Self::Handler(handler);
+        }
+        let rest = rest.clone();
+        Self::page(get(move |request: Request| handler(request, rest)))
     }
-    // Otherwise axum would convert the handler into a service for each request.
-    methods.with_state(())
+
+    fn page(page: MethodRouter) -> Self {
+        Self::Page(Box::new(compress(page).with_state(())))
+    }
+
+    fn call(&self, request: Request, rest: &Rest) -> BoxFuture<'static, Response> {
+        match self {
+            Self::Handler(handler) => handler(request, rest.clone()),
+            Self::Page(page) => Box::pin(Handler::call(MethodRouter::clone(page), request, ())),
+        }
+    }
 }
 
 impl Handler<(), ()> for Layered {
     type Future = BoxFuture<'static, Response>;
 
-    fn call(self, mut request: Request, (): ()) -> Self::Future {
-        if let Some(rules) = self.rules {
-            request.extensions_mut().insert(rules);
-        }
+    fn call(self, request: Request, (): ()) -> Self::Future {
         Box::pin(recording_waits(async move {
-            let Route { rest, metrics } = &*self.route;
-            let handler = |request| (self.handler)(request, rest.clone());
-            through_layers(rest, Some(metrics), request, handler).await
+            through_layers(&self.0, request).await
         }))
     }
 }
 
-/// Serves a page or an unknown path. The metrics count only requests to `/v1`.
-async fn serve_other(
-    State(state): State<Arc<(Rest, Operations)>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let (rest, operations) = &*state;
-    let route = request.extensions().get::<MatchedPath>();
-    let rules = route.and_then(|route| operations.rules(request.method(), route.as_str()));
-    let path = match route {
-        Some(route) => Some(route.as_str()).filter(|route| route.starts_with("/v1")),
-        None => request
-            .uri()
-            .path()
-            .starts_with("/v1/")
-            .then_some(api::OTHER_ROUTE),
-    };
-    let metrics = path.map(|path| metrics_of(&rest.requests, path));
-    if let Some(rules) = rules {
-        request.extensions_mut().insert(rules);
-    }
-    through_layers(rest, metrics.as_ref(), request, |request| next.run(request)).await
-}
-
-/// The metrics of a route. Its label has no namespace, and parameters in the notation of OpenAPI.
-fn metrics_of(requests: &Requests, path: &str) -> RouteMetrics {
-    requests.of_route(path.replacen("/ns/{ns}", "", 1).replace("{*", "{"))
-}
-
 /// Sends a request through all layers to its handler.
-async fn through_layers<F: Future<Output = Response>>(
-    rest: &Rest,
-    metrics: Option<&RouteMetrics>,
-    mut request: Request,
-    handler: impl FnOnce(Request) -> F,
-) -> Response {
+async fn through_layers(endpoint: &Endpoint, mut request: Request) -> Response {
+    let rest = &endpoint.rest;
+    let operation = endpoint.operation;
     let id = rest.request_ids.next();
     request.extensions_mut().insert(id);
+    if let Some(operation) = operation {
+        request.extensions_mut().insert(operation);
+    }
+    let metrics = endpoint.metrics.as_ref();
     let record = metrics.map(|metrics| metrics.begin(request.method()));
-    let entry = audit::begin(&request);
+    let entry = metrics.and_then(|_| audit::begin(operation, &request));
 
+    let handler = move |request| endpoint.responder.call(request, rest);
     let guard = move |request| if_lock::refuse_unchecked(request, handler);
-    let quota = move |request| namespace_quota::enforce(rest, request, guard);
-    let mut response = match admit(rest, &mut request) {
+    let quota = move |request| namespace_quota::enforce(rest, operation, request, guard);
+    let mut response = match admit(rest, operation, &mut request) {
         Ok(()) => authentication::authenticate(rest, request, quota).await,
         Err(problem) => problem.into_response(),
     };
@@ -158,10 +176,15 @@ async fn through_layers<F: Future<Output = Response>>(
 }
 
 /// The checks before authentication: the origin of a page, the rate of the address, and a ticket.
-fn admit(rest: &Rest, request: &mut Request) -> Result<(), Problem> {
+fn admit(rest: &Rest, operation: Option<&Operation>, request: &mut Request) -> Result<(), Problem> {
     if let Some(RefusedPage(reason)) = request.extensions().get::<RefusedPage>() {
         return Err(Problem::new(Kind::OriginNotAllowed, *reason));
     }
-    rate_limit::enforce(request)?;
-    rest.tickets.redeem(request)
+    if !operation.is_some_and(|operation| operation.facts.effect.is_exempt()) {
+        rate_limit::enforce(request)?;
+    }
+    if operation.is_some_and(|operation| operation.facts.holds == Holds::Stream) {
+        rest.tickets.redeem(request)?;
+    }
+    Ok(())
 }

@@ -8,19 +8,30 @@
 
 use axum::extract::State;
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
+use server::Holds;
 use utoipa::ToSchema;
 
 use crate::middleware::tickets::LIFETIME;
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::body::Json;
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
 use crate::request::query::Query;
 use crate::request::reply::reply;
+use crate::routes::{Route, routes};
 use crate::state::Rest;
+
+/// The operations on tickets. A ticket lets a client in, so the audit log counts it as a change.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Cluster;
+        issue: Users, Read, Nothing, scope None, audit Change;
+    }
+}
 
 /// Longest URL of a stream in bytes.
 const STREAM_BYTES_MAX: usize = 8192;
@@ -67,14 +78,19 @@ pub(crate) struct IssuedTicket {
 pub(crate) async fn issue(
     State(rest): State<Rest>,
     caller: Caller,
-    query: Query,
+    _: Query<()>,
     headers: HeaderMap,
     Json(TicketRequest { stream }): Json<TicketRequest>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
-    let is_stream =
-        stream.len() <= STREAM_BYTES_MAX && stream.starts_with("/v1/") && !stream.contains('#');
-    if !is_stream || stream.parse::<Uri>().is_err() {
+    let is_stream = |uri: Uri| {
+        let operation = rest.operations.find(&Method::GET, uri.path());
+        uri.authority().is_none()
+            && operation.is_some_and(|operation| operation.holds == Holds::Stream)
+    };
+    if stream.len() > STREAM_BYTES_MAX
+        || stream.contains('#')
+        || !stream.parse().is_ok_and(is_stream)
+    {
         return Err(Problem::invalid(
             "stream must be the path of a stream, such as /v1/watch?prefix=app/",
         ));
@@ -92,7 +108,7 @@ pub(crate) async fn issue(
     let url = format!("{stream}{joint}ticket={ticket}");
     Ok(reply(
         StatusCode::CREATED,
-        rest.handle.revision(),
+        rest.handle().revision(),
         [],
         &IssuedTicket {
             url,

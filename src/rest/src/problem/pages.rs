@@ -65,7 +65,7 @@ pub(crate) async fn list(State(rest): State<Rest>, headers: HeaderMap) -> Respon
         return html(index());
     }
     let items = Kind::ALL.map(ProblemKind::from).into();
-    let revision = rest.handle.revision();
+    let revision = rest.handle().revision();
     let all: Listing<ProblemKind> = Listing {
         items,
         next_page_token: None,
@@ -95,7 +95,10 @@ pub(crate) async fn show(
     path: RawPathParams,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let kind = path.iter().next().and_then(|(_, code)| Kind::of_slug(code));
+    let kind = path
+        .iter()
+        .next()
+        .and_then(|(_, code)| Kind::from_slug(code));
     let kind = kind.ok_or_else(|| {
         Problem::new(
             Kind::NotFound,
@@ -105,7 +108,7 @@ pub(crate) async fn show(
     if !accepts(&headers, "text/html") {
         return Ok(reply(
             StatusCode::OK,
-            rest.handle.revision(),
+            rest.handle().revision(),
             [],
             &ProblemKind::from(kind),
         ));

@@ -5,17 +5,17 @@ use std::iter::successors;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use api::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use coordination::wait_for_clients;
 use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
 use model::Rejection;
-use node::wait_for_clients;
 use serde::de::DeserializeOwned;
+use server::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 use tokio::time::Instant;
 
 use crate::middleware::rate_limit;
@@ -48,9 +48,12 @@ impl<T: DeserializeOwned + Default + Send> FromRequest<Rest> for LargeJson<T> {
 
     async fn from_request(request: Request, rest: &Rest) -> Result<Self, Problem> {
         let (parts, body) = request.into_parts();
-        let (caller, _) = identify(&parts, rest).await.map_err(Problem::of_read)?;
+        let (caller, _) = identify(&parts, rest)
+            .await
+            .map_err(Problem::from_read_error)?;
         let text = read_json(Request::from_parts(parts, body), LARGE_JSON_BYTES_MAX).await?;
-        rest.render(&caller, text.len(), || parse(&text).map(Self))
+        rest.coordinator
+            .render(&caller, text.len(), || parse(&text).map(Self))
             .await
     }
 }
@@ -71,7 +74,7 @@ pub(crate) async fn read_json(request: Request, bytes_max: usize) -> Result<Byte
 pub(crate) async fn read_value(rest: &Rest, body: Body) -> Result<Bytes, Problem> {
     let value = read(
         body,
-        rest.handle.config().request_bytes_max,
+        rest.handle().config().request_bytes_max,
         Kind::ValueTooLarge,
     )
     .await;
@@ -105,7 +108,9 @@ pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Resul
             node::Limit::ClientMemory,
             &RequestMemoryExceeded.to_string(),
         )),
-        Ok(Err(error)) if is_late(&*error) => Err(Problem::of_read(Rejection::InvalidAuthToken)),
+        Ok(Err(error)) if is_late(&*error) => {
+            Err(Problem::from_read_error(Rejection::InvalidAuthToken))
+        }
         Ok(Err(error)) => Err(Problem::invalid(format!(
             "the body could not be read: {error}"
         ))),

@@ -9,6 +9,8 @@
 //! [`Idempotent`] happen once, and a repetition at any member gets the first response. PUT and
 //! DELETE need no key, because they are idempotent.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::uri::PathAndQuery;
@@ -47,9 +49,9 @@ where
             let body = B::from_request(Request::from_parts(parts, body), &rest).await?;
             return Ok(Self(rest, body));
         };
-        let namespace = Params::of(&mut parts, &rest).await?.namespace()?;
+        let namespace = Params::extract(&mut parts, &rest).await?.namespace()?;
         // The handler itself may allow less.
-        let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle.config().request_bytes_max);
+        let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle().config().request_bytes_max);
         let body = body::read(body, bytes_max, Kind::RequestTooLarge).await?;
         let fingerprint = fingerprint(&parts.method, &parts.uri, &body);
         let request = RequestKey::new(namespace.responses(), name, fingerprint);
@@ -63,15 +65,17 @@ impl Rest {
     /// A copy whose writes belong to one request, which may be repeated.
     fn for_request(&self, request: RequestKey) -> Self {
         Self {
-            handle: self.handle.for_request(request),
-            ..self.clone()
+            coordinator: self
+                .coordinator
+                .with_handle(self.handle().for_request(request)),
+            shared: Arc::clone(&self.shared),
         }
     }
 
     /// A copy for step `at` of a repeatable request. Without an idempotency key this changes
     /// nothing.
     pub(crate) fn for_part(&self, at: usize) -> Self {
-        self.handle.request().map_or_else(
+        self.handle().request().map_or_else(
             || self.clone(),
             |request| self.for_request(request.part(at)),
         )

@@ -1,24 +1,8 @@
-//! Claims and candidacies of a session. The keys on its lease lead to them, so claims of etcd
-//! clients are included.
+//! Documents of the claims, candidacies and deliveries of a session.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-use model::Rejection;
-use node::Claim;
-use recipes::names::{Namespace, SessionId};
-use recipes::{ClaimRecord, ResourceKind};
+use coordination::session::{self, ClaimState, Delivery};
 use serde::Serialize;
-use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
-
-use crate::request::resource::{Resource, claim_of_key};
-use crate::state::ReadAt;
-
-/// Maximum number of claims in the document of a session, and in its stream. Only root can attach
-/// so many keys to a lease.
-#[expect(clippy::cast_possible_truncation, reason = "a small positive constant")]
-pub(crate) const CLAIMS_MAX: usize = node::DataSize::USER_LEASE_KEYS_MAX as usize + 1000;
 
 /// A session's claim on a lock, or its candidacy in an election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -46,99 +30,37 @@ pub(crate) enum SessionClaimState {
     Unknown,
 }
 
-impl SessionClaim {
-    /// A claim on `resource` that the member could not read because of a [limit](is_limit).
-    pub(crate) fn unknown(resource: &Resource) -> Self {
-        Self {
-            resource: resource.url(),
-            state: SessionClaimState::Unknown,
-            token: None,
-        }
-    }
-
-    /// The claim on `resource`.
-    pub(crate) fn of(resource: &Resource, claim: &Claim) -> Self {
-        let state = if claim.is_held() {
-            SessionClaimState::Held
-        } else {
-            SessionClaimState::Queued
+impl From<session::SessionClaim> for SessionClaim {
+    fn from(claim: session::SessionClaim) -> Self {
+        let (state, token) = match claim.state {
+            ClaimState::Held(token) => (SessionClaimState::Held, Some(token.get())),
+            ClaimState::Queued => (SessionClaimState::Queued, None),
+            ClaimState::Unknown => (SessionClaimState::Unknown, None),
         };
-        let token = claim.is_held().then(|| claim.token.get());
         Self {
-            resource: resource.url(),
+            resource: claim.resource,
             state,
             token,
         }
     }
 }
 
-/// Whether a limit has stopped the read of a claim. Other writers of its queue can cause this, so
-/// it must not hide the session's other claims.
-pub(crate) const fn is_limit(error: &node::Error) -> bool {
-    !matches!(error.limit(), None | Some(node::Limit::Backlog))
+/// A message that a session has taken and not settled.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct SessionDelivery {
+    /// Path of the queue.
+    #[schema(examples("/v1/queues/jobs"))]
+    resource: String,
+    /// Id of the delivery, for `…/claims/{claim}`.
+    #[schema(examples("0000000000001842.1845"))]
+    claim: String,
 }
 
-/// The claims of a session, without claims that the caller may not read.
-pub(crate) async fn claims_of(
-    at: ReadAt<'_>,
-    namespace: &Namespace,
-    session: SessionId,
-) -> Result<Vec<SessionClaim>, node::Error> {
-    let mut claims = Vec::new();
-    for resource in claimed_resources(at, namespace, session)
-        .await
-        .into_iter()
-        .take(CLAIMS_MAX)
-    {
-        match at
-            .rest
-            .handle
-            .locks()
-            .known_claim_of(at.caller, &resource.claimable(), session.lease())
-            .await
-        {
-            Ok(claim) => claims.extend(claim.map(|claim| SessionClaim::of(&resource, &claim))),
-            Err(node::Error::Rejected(Rejection::PermissionDenied)) => {}
-            Err(error) if is_limit(&error) => claims.push(SessionClaim::unknown(&resource)),
-            Err(error) => return Err(error),
+impl From<Delivery> for SessionDelivery {
+    fn from(delivery: Delivery) -> Self {
+        Self {
+            resource: delivery.queue.url(),
+            claim: format!("{}.{}", delivery.message, delivery.token),
         }
-        consume_budget().await;
     }
-    Ok(claims)
-}
-
-/// The resources on which the session has claims. For a claim on a lock set this is the set,
-/// without its locks.
-pub(crate) async fn claimed_resources(
-    at: ReadAt<'_>,
-    namespace: &Namespace,
-    session: SessionId,
-) -> Vec<Resource> {
-    let mut in_records = BTreeSet::new();
-    let mut claims: Vec<(Bytes, Resource)> = Vec::new();
-    for key in at.rest.handle.leases().keys(session.lease()) {
-        consume_budget().await;
-        let found = claim_of_key(namespace, &key).filter(|(_, of)| *of == session);
-        let Some((resource, _)) = found else { continue };
-        if resource.kind == ResourceKind::LockSets {
-            in_records.extend(
-                record_of(at, key.clone())
-                    .await
-                    .keys
-                    .into_iter()
-                    .map(Bytes::from),
-            );
-        }
-        claims.push((key, resource));
-    }
-    claims.retain(|(key, _)| !in_records.contains(key));
-    claims.into_iter().map(|(_, resource)| resource).collect()
-}
-
-/// The record in a claim's key.
-async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
-    let Some(kv) = at.key(key).await.ok().flatten() else {
-        return ClaimRecord::default();
-    };
-    ClaimRecord::of(&kv)
 }

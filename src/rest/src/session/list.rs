@@ -5,8 +5,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use coordination::session::SessionRecord;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::names::{Namespace, SessionId};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::lists::Listing;
 use crate::problem::Problem;
@@ -17,11 +20,24 @@ use crate::request::query::Query;
 use crate::request::range::after;
 use crate::request::reply::reply;
 use crate::session::Session;
-use crate::session::record::{SessionRecord, lifetimes, remaining};
+use crate::session::lifetime::{lifetimes, remaining};
 use crate::state::Rest;
 
 /// Maximum number of ids in one request.
 const IDS_MAX: usize = 100;
+
+/// The filters of the list.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct FilterParams {
+    /// Only sessions with this name. A page may then have fewer entries than `limit`
+    name: Option<String>,
+    /// Only sessions with this label, `label` or `label=value`. A page may then have fewer entries
+    /// than `limit`
+    label: Option<String>,
+    /// Only sessions with these ids: 1 to 100, separated by commas. Without other parameters
+    ids: Option<String>,
+}
 
 /// Lists the open sessions of the namespace in the order of their ids. With `ids` it lists only
 /// these sessions, with their remaining lifetimes. Ended sessions are missing then, and leases of
@@ -33,24 +49,7 @@ const IDS_MAX: usize = 100;
     tag = "sessions",
     params(
         PageParams,
-        (
-            "name" = Option<String>,
-            Query,
-            description = "Only sessions with this name. A page may then have fewer entries than \
-                `limit`"
-        ),
-        (
-            "label" = Option<String>,
-            Query,
-            description = "Only sessions with this label, `label` or `label=value`. A page may \
-                then have fewer entries than `limit`"
-        ),
-        (
-            "ids" = Option<String>,
-            Query,
-            description = "Only sessions with these ids: 1 to 100, separated by commas. Without \
-                other parameters"
-        ),
+        FilterParams,
     ),
     responses((status = 200, description = "A page of sessions", body = Listing<Session>))
 )]
@@ -58,19 +57,18 @@ pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
-    mut query: Query,
+    Query((page, params)): Query<(PageParams, FilterParams)>,
 ) -> Result<Response, Problem> {
-    if let Some(ids) = query.text("ids")? {
-        query.finish()?;
+    let FilterParams { name, label, ids } = params;
+    if let Some(ids) = ids {
+        if name.is_some() || label.is_some() || page != PageParams::default() {
+            return Err(Problem::invalid("parameter \"ids\" excludes all others"));
+        }
         return show_some(&rest, &caller, &namespace, &ids).await;
     }
     let prefix = namespace.session_records();
-    let page = Page::of(&mut query, &prefix)?;
-    let filter = Filter {
-        name: query.text("name")?,
-        label: query.text("label")?,
-    };
-    query.finish()?;
+    let page = Page::new(page, &prefix)?;
+    let filter = Filter { name, label };
     let range = match &page.from {
         None => KeyRange::prefix(prefix.clone()),
         Some(cursor) => after(&prefix, &cursor.after),
@@ -79,7 +77,7 @@ pub(crate) async fn list(
         .with_limit(page.limit)
         .at(page.revision());
     let read = rest
-        .handle
+        .handle()
         .first_of_range(&caller, request)
         .await
         .map_err(|error| page.problem(error))?;
@@ -134,41 +132,42 @@ async fn show_some(
             "ids may have at most {IDS_MAX} entries"
         )));
     }
-    let auth = rest.handle.auth();
+    let auth = rest.handle().auth();
     let records = KeyRange::prefix(namespace.session_records());
     auth.with_catch_up(caller, || auth.permit_read(caller, &records))
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     // A member that is behind would omit an open session, as if it had ended.
-    rest.handle
+    rest.handle()
         .confirm_reads()
         .await
-        .map_err(Problem::of_read)?;
+        .map_err(Problem::from_read_error)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
-    let lifetimes = lifetimes(rest, caller, &leases).await;
+    let lifetimes = lifetimes(&rest.coordinator, caller, &leases).await;
     // The roles may have changed during the wait.
     auth.permit_read(caller, &records)
-        .map_err(Problem::of_read)?;
-    let revision = rest.handle.revision();
+        .map_err(Problem::from_read_error)?;
+    let revision = rest.handle().revision();
     let mut items = Vec::new();
     for (at, id) in ids.into_iter().enumerate() {
         let lifetime = lifetimes
             .as_ref()
             .map(|lifetimes| lifetimes.get(at).copied().flatten());
         // Without a response of the leader, a session counts as alive if this member has its lease.
-        let ttl = rest.handle.leases().ttl_for(caller, id.lease());
+        let ttl = rest.handle().leases().ttl_for(caller, id.lease());
         let Some(ttl) = ttl.filter(|_| lifetime != Some(None) && is_of(rest, namespace, id)) else {
             continue;
         };
         let record = rest
+            .coordinator
             .at(caller, revision)
             .key(namespace.session_record(id))
             .await
-            .map_err(Problem::of_read)?;
+            .map_err(Problem::from_read_error)?;
         let record = record
             .filter(|kv| kv.lease == id.lease())
-            .map(|kv| SessionRecord::of(&kv));
-        let session = Session::of(rest, id, record.unwrap_or_default(), Some(ttl), revision);
+            .map(|kv| SessionRecord::from_kv(&kv));
+        let session = Session::new(rest, id, record.unwrap_or_default(), Some(ttl), revision);
         items.push(Session {
             expires_in: lifetime.flatten().map(remaining),
             ..session
@@ -185,7 +184,7 @@ async fn show_some(
 /// Whether a lease has keys in the namespace, such as the record of a session.
 fn is_of(rest: &Rest, namespace: &Namespace, id: SessionId) -> bool {
     let prefix = namespace.keys();
-    rest.handle.leases().has_key_below(id.lease(), &prefix)
+    rest.handle().leases().has_key_below(id.lease(), &prefix)
 }
 
 /// Conditions for listed sessions.
@@ -219,11 +218,11 @@ pub(crate) fn session_of(
     let id = SessionId::parse(id)
         .ok()
         .filter(|id| id.lease() == kv.lease)?;
-    Some(Session::of(
+    Some(Session::new(
         rest,
         id,
-        SessionRecord::of(kv),
-        rest.handle.leases().ttl_of_key(kv),
+        SessionRecord::from_kv(kv),
+        rest.handle().leases().ttl_of_key(kv),
         revision,
     ))
 }

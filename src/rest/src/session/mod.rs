@@ -5,14 +5,12 @@
 //! and a session exists only under the path of its own namespace.
 
 pub(crate) mod claims;
-pub(crate) mod deliveries;
 pub(crate) mod events;
-pub(crate) mod keepalives;
+pub(crate) mod lifetime;
 pub(crate) mod list;
 pub(crate) mod new_session;
-pub(crate) mod notice;
 pub(crate) mod participation;
-pub(crate) mod record;
+pub(crate) mod routes;
 pub(crate) mod settings;
 
 use std::collections::BTreeMap;
@@ -22,9 +20,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use model::{Identity, Rejection, Revision};
+use coordination::session::{self, SessionRecord, claims_of, deliveries_of, find_record};
+use model::{Rejection, Revision};
 use node::Error;
-use recipes::names::{Namespace, SessionId};
+use recipes::names::{SessionId, namespace_url};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -36,10 +35,8 @@ use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
 use crate::request::reply::reply;
-use crate::request::url;
-use crate::session::claims::{SessionClaim, claims_of};
-use crate::session::deliveries::{SessionDelivery, deliveries_of};
-use crate::session::record::{Lifetime, SessionRecord, expires_in};
+use crate::session::claims::{SessionClaim, SessionDelivery};
+use crate::session::lifetime::{Lifetime, expires_in};
 use crate::session::settings::{SessionRequest, ttl_seconds};
 use crate::state::Rest;
 
@@ -101,7 +98,7 @@ pub(crate) struct KeepaliveRequest {
 
 impl Session {
     /// The session with this record. It has no TTL if it has just ended.
-    pub(crate) fn of(
+    pub(crate) fn new(
         rest: &Rest,
         id: SessionId,
         record: SessionRecord,
@@ -148,20 +145,21 @@ pub(crate) async fn create(
     Idempotent(rest, Json(request)): Idempotent<Json<SessionRequest>>,
 ) -> Result<Response, Problem> {
     let (ttl, record) = request.check(&namespace)?;
-    let opening = rest.handle.sessions().open(
+    let opening = session::open(
+        &rest.coordinator,
         caller.0,
         None,
         ttl,
         namespace.session_records(),
         record.write(),
     );
-    let opened = opening.await.map_err(Problem::of_write)?;
-    let id = SessionId::of(opened.lease);
+    let opened = opening.await.map_err(Problem::from_write_error)?;
+    let id = SessionId::from_lease(opened.lease);
     if !opened.is_new {
         return Err(conflict(id));
     }
-    let location = format!("{}/sessions/{id}", url::of_namespace(&namespace));
-    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
+    let location = format!("{}/sessions/{id}", namespace_url(&namespace));
+    let session = Session::new(&rest, id, record, Some(opened.ttl), opened.revision);
     Ok(reply(
         StatusCode::CREATED,
         opened.revision,
@@ -206,25 +204,29 @@ pub(crate) async fn open(
     let (ttl, record) = request.check(&namespace)?;
     let prefix = namespace.session_records();
     let lease = id.lease();
-    let opening =
-        rest.handle
-            .sessions()
-            .open(caller.identity(), Some(lease), ttl, prefix, record.write());
-    let opened = opening.await.map_err(Problem::of_write)?;
+    let opening = session::open(
+        &rest.coordinator,
+        caller.identity(),
+        Some(lease),
+        ttl,
+        prefix,
+        record.write(),
+    );
+    let opened = opening.await.map_err(Problem::from_write_error)?;
     let status = if opened.is_new {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
     if !opened.is_new {
-        let known = find_record(&rest, &caller, &namespace, id)
+        let known = find_record(&rest.coordinator, &caller, &namespace, id)
             .await
-            .map_err(Problem::of_read)?;
-        let granted = ttl.max(rest.handle.config().lease_ttl_min());
+            .map_err(Problem::from_read_error)?;
+        let granted = ttl.max(rest.handle().config().lease_ttl_min());
         let is_owner =
             |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
         let is_own = rest
-            .handle
+            .handle()
             .leases()
             .info(lease)
             .is_some_and(|info| is_owner(&info.owner));
@@ -232,7 +234,7 @@ pub(crate) async fn open(
             return Err(conflict(id));
         }
     }
-    let session = Session::of(&rest, id, record, Some(opened.ttl), opened.revision);
+    let session = Session::new(&rest, id, record, Some(opened.ttl), opened.revision);
     Ok(reply(status, opened.revision, [], &session))
 }
 
@@ -265,27 +267,33 @@ pub(crate) async fn show(
         },
     ): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let kv = rest
-        .handle
-        .sessions()
-        .record(&caller, id.lease(), namespace.session_record(id))
-        .await;
-    let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
-    let revision = rest.handle.revision();
-    let ttl = rest.handle.leases().ttl_of_key(&kv);
+    let kv = session::record(
+        &rest.coordinator,
+        &caller,
+        id.lease(),
+        namespace.session_record(id),
+    )
+    .await;
+    let kv = kv
+        .map_err(Problem::from_read_error)?
+        .ok_or_else(|| not_found(id))?;
+    let revision = rest.handle().revision();
+    let ttl = rest.handle().leases().ttl_of_key(&kv);
     let (expires_in, claims, deliveries) = tokio::join!(
-        expires_in(&rest, &kv),
-        claims_of(rest.latest(&caller), &namespace, id),
-        deliveries_of(rest.latest(&caller), &namespace, id)
+        expires_in(&rest.coordinator, &kv),
+        claims_of(rest.coordinator.latest(&caller), &namespace, id),
+        deliveries_of(rest.coordinator.latest(&caller), &namespace, id)
     );
     let session = Session {
         expires_in,
-        ..Session::of(&rest, id, SessionRecord::of(&kv), ttl, revision)
+        ..Session::new(&rest, id, SessionRecord::from_kv(&kv), ttl, revision)
     };
+    let claims = claims.map_err(Problem::from_read_error)?;
+    let deliveries = deliveries.map_err(Problem::from_read_error)?;
     let state = SessionState {
         session,
-        claims: claims.map_err(Problem::of_read)?,
-        deliveries: Some(deliveries.map_err(Problem::of_read)?),
+        claims: claims.into_iter().map(Into::into).collect(),
+        deliveries: Some(deliveries.into_iter().map(Into::into).collect()),
     };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
@@ -321,17 +329,19 @@ pub(crate) async fn keep_alive(
         .ttl
         .map(ttl_seconds)
         .transpose()?
-        .map(|ttl| ttl.max(rest.handle.config().lease_ttl_min()));
-    let info = rest
-        .handle
-        .sessions()
-        .find_own(&caller, id.lease(), &namespace.session_record(id))
-        .await;
+        .map(|ttl| ttl.max(rest.handle().config().lease_ttl_min()));
+    let info = session::find_own(
+        &rest.coordinator,
+        &caller,
+        id.lease(),
+        &namespace.session_record(id),
+    )
+    .await;
     let info = info
-        .map_err(Problem::of_read)?
+        .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(id))?;
     if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
-        rest.handle
+        rest.handle()
             .leases()
             .change_ttl(caller.identity(), id.lease(), ttl)
             .await
@@ -341,19 +351,19 @@ pub(crate) async fn keep_alive(
                         "only the owner of a session and root can change its TTL",
                     )
                 }
-                error => Problem::of_write(error),
+                error => Problem::from_write_error(error),
             })?;
     }
     let renewed = rest
-        .handle
+        .handle()
         .leases()
         .keep_alive_for(&caller, id.lease())
         .await
-        .map_err(Problem::of_write)?;
+        .map_err(Problem::from_write_error)?;
     let ttl = renewed.ok_or_else(|| not_found(id))?;
     Ok(reply(
         StatusCode::OK,
-        rest.handle.revision(),
+        rest.handle().revision(),
         [],
         &Lifetime::read(&rest, &namespace, id.lease(), ttl),
     ))
@@ -381,44 +391,31 @@ pub(crate) async fn close(
         },
     ): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let found = rest
-        .handle
-        .sessions()
-        .find_to_close(&caller, id.lease(), &namespace.session_record(id))
-        .await;
-    let found = found.map_err(Problem::of_read)?;
+    let found = session::find_to_close(
+        &rest.coordinator,
+        &caller,
+        id.lease(),
+        &namespace.session_record(id),
+    )
+    .await;
+    let found = found.map_err(Problem::from_read_error)?;
     if found.is_none() {
-        let is_another = rest.handle.leases().exists(id.lease());
+        let is_another = rest.handle().leases().exists(id.lease());
         return if is_another {
             Err(not_found(id))
         } else {
             Ok(StatusCode::NO_CONTENT.into_response())
         };
     }
-    match rest.handle.leases().revoke(caller.0, id.lease()).await {
+    match rest.handle().leases().revoke(caller.0, id.lease()).await {
         Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        Err(error) => Err(Problem::of_write(error)),
+        Err(error) => Err(Problem::from_write_error(error)),
     }
 }
 
 /// The problem of a session that does not exist.
 pub(crate) fn not_found(id: SessionId) -> Problem {
     Problem::new(Kind::SessionNotFound, format!("there is no session {id}"))
-}
-
-/// The record of a session of `namespace`. A key with its name on another lease does not count.
-pub(crate) async fn find_record(
-    rest: &Rest,
-    caller: &Identity,
-    namespace: &Namespace,
-    id: SessionId,
-) -> Result<Option<SessionRecord>, Error> {
-    let record = rest
-        .handle
-        .sessions()
-        .record(caller, id.lease(), namespace.session_record(id))
-        .await?;
-    Ok(record.as_ref().map(SessionRecord::of))
 }

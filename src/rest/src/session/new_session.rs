@@ -1,7 +1,7 @@
 //! The session of a claim, a candidacy, a party or a member: a PUT names an open session, and a
 //! POST opens a new one in the same step.
 
-use node::SessionRequest as OwnerSession;
+use coordination::session::{self, SessionRequest as OwnerSession};
 use recipes::names::{Namespace, SessionId};
 
 use crate::problem::Problem;
@@ -99,12 +99,9 @@ pub(crate) async fn open_session(
     id: SessionId,
 ) -> Result<OwnerSession, Problem> {
     let record = namespace.session_record(id);
-    if rest
-        .handle
-        .sessions()
-        .is_open(id.lease(), &record)
+    if session::is_open(&rest.coordinator, id.lease(), &record)
         .await
-        .map_err(Problem::of_read)?
+        .map_err(Problem::from_read_error)?
     {
         return Ok(OwnerSession::Existing(id.lease()));
     }

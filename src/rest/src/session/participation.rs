@@ -6,7 +6,8 @@
 //! that one function serves both.
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use node::SessionRequest as OwnerSession;
+use coordination::session::SessionRequest as OwnerSession;
+use recipes::Resource;
 use serde::de::DeserializeOwned;
 
 use crate::lock::if_lock::Guarded;
@@ -16,7 +17,6 @@ use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::Idempotent;
 use crate::request::path::MemberPath;
-use crate::request::resource::Resource;
 use crate::session::new_session::{OpensSession, open_session};
 use crate::state::Rest;
 

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coordination::session::{SessionRecord, TEXT_BYTES_MAX};
+use recipes::ResourceKind;
+use recipes::lock::{LOCK_DELAY_SECONDS_MAX, LockDelay};
 use recipes::names::Namespace;
-use recipes::{LOCK_DELAY_SECONDS_MAX, LockDelay, ResourceKind};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use crate::request::duration::ApiDuration;
-use crate::session::record::{SessionRecord, TEXT_BYTES_MAX};
 
 /// Default TTL of a session: short, so that the claims of a crashed client end soon.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);

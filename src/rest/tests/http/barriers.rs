@@ -2,11 +2,11 @@
 
 use std::pin::pin;
 
+use coordination::barrier::{self, WaitOutcome};
 use http::Method;
 use model::{Identity, KeyRange, LeaseId};
-use node::WaitOutcome;
-use recipes::Session;
-use recipes::sync::{Arrive, ArriveOutcome, Enter};
+use recipes::barrier::{Arrive, ArriveOutcome, Enter};
+use recipes::session::Session;
 use serde_json::json;
 use testkit::{Poller, TIMEOUT};
 
@@ -262,6 +262,7 @@ async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
     let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let anyone = Identity::default;
     let prefix = "/default/cyclic-barriers/step/";
     let other = format!("{STEP}/parties");
@@ -281,7 +282,7 @@ async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
             parties: 2,
             generation: None,
         };
-        let mut late = pin!(handle.barriers().arrive(anyone(), arrive, TIMEOUT));
+        let mut late = pin!(barrier::arrive(&coordinator, anyone(), arrive, TIMEOUT));
         until_written(&handle, &format!("{prefix}parties/"), late.as_mut()).await;
         if leaves {
             handle.leases().revoke(anyone(), lease).await.unwrap();
@@ -321,6 +322,7 @@ async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
     let member = RestMember::start().await;
     let client = member.client;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let lease = LeaseId::new(1);
     let other = async || {
         client
@@ -341,7 +343,12 @@ async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
         session: Session::Existing(lease),
         count: 3,
     };
-    let mut late = pin!(handle.barriers().enter(Identity::default(), enter, TIMEOUT));
+    let mut late = pin!(barrier::enter(
+        &coordinator,
+        Identity::default(),
+        enter,
+        TIMEOUT
+    ));
     until_written(&handle, &format!("{prefix}waiters/"), late.as_mut()).await;
     handle
         .leases()
@@ -510,7 +517,7 @@ async fn invalid_requests_are_refused() {
     }
     let below = KeyRange::prefix("/default/".into());
     let left = member
-        .handle()
+        .coordinator()
         .keys(&Identity::default(), below)
         .await
         .unwrap();

@@ -2,9 +2,10 @@
 
 use std::pin::pin;
 
+use coordination::lock::{self, ClaimRequest};
+use coordination::session::SessionRequest;
 use http::Method;
 use model::{Identity, KeyRange, LeaseId, RangeRequest};
-use node::{ClaimRequest, SessionRequest};
 
 use crate::support::{Client, KEEP, RestMember, TestResponse, joined};
 
@@ -56,14 +57,15 @@ async fn a_position_that_another_request_has_reported_is_kept() {
 async fn an_unreported_claim_is_released() {
     let member = RestMember::start().await;
     let client = member.client;
-    let handle = member.handle();
+    let coordinator = member.coordinator();
     let lease = LeaseId::new(i64::from_str_radix(&client.session().await, 16).unwrap());
     let lock = ClaimRequest::mutex(
         "/default/locks/orders/".into(),
         SessionRequest::Existing(lease),
     );
     // The client disconnects after the command was sent.
-    let claim = handle.locks().claim(
+    let claim = lock::claim(
+        &coordinator,
         Identity::default(),
         ClaimRequest {
             keep_position: false,
@@ -80,7 +82,7 @@ async fn an_unreported_claim_is_released() {
 async fn a_request_about_a_past_claim_ends_no_later_one() {
     let member = RestMember::start().await;
     let client = member.client;
-    let handle = member.handle();
+    let coordinator = member.coordinator();
     let holder = client.session().await;
     let waiter = client.session().await;
     let holds = format!("{ORDERS}/claims/{holder}");
@@ -88,12 +90,10 @@ async fn a_request_about_a_past_claim_ends_no_later_one() {
     client.put(&holds, "").await.expect(201);
     client.put(&waits, KEEP).await.expect(202);
     let lease = LeaseId::new(i64::from_str_radix(&waiter, 16).unwrap());
-    let lock = node::Claimable::Mutex {
+    let lock = recipes::lock::Claimable::Mutex {
         prefix: "/default/locks/orders/".into(),
     };
-    let gone = handle
-        .locks()
-        .claim_of(&Identity::default(), &lock, lease)
+    let gone = lock::claim_of(&coordinator, &Identity::default(), &lock, lease)
         .await
         .unwrap()
         .unwrap();
@@ -103,9 +103,7 @@ async fn a_request_about_a_past_claim_ends_no_later_one() {
     client.until_waiting("orders", 1).await;
     // Gives the waiting request time to start watching its claim.
     client.get(&format!("{waits}?wait=20ms")).await.expect(200);
-    handle
-        .locks()
-        .wait_until_decided(&Identity::default(), &gone)
+    lock::wait_until_decided(&coordinator, &Identity::default(), &gone)
         .await
         .unwrap();
     client.delete(&holds).await.expect(204);
@@ -412,7 +410,7 @@ async fn every_write_can_depend_on_a_lock() {
         ),
         (
             Method::PUT,
-            "/v1/configs/shop/prod/labels/stable",
+            "/v1/configs/shop/prod/labels/live",
             None,
             r#"{"version":1}"#,
         ),

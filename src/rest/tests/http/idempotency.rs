@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http::Method;
 use model::{Identity, LeaseId, Rejection};
 use node::RequestKey;
-use recipes::Session;
-use recipes::sync::{Take, TakeOutcome};
+use recipes::queue::{Take, TakeOutcome};
+use recipes::session::Session;
 use serde_json::{Value, json};
 
 use crate::support::{Client, RestMember, TestResponse};
@@ -32,7 +32,7 @@ async fn no_client_touches_the_lease_that_keeps_the_responses() {
     let handle = member.handle();
     let minute = u32::try_from(handle.wall_clock_ms() / 60_000 % (1 << 20)).expect("few bits");
     let nobody = Identity::default;
-    for lease in [minute, minute + 1].map(LeaseId::of_the_cluster) {
+    for lease in [minute, minute + 1].map(LeaseId::from_internal_number) {
         let granted = handle.leases().grant(nobody(), lease, 3).await;
         assert_eq!(granted, Err(Rejection::LeaseExists.into()));
         client
@@ -402,6 +402,7 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
         "mine".to_owned(),
         [7; 16],
     ));
+    let coordinator = member.coordinator().with_handle(request.clone());
     let take = || {
         let take = Take {
             messages: "/default/queues/jobs/".into(),
@@ -410,11 +411,9 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
             consumer_attempts_max: None,
             dead: "/default/queues/jobs.dead/".into(),
             attempts_max: "/default/_meta/queues/jobs/max_attempts".into(),
-            session: Session::New(request.leases().plain(300).expect("a lease")),
+            session: Session::New(request.leases().new_lease(300).expect("a lease")),
         };
-        request
-            .queues()
-            .take(Identity::default(), take, Duration::ZERO)
+        coordination::queue::take(&coordinator, Identity::default(), take, Duration::ZERO)
     };
     // The client disconnects after the command was sent.
     assert!(futures::poll!(pin!(take())).is_pending());

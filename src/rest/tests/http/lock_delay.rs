@@ -1,5 +1,6 @@
 //! Lock delay: a lock remains taken for a while after its holder's session has expired.
 
+use coordination::session;
 use http::Method;
 use model::{Identity, LeaseId};
 
@@ -15,12 +16,12 @@ async fn open(client: Client, document: &str) -> String {
 /// Lets a session expire, as if its client had died.
 fn let_end(member: &RestMember, session: &str) {
     let lease = LeaseId::new(i64::from_str_radix(session, 16).expect("an id"));
-    drop(
-        member
-            .handle()
-            .sessions()
-            .disconnect_grace(Identity::default(), lease, 0),
-    );
+    drop(session::disconnect_grace(
+        &member.coordinator(),
+        Identity::default(),
+        lease,
+        0,
+    ));
 }
 
 /// The event stream of a session with claims.

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use coordination::election::{self, CampaignRequest};
+use coordination::lock::{self, ClaimOutcome, ClaimRequest};
+use coordination::session::{self, SessionRequest};
 use http::Method;
 use model::{
     AuthCommand, Grant, Identity, KeyRange, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet,
 };
-use node::{CampaignRequest, ClaimOutcome, ClaimRequest, Claimable, SessionRequest};
+use recipes::lock::Claimable;
 use testkit::{Poller, TIMEOUT, with_frozen_clock};
 use tokio::time::timeout;
 
@@ -23,7 +26,10 @@ async fn change(member: &RestMember, command: AuthCommand) {
     member
         .handle()
         .auth()
-        .change(Identity::of_user(ROOT.to_owned(), auth.revision()), command)
+        .change(
+            Identity::from_user(ROOT.to_owned(), auth.revision()),
+            command,
+        )
         .await
         .expect("root may");
 }
@@ -55,8 +61,8 @@ async fn with_guest() -> (RestMember, User, User) {
         },
     )
     .await;
-    let svc = User::of(&member, "svc").await;
-    let guest = User::of(&member, &name).await;
+    let svc = User::create(&member, "svc").await;
+    let guest = User::create(&member, &name).await;
     (member, svc, guest)
 }
 
@@ -96,7 +102,7 @@ async fn end_logins(member: &RestMember, deletes: bool) {
 async fn until_waiting(member: &RestMember, count: u64) {
     let poller = Poller::start();
     while member
-        .handle()
+        .coordinator()
         .metrics()
         .claims_waiting
         .load(Ordering::Relaxed)
@@ -308,7 +314,7 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
 }
 
 fn guest_of(member: &RestMember) -> Identity {
-    Identity::of_user(
+    Identity::from_user(
         "guest".to_owned(),
         member.handle().auth().current().revision(),
     )
@@ -343,7 +349,7 @@ async fn two_leases(member: &RestMember, owner: &Identity) -> [LeaseId; 2] {
 }
 
 async fn campaign(
-    handle: &node::Handle,
+    coordinator: &coordination::Coordinator,
     identity: Identity,
     prefix: &'static str,
     lease: LeaseId,
@@ -357,16 +363,16 @@ async fn campaign(
         wait,
         keep_position: true,
     };
-    handle.elections().campaign(identity, request).await
+    election::campaign(coordinator, identity, request).await
 }
 
 #[tokio::test]
 async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
     let (member, ..) = with_guest().await;
-    let handle = member.handle();
+    let coordinator = member.coordinator();
     let guest = guest_of(&member);
     let [lease, _] = two_leases(&member, &guest).await;
-    let grace = handle.sessions().disconnect_grace(guest, lease, 0);
+    let grace = session::disconnect_grace(&coordinator, guest, lease, 0);
     assert!(grace.renew().await);
     attach(&member, "/alice/locks/l/1", lease).await;
     assert!(!grace.renew().await);
@@ -379,10 +385,11 @@ async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
 async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
     let (member, ..) = with_guest().await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let owner = Identity::cluster();
     let [lease, _] = two_leases(&member, &owner).await;
     attach(&member, "/default/locks/l/1", lease).await;
-    let open = |client| handle.sessions().disconnect_grace(client, lease, 0);
+    let open = |client| session::disconnect_grace(&coordinator, client, lease, 0);
     let own = open(owner);
     let other = [(); 20].map(|()| open(guest_of(&member)));
     attach(&member, "/alice/locks/l/1", lease).await;
@@ -410,7 +417,7 @@ async fn a_stream_neither_renews_nor_ends_a_session_after_its_token_is_withdrawn
     let is_withdrawn = Arc::<AtomicBool>::default();
     let token = participant("a", Arc::clone(&is_withdrawn));
     let [lease, _] = two_leases(&member, &token).await;
-    let grace = member.handle().sessions().disconnect_grace(token, lease, 0);
+    let grace = session::disconnect_grace(&member.coordinator(), token, lease, 0);
     assert!(grace.renew().await);
     is_withdrawn.store(true, Ordering::Relaxed);
     assert!(!grace.renew().await);
@@ -423,9 +430,10 @@ async fn a_stream_neither_renews_nor_ends_a_session_after_its_token_is_withdrawn
 async fn a_session_ends_only_with_the_last_stream_of_its_client() {
     let (member, ..) = with_guest().await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let guest = guest_of(&member);
     let [lease, _] = two_leases(&member, &guest).await;
-    let open = || handle.sessions().disconnect_grace(guest.clone(), lease, 0);
+    let open = || session::disconnect_grace(&coordinator, guest.clone(), lease, 0);
     let first = open();
     let second = open();
     drop(first);
@@ -447,13 +455,14 @@ async fn a_session_ends_only_with_the_last_stream_of_its_client() {
 async fn only_its_owner_reads_the_record_of_a_session_without_the_right_to_read() {
     let member = secured(None).await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let [owner, other] = ["owner", "other"].map(|subject| {
-        let rights = RightSet::of(&[Right::TakePart, Right::Write]);
+        let rights = RightSet::from_rights(&[Right::Participate, Right::Write]);
         let grant = Grant::new(vec![(rights, "/pay/".into())]).expect("a grant");
-        Identity::of_subject(format!("issuer#{subject}"), Arc::new(grant))
+        Identity::from_subject(format!("issuer#{subject}"), Arc::new(grant))
     });
-    let sessions = handle.sessions();
-    let opened = sessions.open(
+    let opened = session::open(
+        &coordinator,
         owner.clone(),
         None,
         600,
@@ -462,14 +471,14 @@ async fn only_its_owner_reads_the_record_of_a_session_without_the_right_to_read(
     );
     let lease = opened.await.expect("a session").lease;
     let key = || format!("/pay/_sessions/{:x}", lease.get()).into();
-    let record = sessions.record(&owner, lease, key()).await;
+    let record = session::record(&coordinator, &owner, lease, key()).await;
     assert_eq!(
         record.expect("the owner may").expect("a record").value,
         "{}"
     );
     assert_eq!(handle.auth().permit_renewal(&other, lease), Ok(()));
     assert_eq!(
-        sessions.record(&other, lease, key()).await,
+        session::record(&coordinator, &other, lease, key()).await,
         Err(Rejection::PermissionDenied.into())
     );
     drop(handle);
@@ -571,10 +580,10 @@ async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
         wait: TIMEOUT,
         keep_position: false,
     };
-    let handle = member.handle();
+    let coordinator = member.coordinator();
     let guest = guest_of(&member);
     let waiting =
-        tokio::spawn(async move { handle.elections().campaign(guest, request).await.err() });
+        tokio::spawn(async move { election::campaign(&coordinator, guest, request).await.err() });
     until_waiting(&member, 1).await;
     dismiss(&member).await;
     assert_eq!(
@@ -592,14 +601,15 @@ async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
 async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
     let member = secured(None).await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let token = |expires_at_ms, is_withdrawn| {
         let grant = Grant::new(vec![(
-            RightSet::of(&[Right::Read, Right::TakePart]),
+            RightSet::from_rights(&[Right::Read, Right::Participate]),
             "/pay/".into(),
         )])
         .unwrap();
         let grant = grant.until(expires_at_ms, Arc::new(AtomicBool::new(is_withdrawn)));
-        Identity::of_subject("issuer#a".to_owned(), Arc::new(grant))
+        Identity::from_subject("issuer#a".to_owned(), Arc::new(grant))
     };
     let valid = token(handle.wall_clock_ms() + 600_000, false);
     let lock = "/pay/locks/l/";
@@ -611,21 +621,26 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
             keep_position: true,
             ..claim
         };
-        handle.locks().claim(valid.clone(), claim).await.unwrap();
+        lock::claim(&coordinator, valid.clone(), claim)
+            .await
+            .unwrap();
     }
     let resource = Claimable::Mutex {
         prefix: lock.into(),
     };
     for is_withdrawn in [false, true] {
-        let refused = handle
-            .locks()
-            .wait(&token(1, is_withdrawn), &resource, leases[1], None, TIMEOUT)
-            .await
-            .err();
+        let refused = lock::wait(
+            &coordinator,
+            &token(1, is_withdrawn),
+            &resource,
+            leases[1],
+            None,
+            TIMEOUT,
+        )
+        .await
+        .err();
         assert_eq!(refused, Some(Rejection::InvalidAuthToken.into()));
-        let left = handle
-            .locks()
-            .claim_of(&valid, &resource, leases[1])
+        let left = lock::claim_of(&coordinator, &valid, &resource, leases[1])
             .await
             .unwrap();
         assert_eq!(left.is_none(), is_withdrawn);
@@ -636,11 +651,11 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
 /// An access token of a subject that may take part below `/pay/`.
 fn participant(subject: &str, is_withdrawn: Arc<AtomicBool>) -> Identity {
     let grant = Grant::new(vec![(
-        RightSet::of(&[Right::Read, Right::TakePart]),
+        RightSet::from_rights(&[Right::Read, Right::Participate]),
         "/pay/".into(),
     )])
     .expect("a grant");
-    Identity::of_subject(
+    Identity::from_subject(
         format!("issuer#{subject}"),
         Arc::new(grant.until(u64::MAX, is_withdrawn)),
     )
@@ -650,6 +665,7 @@ fn participant(subject: &str, is_withdrawn: Arc<AtomicBool>) -> Identity {
 async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdrawn() {
     let member = secured(None).await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let is_withdrawn = Arc::<AtomicBool>::default();
     let lease = LeaseId::new(1);
     let token = participant("a", Arc::clone(&is_withdrawn));
@@ -660,12 +676,14 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
         .await
         .unwrap();
     let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
-    let held = handle.locks().claim(token.clone(), claim).await.unwrap();
+    let held = lock::claim(&coordinator, token.clone(), claim)
+        .await
+        .unwrap();
     assert!(matches!(held, ClaimOutcome::Held { .. }), "{held:?}");
     let until_free = async {
         is_withdrawn.store(true, Ordering::Relaxed);
-        let is_free = |keys: &node::Keys| keys.is_empty().then_some(());
-        handle
+        let is_free = |keys: &coordination::Keys| keys.is_empty().then_some(());
+        coordinator
             .wait_until(
                 &Identity::cluster(),
                 KeyRange::prefix(lock.into()),
@@ -675,7 +693,13 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
             .await
     };
     assert_eq!(
-        Box::pin(handle.sessions().while_renewing(&token, lease, until_free)).await,
+        Box::pin(session::while_renewing(
+            &coordinator,
+            &token,
+            lease,
+            until_free
+        ))
+        .await,
         Ok(Some(()))
     );
     member.stop().await;
@@ -685,13 +709,14 @@ async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdraw
 async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_session_id() {
     let member = secured(None).await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let election = "/pay/elections/e/";
     let [own, other] = ["a", "b"].map(|subject| participant(subject, Arc::default()));
     let [leader, id] = two_leases(&member, &own).await;
-    campaign(&handle, own.clone(), election, leader, Duration::ZERO)
+    campaign(&coordinator, own.clone(), election, leader, Duration::ZERO)
         .await
         .unwrap();
-    let mut late = pin!(campaign(&handle, own, election, id, TIMEOUT));
+    let mut late = pin!(campaign(&coordinator, own, election, id, TIMEOUT));
     until_written(&handle, election, late.as_mut()).await;
     handle
         .leases()
@@ -699,7 +724,7 @@ async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_se
         .await
         .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
-    campaign(&handle, other, election, id, Duration::ZERO)
+    campaign(&coordinator, other, election, id, Duration::ZERO)
         .await
         .unwrap();
     handle
@@ -715,8 +740,9 @@ async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_se
 async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
     let (member, ..) = with_guest().await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let guest = guest_of(&member);
-    let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
+    let svc = Identity::from_user("svc".to_owned(), handle.auth().current().revision());
     let claim =
         |lease| ClaimRequest::mutex("/default/locks/l/".into(), SessionRequest::Existing(lease));
     let mut lease = LeaseId::NONE;
@@ -727,9 +753,7 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
             .await
             .unwrap()
             .1;
-        handle
-            .locks()
-            .claim(svc.clone(), claim(lease))
+        lock::claim(&coordinator, svc.clone(), claim(lease))
             .await
             .unwrap();
     }
@@ -737,7 +761,8 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
         wait: TIMEOUT,
         ..claim(lease)
     };
-    let waiting = tokio::spawn(async move { handle.locks().claim(guest, repeated).await.err() });
+    let waiting =
+        tokio::spawn(async move { lock::claim(&coordinator, guest, repeated).await.err() });
     until_waiting(&member, 1).await;
     dismiss(&member).await;
     assert_eq!(
@@ -752,15 +777,16 @@ async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
 async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id() {
     let member = secured(None).await;
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let election = "/pay/elections/e/";
     let is_withdrawn = Arc::<AtomicBool>::default();
     let own = participant("a", Arc::clone(&is_withdrawn));
     let other = participant("b", Arc::default());
     let [leader, id] = two_leases(&member, &own).await;
-    campaign(&handle, own.clone(), election, leader, Duration::ZERO)
+    campaign(&coordinator, own.clone(), election, leader, Duration::ZERO)
         .await
         .unwrap();
-    let mut late = pin!(campaign(&handle, own, election, id, TIMEOUT));
+    let mut late = pin!(campaign(&coordinator, own, election, id, TIMEOUT));
     until_written(&handle, election, late.as_mut()).await;
     is_withdrawn.store(true, Ordering::Relaxed);
     handle
@@ -769,7 +795,7 @@ async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id(
         .await
         .unwrap();
     handle.leases().grant(other.clone(), id, 600).await.unwrap();
-    campaign(&handle, other, election, id, Duration::ZERO)
+    campaign(&coordinator, other, election, id, Duration::ZERO)
         .await
         .unwrap();
     assert_eq!(late.await, Err(Rejection::InvalidAuthToken.into()));

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
+use coordination::Coordinator;
 use futures::FutureExt;
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt, Full};
@@ -12,7 +13,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use jwt::{Algorithm, EncodingKey, Header, encode};
-use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
+use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT, RangeRequest};
 use node::{Handle, LoginPriority};
 use serde_json::{Value, json};
 use server::{AccessTokens, Options, SecretKey};
@@ -53,6 +54,11 @@ impl RestMember {
             address: member.address,
         };
         Self { client, member }
+    }
+
+    /// Direct access to the recipes, without HTTP.
+    pub(crate) fn coordinator(&self) -> Coordinator {
+        self.member.coordinator()
     }
 
     /// Direct access to the member, without HTTP.
@@ -384,10 +390,10 @@ pub(crate) async fn until_written(
     let deadline = Instant::now() + TIMEOUT;
     let count = async || {
         handle
-            .count(&Identity::cluster(), range.clone())
+            .range(&Identity::cluster(), RangeRequest::new(range.clone()))
             .await
             .expect("a count")
-            .0
+            .count
     };
     let before = count().await;
     while count().await == before {

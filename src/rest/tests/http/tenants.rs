@@ -535,6 +535,7 @@ async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
             .problem(403, "permission-denied");
     }
     let handle = member.handle();
+    let coordinator = member.coordinator();
     let lease = Some(LeaseId::new(0x1f));
     let opened = session::open(
         &coordinator,

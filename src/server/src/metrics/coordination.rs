@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use node::Handle;
+use coordination::Coordinator;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -13,12 +13,12 @@ use super::encode::{counter, counter_sample, family, gauge, histogram, read, sig
 
 /// Metrics of the recipes.
 #[derive(Debug)]
-pub(super) struct CoordinationCollector(pub(super) Handle);
+pub(super) struct CoordinationCollector(pub(super) Coordinator);
 
 impl Collector for CoordinationCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let measured = self.0.metrics();
-        let in_use = self.0.in_use();
+        let in_use = self.0.handle().in_use();
         let queues = measured.queues.counts();
         for (name, help, value) in [
             (
@@ -73,7 +73,9 @@ impl Collector for CoordinationCollector {
             &measured.claim_waits.counts(),
         )?;
         let help = "Rollouts of the cluster that reached a state while this member ran.";
-        let rows = RolloutState::ALL.into_iter().zip(&measured.rollouts);
+        let rows = RolloutState::ALL
+            .into_iter()
+            .zip(&self.0.handle().metrics().rollouts);
         let rows = rows.map(|(state, count)| ([("state", state.name().to_owned())], read(count)));
         family(
             &mut encoder,

@@ -17,8 +17,8 @@ mod requests;
 
 use std::sync::Arc;
 
+use ::coordination::Coordinator;
 use bytes::Bytes;
-use node::Handle;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::gauge::Gauge;
@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use self::about::{ProcessCollector, VersionCollector};
 use self::certificates::Certificates;
-pub(crate) use self::client_versions::ClientVersions;
+pub use self::client_versions::ClientVersions;
 use self::coordination::CoordinationCollector;
 pub(crate) use self::format::Format;
 use self::limits::LimitsCollector;
@@ -40,14 +40,35 @@ use crate::connection::account::Accounts;
 use crate::options::Options;
 use crate::traffic::Traffic;
 
+/// The metrics that the APIs record.
+#[derive(Debug)]
+pub struct ApiMetrics {
+    /// REST requests.
+    pub requests: Requests,
+    /// gRPC calls.
+    pub calls: Calls,
+    /// gRPC calls by the version of their client.
+    pub client_versions: ClientVersions,
+    /// Bytes of gRPC bodies.
+    pub traffic: Traffic,
+}
+
+impl ApiMetrics {
+    /// `served` counts requests of all kinds.
+    pub(crate) fn new(served: &Arc<node::Traffic>) -> Self {
+        Self {
+            requests: Requests::new(served),
+            calls: Calls::new(served),
+            client_versions: ClientVersions::default(),
+            traffic: Traffic::default(),
+        }
+    }
+}
+
 /// All metrics of a member.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    pub(crate) calls: Calls,
-    pub(crate) client_versions: ClientVersions,
-    pub(crate) requests: Requests,
-    pub(crate) traffic: Traffic,
     certificates: Certificates,
     health_success: Gauge,
     health_failures: Gauge,
@@ -56,8 +77,14 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new(handle: Handle, accounts: Arc<Accounts>, options: &Options) -> Self {
-        let mut metrics = Self::without_member(handle.traffic());
+    pub(crate) fn new(
+        coordinator: Coordinator,
+        apis: &ApiMetrics,
+        accounts: Arc<Accounts>,
+        options: &Options,
+    ) -> Self {
+        let handle = coordinator.handle().clone();
+        let mut metrics = Self::without_member(apis);
         metrics.registry.register(
             "quorate_log_lost_lines",
             "Log lines that were dropped because the output was blocked",
@@ -79,24 +106,20 @@ impl Metrics {
             .register_collector(Box::new(MemberCollector(handle.clone())));
         metrics
             .registry
-            .register_collector(Box::new(CoordinationCollector(handle.clone())));
+            .register_collector(Box::new(CoordinationCollector(coordinator)));
         metrics
             .registry
             .register_collector(Box::new(RaftCollector(handle)));
         metrics
     }
 
-    /// All metrics except those of the member. `served` counts requests of all kinds.
-    pub(crate) fn without_member(served: &Arc<node::Traffic>) -> Self {
+    /// All metrics except those of the member.
+    pub(crate) fn without_member(apis: &ApiMetrics) -> Self {
         let mut registry = Registry::default();
-        let calls = Calls::new(served);
-        let client_versions = ClientVersions::default();
-        registry.register_collector(Box::new(calls.clone()));
-        registry.register_collector(Box::new(client_versions.clone()));
-        let requests = Requests::new(served);
-        let traffic = Traffic::default();
-        requests.register(&mut registry);
-        traffic.register(&mut registry);
+        registry.register_collector(Box::new(apis.calls.clone()));
+        registry.register_collector(Box::new(apis.client_versions.clone()));
+        apis.requests.register(&mut registry);
+        apis.traffic.register(&mut registry);
         // Gauges, because etcd's names of these counters lack the suffix that the format requires.
         let health_success = Gauge::default();
         let health_failures = Gauge::default();
@@ -115,10 +138,6 @@ impl Metrics {
         let pages = Default::default();
         Self {
             registry,
-            calls,
-            client_versions,
-            requests,
-            traffic,
             certificates: Certificates::default(),
             health_success,
             health_failures,
@@ -184,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn requests_that_arrive_together_share_a_page() {
         let renderings = Arc::default();
-        let mut metrics = Metrics::without_member(&Arc::default());
+        let mut metrics = Metrics::without_member(&ApiMetrics::new(&Arc::default()));
         metrics
             .registry
             .register_collector(Box::new(Renderings(Arc::clone(&renderings))));

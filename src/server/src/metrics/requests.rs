@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordination::waited;
 use http::{Method, StatusCode};
-use node::{Traffic, waited};
+use node::Traffic;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -7,9 +7,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordination::Coordinator;
+use coordination::election::{self, CampaignRequest};
+use coordination::lock::{self, Claim, ClaimOutcome, ClaimRequest};
+use coordination::session::{self, SessionRequest};
 use model::{Identity, LeaseId};
-use node::{CampaignRequest, Claim, ClaimOutcome, ClaimRequest, Error, Handle, SessionRequest};
-use recipes::ValueMetadata;
+use node::Error;
+use recipes::election::ValueMetadata;
 use testkit::checker::history::{Consistency, Hold, Op, Outcome, Request, Test};
 
 use super::{Client, send_request};
@@ -44,7 +48,7 @@ impl Resource {
     /// Requests the resource from a member, and waits in the queue.
     async fn claim(
         self,
-        handle: Handle,
+        coordinator: Coordinator,
         identity: Identity,
         session: SessionRequest,
     ) -> Result<ClaimOutcome, Error> {
@@ -58,7 +62,7 @@ impl Resource {
                     keep_position,
                     ..ClaimRequest::mutex(prefix, session)
                 };
-                handle.locks().claim(identity, request).await
+                lock::claim(&coordinator, identity, request).await
             }
             Self::Leadership => {
                 let value = Bytes::new();
@@ -76,7 +80,7 @@ impl Resource {
                     wait,
                     keep_position,
                 };
-                handle.elections().campaign(identity, request).await
+                election::campaign(&coordinator, identity, request).await
             }
         }
     }
@@ -113,14 +117,16 @@ async fn claim(client: &mut Client, resource: Resource) -> Option<(Claim, u64)> 
             record: Bytes::new(),
         }
     };
-    let response = client.cluster.send_request(client.node, TIMEOUT, |handle| {
-        resource.claim(handle, client.identity(), session)
-    });
+    let response = client
+        .cluster
+        .coordinate(client.node, TIMEOUT, |coordinator| {
+            resource.claim(coordinator, client.identity(), session)
+        });
     match response.await.ok()? {
         ClaimOutcome::Held { claim, .. } => Some((claim, called)),
         ClaimOutcome::Queued { .. }
         | ClaimOutcome::Busy { .. }
-        | ClaimOutcome::QueueFull { .. }
+        | ClaimOutcome::WaitQueueFull { .. }
         | ClaimOutcome::SessionNotFound
         | ClaimOutcome::Lost
         | ClaimOutcome::OtherClaim
@@ -135,11 +141,16 @@ async fn claim(client: &mut Client, resource: Resource) -> Option<(Claim, u64)> 
 async fn open(client: &Client) -> Option<LeaseId> {
     let opened = client
         .cluster
-        .send_request(client.node, TIMEOUT, |handle| async move {
-            handle
-                .sessions()
-                .open(client.identity(), None, TTL, bytes(SESSIONS), Bytes::new())
-                .await
+        .coordinate(client.node, TIMEOUT, |coordinator| async move {
+            session::open(
+                &coordinator,
+                client.identity(),
+                None,
+                TTL,
+                bytes(SESSIONS),
+                Bytes::new(),
+            )
+            .await
         });
     opened.await.ok().map(|session| session.lease)
 }
@@ -155,8 +166,8 @@ async fn hang_up(client: &mut Client, resource: Resource, session: SessionReques
     drop(
         client
             .cluster
-            .send_request(client.node, timeout, |handle| {
-                resource.claim(handle, client.identity(), session)
+            .coordinate(client.node, timeout, |coordinator| {
+                resource.claim(coordinator, client.identity(), session)
             })
             .await,
     );

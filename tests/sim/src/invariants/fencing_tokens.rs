@@ -4,8 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordination::lock::{self, ClaimOutcome, ClaimRequest};
+use coordination::session::SessionRequest;
 use model::Revision;
-use node::{ClaimOutcome, ClaimRequest, SessionRequest};
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
@@ -35,8 +36,9 @@ impl Tokens {
                 record: Bytes::new(),
             };
             let claim = ClaimRequest::mutex(bytes("fenced/"), session);
-            let response = cluster.send_request(node, TIMEOUT, |handle| async move {
-                let outcome = handle.locks().claim(cluster.tenants.root(), claim).await?;
+            let response = cluster.coordinate(node, TIMEOUT, |coordinator| async move {
+                let handle = coordinator.handle();
+                let outcome = lock::claim(&coordinator, cluster.tenants.root(), claim).await?;
                 let (ClaimOutcome::Held { claim, .. } | ClaimOutcome::Queued { claim }) = &outcome
                 else {
                     return Ok(None);

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use model::{DeleteRequest, Grant, Identity, PutRequest, Rejection, RightSet};
+use node::Node;
+use node::testing::start;
 
 use super::*;
-use crate::Node;
-use crate::testing::start;
 
 const BELOW: &[u8] = b"/ns/";
 
@@ -15,27 +15,36 @@ fn below() -> KeyRange {
     KeyRange::prefix(Bytes::from_static(BELOW))
 }
 
-async fn started(folder: &Path) -> (Node, Handle) {
-    let node = start(folder.join("member")).await;
-    let handle = node.handle();
-    (node, handle)
+async fn started(folder: &Path) -> (Node, Coordinator) {
+    let mut node = start(folder.join("member")).await;
+    let coordinator = Coordinator::start(&mut node);
+    (node, coordinator)
 }
 
-async fn put(handle: &Handle, key: &'static str) -> Revision {
+async fn put(coordinator: &Coordinator, key: &'static str) -> Revision {
     let put = PutRequest {
         key: key.into(),
         value: key.into(),
         ..PutRequest::default()
     };
-    handle.put(Identity::default(), put).await.unwrap().revision
+    coordinator
+        .handle
+        .put(Identity::default(), put)
+        .await
+        .unwrap()
+        .revision
 }
 
-async fn delete(handle: &Handle, key: &'static str) {
+async fn delete(coordinator: &Coordinator, key: &'static str) {
     let delete = DeleteRequest {
         range: KeyRange::Single(key.into()),
         prev_kv: false,
     };
-    handle.delete(Identity::default(), delete).await.unwrap();
+    coordinator
+        .handle
+        .delete(Identity::default(), delete)
+        .await
+        .unwrap();
 }
 
 fn names(keys: &Keys) -> Vec<&str> {
@@ -47,16 +56,16 @@ fn names(keys: &Keys) -> Vec<&str> {
 #[tokio::test]
 async fn every_revision_that_touches_the_keys_is_shown_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, handle) = started(folder.path()).await;
-    put(&handle, "/ns/a").await;
-    let mut follower = handle
+    let (node, coordinator) = started(folder.path()).await;
+    put(&coordinator, "/ns/a").await;
+    let mut follower = coordinator
         .follow_keys(&Identity::default(), below())
         .await
         .unwrap();
     assert_eq!(names(follower.keys()), ["/ns/a"]);
-    put(&handle, "/elsewhere").await;
-    let second = put(&handle, "/ns/b").await;
-    delete(&handle, "/ns/a").await;
+    put(&coordinator, "/elsewhere").await;
+    let second = put(&coordinator, "/ns/b").await;
+    delete(&coordinator, "/ns/a").await;
     assert_eq!(follower.next_update().await.unwrap(), KeysUpdate::Changed);
     assert_eq!(
         (names(follower.keys()), follower.keys().revision()),
@@ -66,7 +75,7 @@ async fn every_revision_that_touches_the_keys_is_shown_once() {
     assert_eq!(names(follower.keys()), ["/ns/b"]);
     assert_eq!(follower.keys().first_created().unwrap().key, "/ns/b");
 
-    let mut again = handle
+    let mut again = coordinator
         .follow_keys_since(&Identity::default(), below(), second.previous())
         .await
         .unwrap();
@@ -80,16 +89,17 @@ async fn every_revision_that_touches_the_keys_is_shown_once() {
 #[tokio::test]
 async fn neither_compaction_nor_the_end_of_the_member_is_a_change() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, handle) = started(folder.path()).await;
-    let first = put(&handle, "/ns/a").await;
-    put(&handle, "/ns/b").await;
-    let head = put(&handle, "/ns/c").await;
-    handle
+    let (node, coordinator) = started(folder.path()).await;
+    let first = put(&coordinator, "/ns/a").await;
+    put(&coordinator, "/ns/b").await;
+    let head = put(&coordinator, "/ns/c").await;
+    coordinator
+        .handle
         .maintenance()
         .compact(Identity::default(), head, false)
         .await
         .unwrap();
-    let compacted = handle
+    let compacted = coordinator
         .follow_keys_since(&Identity::default(), below(), first)
         .await
         .unwrap_err();
@@ -97,9 +107,9 @@ async fn neither_compaction_nor_the_end_of_the_member_is_a_change() {
 
     let unmet = |keys: &Keys| keys.get(b"/ns/a").is_none().then_some(());
     let waiting = tokio::spawn({
-        let handle = handle.clone();
+        let coordinator = coordinator.clone();
         async move {
-            handle
+            coordinator
                 .wait_until(
                     &Identity::default(),
                     below(),
@@ -110,13 +120,14 @@ async fn neither_compaction_nor_the_end_of_the_member_is_a_change() {
         }
     });
     // The waiting request follows the keys as soon as a later follower has returned a change.
-    let mut follower = handle
+    let mut follower = coordinator
         .follow_keys(&Identity::default(), below())
         .await
         .unwrap();
-    let head = put(&handle, "/ns/d").await;
+    let head = put(&coordinator, "/ns/d").await;
     follower.next_update().await.unwrap();
-    handle
+    coordinator
+        .handle
         .maintenance()
         .compact(Identity::default(), head, false)
         .await
@@ -133,15 +144,15 @@ async fn neither_compaction_nor_the_end_of_the_member_is_a_change() {
 #[tokio::test]
 async fn what_is_true_already_is_found_without_waiting_and_what_never_is_ends_with_the_wait() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, handle) = started(folder.path()).await;
-    put(&handle, "/ns/a").await;
-    let decided = handle
+    let (node, coordinator) = started(folder.path()).await;
+    put(&coordinator, "/ns/a").await;
+    let decided = coordinator
         .wait_until(&Identity::default(), below(), Duration::ZERO, |keys| {
             Some(keys.len())
         })
         .await;
     assert_eq!(decided, Ok(Some(1)));
-    let undecided = handle
+    let undecided = coordinator
         .wait_until(
             &Identity::default(),
             below(),
@@ -153,9 +164,10 @@ async fn what_is_true_already_is_found_without_waiting_and_what_never_is_ends_wi
     node.stop().await.unwrap();
 }
 
-fn leave_one_mib(handle: &Handle) -> MemoryReservation {
+fn leave_one_mib(coordinator: &Coordinator) -> MemoryReservation {
     let bytes = admission::FOLLOWED_BYTES_MAX - (1 << 20);
-    handle
+    coordinator
+        .handle
         .reserve_followed(&Identity::default(), b"ns", bytes)
         .unwrap()
 }
@@ -163,22 +175,26 @@ fn leave_one_mib(handle: &Handle) -> MemoryReservation {
 #[tokio::test]
 async fn a_user_follows_so_many_keys_at_a_time() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, handle) = started(folder.path()).await;
-    let _others = leave_one_mib(&handle);
+    let (node, coordinator) = started(folder.path()).await;
+    let _others = leave_one_mib(&coordinator);
     for key in ["/ns/a", "/ns/b"] {
         let put = PutRequest {
             key: key.into(),
             value: vec![7; 600_000].into(),
             ..PutRequest::default()
         };
-        handle.put(Identity::default(), put).await.unwrap();
+        coordinator
+            .handle
+            .put(Identity::default(), put)
+            .await
+            .unwrap();
     }
-    let follow = async || handle.follow_keys(&Identity::default(), below()).await;
+    let follow = async || coordinator.follow_keys(&Identity::default(), below()).await;
     let first = follow().await.unwrap();
     let reads = || {
-        handle
-            .context()
-            .metrics
+        coordinator
+            .handle
+            .metrics()
             .ranges
             .load(std::sync::atomic::Ordering::Relaxed)
     };
@@ -190,7 +206,7 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     assert_eq!(reads(), before, "the refusal needs no read");
     drop(first);
     let mut first = follow().await.unwrap();
-    delete(&handle, "/ns/a").await;
+    delete(&coordinator, "/ns/a").await;
     first.next_update().await.unwrap();
     follow().await.unwrap();
     node.stop().await.unwrap();
@@ -200,33 +216,37 @@ async fn a_user_follows_so_many_keys_at_a_time() {
 #[tokio::test]
 async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
     let folder = tempfile::tempdir().unwrap();
-    let (node, handle) = started(folder.path()).await;
-    let _others = leave_one_mib(&handle);
+    let (node, coordinator) = started(folder.path()).await;
+    let _others = leave_one_mib(&coordinator);
     for key in ["/ns/a", "/ns/b"] {
         let put = PutRequest {
             key: key.into(),
             value: vec![7; 300_000].into(),
             ..PutRequest::default()
         };
-        handle.put(Identity::default(), put).await.unwrap();
+        coordinator
+            .handle
+            .put(Identity::default(), put)
+            .await
+            .unwrap();
     }
     let caller = Identity::default();
     let prefix = Bytes::from_static(BELOW);
     let wait = |since, wait| {
-        handle.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3)
+        coordinator.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3)
     };
     let waiting =
         futures::future::join_all((0..50).map(|_| wait(Revision::ZERO, Duration::from_secs(60))));
     let changes = async {
         wait(Revision::ZERO, Duration::ZERO).await.unwrap();
-        let elsewhere = put(&handle, "/elsewhere").await;
+        let elsewhere = put(&coordinator, "/elsewhere").await;
         let (revision, keys) = wait(elsewhere, Duration::ZERO).await.unwrap();
         assert_eq!(
             (revision, *keys),
             (elsewhere, 2),
             "the summary is as new as the request needs"
         );
-        put(&handle, "/ns/c").await
+        put(&coordinator, "/ns/c").await
     };
     let (responses, third) = tokio::join!(waiting, changes);
     let (_, first) = responses[0].clone().unwrap();
@@ -261,17 +281,21 @@ fn followed_keys_do_not_keep_the_message_of_an_event() {
 #[tokio::test]
 async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_limits() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(directory.path().join("a")).await;
-    let handle = node.handle();
+    let mut node = start(directory.path().join("a")).await;
+    let coordinator = Coordinator::start(&mut node);
     let mut followers = Vec::new();
     for prefix in ["a-", "b-"] {
-        let grant = Grant::new(vec![(RightSet::from_rights(&[Right::Read]), prefix.into())]).unwrap();
-        let tenant =
-            Identity::from_subject(prefix.to_owned(), grant.with_tenant("issuer", prefix).into());
+        let grant =
+            Grant::new(vec![(RightSet::from_rights(&[Right::Read]), prefix.into())]).unwrap();
+        let tenant = Identity::from_subject(
+            prefix.to_owned(),
+            grant.with_tenant("issuer", prefix).into(),
+        );
         for number in 0..22 {
             let key = format!("{prefix}{number}").into();
             let value = vec![0; 50_000].into();
-            handle
+            coordinator
+                .handle
                 .put(
                     Identity::default(),
                     PutRequest {
@@ -283,12 +307,12 @@ async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_l
                 .await
                 .unwrap();
         }
-        let follower = handle
+        let follower = coordinator
             .follow_keys(&tenant, KeyRange::prefix(prefix.into()))
             .await
             .unwrap();
         followers.push(follower.for_member().unwrap());
     }
-    drop((handle, followers));
+    drop((coordinator, followers));
     node.stop().await.unwrap();
 }

@@ -3,13 +3,12 @@
 use model::{
     Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Term, TxnRequest,
 };
+use node::WAIT_QUEUE_KEYS_MAX;
+use node::privileged::{ApplyEventSender, apply_events, followed_memory};
 use recipes::lock::{TARGETS_MAX, contender_key};
 use state::{Machine, MemoryLocation, Payload};
 
 use super::*;
-use crate::WAIT_QUEUE_KEYS_MAX;
-use crate::followed_keys::followed_memory;
-use crate::inbox::{ApplyEventSender, apply_events};
 
 const WAIT_QUEUE: &[u8] = b"/locks/a/";
 

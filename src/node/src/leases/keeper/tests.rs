@@ -1,12 +1,10 @@
 //! The end of leases on a whole member.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Grant, Identity, KeyValue, LeaseId, PutRequest, Right, RightSet};
-use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
 use crate::testing;
@@ -62,100 +60,6 @@ async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
             handle.leases().info(long).is_some(),
             "the lease ended with day {day}"
         );
-    }
-    drop(handle);
-    node.stop().await.unwrap();
-}
-
-#[tokio::test]
-async fn a_claim_whose_wait_is_over_leaves_in_a_job_of_its_tenant() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = testing::start(directory.path().join("a")).await;
-    let handle = node.handle();
-    let grant = async || {
-        handle
-            .leases()
-            .grant(Identity::default(), LeaseId::NONE, 3600)
-            .await
-            .unwrap()
-            .1
-    };
-    let request =
-        |lease| crate::ClaimRequest::mutex("l/".into(), crate::SessionRequest::Existing(lease));
-    handle
-        .locks()
-        .claim(Identity::default(), request(grant().await))
-        .await
-        .unwrap();
-    let mut busy = JoinSet::new();
-    for _ in 0..1000 {
-        let handle = handle.clone();
-        busy.spawn(async move {
-            handle
-                .give_up_as_job(&Identity::default(), |_| pending::<Result<(), _>>())
-                .await
-        });
-    }
-    let member = handle.clone();
-    let lease = grant().await;
-    let short = crate::ClaimRequest {
-        wait: Duration::from_nanos(1),
-        keep_position: false,
-        ..request(lease)
-    };
-    let waiting =
-        tokio::spawn(async move { member.locks().claim(Identity::default(), short).await });
-    // Without a permit, the claim would leave during these writes.
-    for _ in 0..100 {
-        grant().await;
-    }
-    assert!(!waiting.is_finished());
-    busy.shutdown().await;
-    assert!(matches!(
-        waiting.await.unwrap(),
-        Ok(crate::ClaimOutcome::Busy { .. })
-    ));
-    drop(handle);
-    node.stop().await.unwrap();
-}
-
-#[tokio::test]
-async fn the_session_of_a_closed_stream_ends_in_a_job_of_its_tenant() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = testing::start(directory.path().join("a")).await;
-    let handle = node.handle();
-    let grant = async || {
-        handle
-            .leases()
-            .grant(Identity::default(), LeaseId::NONE, 3600)
-            .await
-            .unwrap()
-            .1
-    };
-    let mut busy = JoinSet::new();
-    for _ in 0..1000 {
-        let handle = handle.clone();
-        busy.spawn(async move {
-            handle
-                .give_up_as_job(&Identity::default(), |_| pending::<Result<(), _>>())
-                .await
-        });
-    }
-    let lease = grant().await;
-    drop(
-        handle
-            .sessions()
-            .disconnect_grace(Identity::default(), lease, 0),
-    );
-    yield_now().await;
-    // Without a permit, the end of the session would be applied before this grant.
-    grant().await;
-    assert!(handle.leases().info(lease).is_some());
-    busy.shutdown().await;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while handle.leases().info(lease).is_some() {
-        assert!(Instant::now() < deadline, "the session shall end");
-        grant().await;
     }
     drop(handle);
     node.stop().await.unwrap();
@@ -220,10 +124,14 @@ async fn the_leases_of_all_subjects_of_a_tenant_share_its_permits() {
     let handle = node.handle();
     testing::enable_auth(&handle).await;
     let wait_queue = async |subject: &str, prefix: &'static str, namespace| {
-        let grant = Grant::new(vec![(RightSet::of(&[Right::Write]), prefix.into())]).unwrap();
-        let identity = Identity::of_subject(
+        let grant = Grant::new(vec![(
+            RightSet::from_rights(&[Right::Write]),
+            prefix.into(),
+        )])
+        .unwrap();
+        let identity = Identity::from_subject(
             subject.to_owned(),
-            Arc::new(grant.of_tenant("issuer", namespace)),
+            Arc::new(grant.with_tenant("issuer", namespace)),
         );
         let lease = handle
             .leases()

@@ -1,11 +1,11 @@
 //! Estimates, and requests that etcd accepts although they look expensive.
 
 use admission::Limit;
-use model::Command;
+use model::{Command, Revision};
+use recipes::lock::Guard;
 
 use super::*;
 use crate::writes::estimate::Estimate;
-use crate::{ClaimRequest, SessionRequest};
 
 fn small_put() -> Op {
     Op::Put(put("/eve/a", 0, LeaseId::NONE))
@@ -114,12 +114,8 @@ async fn the_estimate_counts_a_wait_queue_only_if_the_user_may_read_it() {
     let id = member.grant(LeaseId::NONE, 600).await;
     let claim = async |prefix: &'static str| {
         member.fill(prefix, 6_000, 0, LeaseId::NONE).await;
-        let request = ClaimRequest::mutex(prefix.into(), SessionRequest::Existing(id));
-        member
-            .handle
-            .locks()
-            .claim(member.eve.clone(), request)
-            .await
+        let request = mutex_claim(prefix, Session::Existing(id));
+        member.handle.run(member.eve.clone(), request).await
     };
     claim("/eve/l/").await.unwrap();
     assert_eq!(member.retries(), 0);
@@ -135,4 +131,25 @@ fn a_lease_has_at_most_2_gib() {
     assert_eq!(estimate.check_memory(), Ok(()));
     estimate.kib_on_lease += 1;
     assert_eq!(estimate.check_memory(), Err(Limit::WriteData.into()));
+}
+
+/// Too many slashes get the same check as too many keys.
+#[tokio::test(start_paused = true)]
+async fn each_write_checks_the_wait_queues_of_its_recipe_and_its_guards() {
+    let member = Member::start().await;
+    let id = member.grant(LeaseId::NONE, 600).await;
+    let prefix = format!("/eve/{}", "a/".repeat(30));
+    let refusal = Some(Limit::NameDepth.into());
+    let claim = mutex_claim(&prefix, Session::Existing(id));
+    assert_eq!(
+        member.handle.run(member.eve.clone(), claim).await.err(),
+        refusal
+    );
+    let guard = Guard {
+        prefix: prefix.into(),
+        token: Revision::FIRST,
+    };
+    let guarded = member.handle.while_held(&[guard]).unwrap();
+    let write = guarded.put(member.eve.clone(), put("/eve/a", 0, id));
+    assert_eq!(write.await.err(), refusal);
 }

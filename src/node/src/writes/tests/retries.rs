@@ -2,11 +2,13 @@
 
 use admission::Limit;
 use model::{AuthCommand, Command, PutResponse, Rejection, Term};
+use recipes::lock::ClaimOutcome;
 use tokio::task::JoinHandle;
 
 use super::*;
 use crate::writes::source::{Payer, Source};
-use crate::{ClaimOutcome, ClaimRequest, Error, SessionRequest, Unavailable};
+use crate::writes::writer::EndingLease;
+use crate::{Error, Unavailable};
 
 type Retried = JoinHandle<Result<PutResponse, Error>>;
 
@@ -97,19 +99,11 @@ async fn each_attempt_checks_the_rights_again() {
 #[tokio::test(start_paused = true)]
 async fn only_the_successful_attempt_opens_a_session_and_gets_a_token() {
     let member = Member::start_with(|config| config.first_budget_max = 1).await;
-    let session = SessionRequest::New {
-        ttl: 60,
-        record_prefix: "/eve/_sessions/".into(),
-        record: "{}".into(),
-    };
-    let request = ClaimRequest::mutex("/eve/locks/l/".into(), session);
+    let session = Session::New(member.handle.leases().new_lease(60).unwrap());
+    let request = mutex_claim("/eve/locks/l/", session);
     let before = member.handle.revision();
-    let outcome = member
-        .handle
-        .locks()
-        .claim(member.eve.clone(), request)
-        .await;
-    let Ok(ClaimOutcome::Held { claim, .. }) = outcome else {
+    let outcome = member.handle.run(member.eve.clone(), request).await;
+    let Ok((_, ClaimOutcome::Claimed { claim, .. })) = outcome else {
         panic!("{outcome:?}");
     };
     assert!(member.retries() >= 2);
@@ -121,7 +115,7 @@ async fn only_the_successful_attempt_opens_a_session_and_gets_a_token() {
 async fn a_decision_of_the_leader_is_retried_only_in_its_term() {
     let member = Member::start_with(|config| config.first_budget_max = 1).await;
     let decide_in = async |term| {
-        let job = Source::default().begin(Payer::of_namespace(b"eve")).await;
+        let job = Source::default().begin(Payer::from_namespace(b"eve")).await;
         let command = Command::Put(put("/eve/a", 0, LeaseId::NONE));
         let writer = &member.handle.context().writer;
         writer
@@ -145,12 +139,12 @@ async fn a_late_retry_ends_no_new_lease_with_the_same_id() {
         let id = large_lease(&member, if has_stream { 600 } else { 2 }).await;
         let occupied = occupy(member.large()).unwrap();
         if has_stream {
-            drop(
-                member
-                    .handle
-                    .sessions()
-                    .disconnect_grace(member.eve.clone(), id, 0),
-            );
+            let eve = member.eve.clone();
+            let job = Source::default().begin(member.handle.payer(&eve)).await;
+            let handle = member.handle.for_job(job);
+            let lease = (id, leases.info(id).unwrap().owner);
+            let ending = EndingLease::new(&handle.context().reader, id);
+            tokio::spawn(async move { handle.leases().shorten(&eve, lease, ending, 0).await });
         }
         until(|| member.large().waits() == 1).await;
         leases.revoke(member.root.clone(), id).await.unwrap();

@@ -8,19 +8,19 @@
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use configuration::layers::Selection;
+use configuration::selection::Selection;
 use configuration::set::ConfigSet;
-use model::Revision;
+use coordination::config::Changes;
+use recipes::config::followed_range;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::config::changes::{Changes, NextStep};
-use crate::config::layers::{local_pointers, read_pointers, selection_of};
 use crate::config::set::{SetParams, SetPath, set_url};
+use crate::config::stream::{NextStep, next_step};
 use crate::events::cursor::Cursor;
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
-use crate::events::resume::StreamStart;
-use crate::problem::{Kind, Problem};
+use crate::events::resume::{CursorParams, StreamStart};
+use crate::problem::Problem;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::state::Rest;
@@ -55,7 +55,7 @@ pub(crate) struct RefetchEvent {
 
 impl EventStream {
     /// The stream of changes in `set` after `since`.
-    pub(crate) fn of(set: &ConfigSet, since: Cursor) -> Self {
+    pub(crate) fn new(set: &ConfigSet, since: Cursor) -> Self {
         Self {
             kind: "sse",
             endpoint: Endpoint {
@@ -74,22 +74,18 @@ impl EventStream {
     path = "/configs/{app}/{env}/ofrep/v1/events",
     operation_id = "followFlags",
     tag = "configuration",
-    params(
-        SetParams,
-        ("cursor" = Option<String>, Query, description = "Sends changes after this position"),
-    )
+    params(SetParams, CursorParams,)
 )]
 pub(crate) async fn follow(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    mut query: Query,
+    Query(cursor): Query<CursorParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let since = StreamStart::of_request(&headers, &mut query)?;
-    query.finish()?;
+    let since = StreamStart::from_request(&headers, cursor);
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let selection = selection_of(set, &mut Query::default())?;
+    let selection = Selection::live(set);
     let update = FlagStream::open(rest.clone(), caller, selection, since);
     Ok(respond(framing, rest.unless_stopping(update).await??))
 }
@@ -98,7 +94,6 @@ pub(crate) async fn follow(
 struct FlagStream {
     rest: Rest,
     caller: Caller,
-    selection: Selection,
     changes: Changes,
     /// Changes may have been missed. The stream announces that first.
     has_missed: bool,
@@ -113,31 +108,29 @@ impl FlagStream {
         selection: Selection,
         since: StreamStart,
     ) -> Result<Self, Problem> {
-        rest.handle
+        rest.handle()
             .confirm_reads()
             .await
-            .map_err(Problem::of_read)?;
-        let since = since.check(rest.epoch(), rest.handle.revision());
-        let start = since
-            .as_ref()
-            .map_or(Revision::ZERO, |cursor| cursor.revision);
-        let (read, is_compacted) = match local_pointers(&rest, &caller, &selection, start).await {
-            Err(problem) if problem.kind() == Kind::RevisionCompacted => (
-                local_pointers(&rest, &caller, &selection, Revision::ZERO).await,
-                true,
-            ),
-            read => (read, false),
+            .map_err(Problem::from_read_error)?;
+        let since = since.check(rest.epoch(), rest.handle().revision());
+        let resumed = match &since {
+            Ok(cursor) => {
+                Changes::resume(&rest.coordinator, &caller, &selection, cursor.revision).await?
+            }
+            Err(_) => None,
         };
-        let (revision, pointers) = read?;
-        let changes = Changes::after(&rest, &caller, &selection, revision, pointers);
-        let has_missed = is_compacted || since.is_err_and(|reset| reset.is_some());
+        let has_cursor = !matches!(since, Err(None));
+        let has_missed = has_cursor && resumed.is_none();
+        let changes = match resumed {
+            Some(changes) => changes,
+            None => Changes::start(&rest.coordinator, &caller, &selection).await?,
+        };
+        let followed = followed_range(&selection.set.prefix());
         let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
-        let heartbeat =
-            heartbeat.while_readable(&rest.handle, &caller, selection.range_of(selection.own));
+        let heartbeat = heartbeat.while_readable(rest.handle(), &caller, followed);
         Ok(Self {
             rest,
             caller,
-            selection,
             changes,
             has_missed,
             heartbeat,
@@ -159,15 +152,10 @@ impl FlagStream {
     /// Continues from the present configuration, because the history is compacted. If the read
     /// fails, the stream ends and the client connects again.
     async fn start_again(&mut self) {
-        match read_pointers(&self.rest, &self.caller, &self.selection).await {
-            Ok((revision, pointers)) => {
-                self.changes = Changes::after(
-                    &self.rest,
-                    &self.caller,
-                    &self.selection,
-                    revision,
-                    pointers,
-                );
+        let selection = self.changes.selection();
+        match Changes::start(&self.rest.coordinator, &self.caller, selection).await {
+            Ok(changes) => {
+                self.changes = changes;
                 self.has_missed = true;
             }
             Err(_unreadable) => self.is_over = true,
@@ -184,11 +172,7 @@ impl Source for FlagStream {
             if std::mem::take(&mut self.has_missed) {
                 return Some(self.refetch_event());
             }
-            match self
-                .changes
-                .next_step(&self.rest, &self.selection, &mut self.heartbeat)
-                .await
-            {
+            match next_step(&self.rest, &mut self.changes, &mut self.heartbeat).await {
                 NextStep::Announce(_) => return Some(self.refetch_event()),
                 // On the heap, because an idle stream holds the whole future.
                 NextStep::StartAgain => Box::pin(self.start_again()).await,

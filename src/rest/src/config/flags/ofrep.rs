@@ -10,18 +10,19 @@ use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use configuration::flags::{Context, EvaluationError, Reason};
-use configuration::layers::Selection;
+use configuration::item::check_parsed_bytes;
 use configuration::release::Release;
 use configuration::rollout::Client;
+use configuration::selection::Selection;
 use configuration::set::ConfigSet;
+use coordination::config;
+use coordination::config::HeldRelease;
 use model::Revision;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::config::flags::events::EventStream;
-use crate::config::layers::{read_pointers, selection_of};
-use crate::config::releases::layered::Effective;
 use crate::config::set::{ItemPath, SetParams, SetPath};
 use crate::events::cursor::Cursor;
 use crate::problem::{Kind, Problem, ProblemDocument};
@@ -35,6 +36,18 @@ use crate::state::Rest;
 
 /// Error code for a malformed request body.
 const INVALID_CONTEXT: &str = "INVALID_CONTEXT";
+
+/// Providers send these to get past caches. Each evaluation here reads the newest release.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CacheParams {
+    /// Accepted and ignored
+    #[serde(rename = "flagConfigEtag")]
+    _etag: Option<String>,
+    /// Accepted and ignored
+    #[serde(rename = "flagConfigLastModified")]
+    _last_modified: Option<String>,
+}
 
 /// The context of an evaluation.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -204,19 +217,14 @@ async fn configuration(
     caller: &Caller,
     set: ConfigSet,
     request: &EvaluationRequest,
-) -> Result<(Revision, Effective), Problem> {
+) -> Result<(Revision, HeldRelease), Problem> {
     let selection = Selection {
         client: request.client(),
-        ..selection_of(set, &mut Query::default())?
+        ..Selection::live(set)
     };
-    let (revision, pointers) = read_pointers(rest, caller, &selection).await?;
-    let versions = pointers.versions(&selection);
-    // A rollout can be large, and the read can wait for a permit.
-    drop(pointers);
-    Ok((
-        revision,
-        Effective::read(rest, caller, &selection, &versions).await?,
-    ))
+    let found = config::lookup(&rest.coordinator, caller, &selection).await?;
+    let release = config::hold(&rest.coordinator, caller, &selection.set, found.id).await?;
+    Ok((found.revision, release))
 }
 
 /// Evaluates a flag (OpenFeature Remote Evaluation Protocol).
@@ -259,8 +267,11 @@ pub(crate) async fn evaluate_one(
         }
         request => request?,
     };
-    let (_, effective) = configuration(&rest, &caller, set, &request).await?;
-    let Some((release, item)) = effective.item(&key) else {
+    let (_, held) = configuration(&rest, &caller, set, &request).await?;
+    let item = held
+        .get()
+        .and_then(|release| release.content().items.get(&key));
+    let Some((release, item)) = held.get().zip(item) else {
         let missing = NotEvaluated {
             key,
             error_code: "FLAG_NOT_FOUND",
@@ -271,12 +282,15 @@ pub(crate) async fn evaluate_one(
     let response = || match evaluate(
         &key,
         release,
-        &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000),
+        &mut Context::new(request.context, rest.handle().wall_clock_ms() / 1000),
     ) {
         Ok(evaluated) => json_response(&evaluated),
         Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
     };
-    Ok(rest.render(&caller, item.value.len(), response).await)
+    Ok(rest
+        .coordinator
+        .render(&caller, item.value.len(), response)
+        .await)
 }
 
 /// Evaluates all flags (OpenFeature Remote Evaluation Protocol).
@@ -287,8 +301,7 @@ pub(crate) async fn evaluate_one(
     tag = "configuration",
     params(
         SetParams,
-        ("flagConfigEtag" = Option<String>, Query, description = "Accepted and ignored"),
-        ("flagConfigLastModified" = Option<String>, Query, description = "Accepted and ignored"),
+        CacheParams,
         ("If-None-Match" = Option<String>, Header, description = "The ETag of the client's copy"),
     ),
     request_body = EvaluationRequest,
@@ -306,14 +319,10 @@ pub(crate) async fn evaluate_all(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    mut query: Query,
+    _cache: Query<CacheParams>,
     headers: HeaderMap,
     body: Result<Json<EvaluationRequest>, Problem>,
 ) -> Result<Response, Problem> {
-    // Providers send these to get past caches. Each evaluation here reads the newest release.
-    query.bytes("flagConfigEtag");
-    query.bytes("flagConfigLastModified");
-    query.finish()?;
     let request = match body.and_then(EvaluationRequest::checked) {
         Err(problem) if problem.kind() == Kind::InvalidRequest => {
             let failure = BulkEvaluationFailure {
@@ -324,11 +333,15 @@ pub(crate) async fn evaluate_all(
         }
         request => request?,
     };
-    let (revision, effective) = configuration(&rest, &caller, set.clone(), &request).await?;
-    effective.check_memory()?;
+    let (revision, held) = configuration(&rest, &caller, set.clone(), &request).await?;
+    check_parsed_bytes(held.get().map_or(0, Release::parsed_bytes))?;
+    let bytes = held.get().map_or(0, Release::flags_size);
     let response = || {
-        let mut context = Context::new(request.context, rest.handle.wall_clock_ms() / 1000);
-        let flags = effective.flags().into_iter();
+        let mut context = Context::new(request.context, rest.handle().wall_clock_ms() / 1000);
+        let flags = held
+            .get()
+            .into_iter()
+            .flat_map(|release| release.flag_keys().map(move |key| (key, release)));
         let flags = flags.map(
             |(key, release)| match evaluate(key, release, &mut context) {
                 Ok(evaluated) => EvaluatedFlag::Evaluated(evaluated),
@@ -350,11 +363,11 @@ pub(crate) async fn evaluate_all(
             tag,
             json_response(&BulkEvaluation {
                 flags,
-                event_streams: [EventStream::of(&set, since)],
+                event_streams: [EventStream::new(&set, since)],
             }),
         )
     };
-    let (tag, mut response) = rest.render(&caller, effective.flags_size(), response).await;
+    let (tag, mut response) = rest.coordinator.render(&caller, bytes, response).await;
     let headers = response.headers_mut();
     headers.insert(
         ETAG,

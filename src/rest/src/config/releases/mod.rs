@@ -2,10 +2,7 @@
 //! releases.
 
 pub(crate) mod labels;
-pub(crate) mod layered;
-pub(crate) mod metadata;
 pub(crate) mod publish;
-pub(crate) mod read;
 pub(crate) mod rollout;
 
 use std::collections::BTreeMap;
@@ -17,23 +14,22 @@ use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
 use configuration::diff::{JsonPatch, diff};
 use configuration::item::size;
-use configuration::set::{check_name, parse_version};
+use configuration::set::ConfigSet;
+use coordination::bytes_of;
+use coordination::config::{ReleaseMetadata, release};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
-use recipes::config::{about_key, number, version_of_release};
-use serde::Serialize;
-use utoipa::ToSchema;
+use recipes::config::{about_key, number, part, version_of_release};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
-use crate::config::item::{ItemDocument, Plain, View, document};
-use crate::config::releases::metadata::ReleaseMetadata;
-use crate::config::releases::read::{about, release_at};
-use crate::config::set::{ReleasePath, SetParams, SetPath};
+use crate::config::item::{ItemDocument, Plain, View, ViewParams, document};
+use crate::config::set::{LIVE, ReleasePath, SetParams, SetPath};
 use crate::lists::Listing;
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
-use crate::rendering::bytes_of;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageSize, PageToken};
-use crate::request::query::Query;
+use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
@@ -55,9 +51,8 @@ pub(crate) struct ReleasedDocument {
     /// The release.
     #[serde(flatten)]
     pub(crate) about: ReleaseSummary,
-    /// The label of the release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) label: Option<String>,
+    /// `live`: the label that names the release, at once or after its rollout.
+    pub(crate) label: &'static str,
     /// The changes against `base`, as a JSON Patch.
     pub(crate) changes: JsonPatch,
     /// Revision of the release.
@@ -131,19 +126,28 @@ pub(crate) struct ListedRelease {
     pub(crate) about: ReleaseSummary,
     /// Number of its items.
     pub(crate) item_count: usize,
-    /// Labels that name it.
-    pub(crate) labels: Vec<String>,
+    /// `live` for the live release; empty for all others.
+    pub(crate) labels: Vec<&'static str>,
+}
+
+/// The parameter of a comparison.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CompareParams {
+    /// The other release; the default is `base`, the one that was live before
+    #[param(value_type = Option<i64>)]
+    against: Option<Positive>,
 }
 
 impl ReleaseSummary {
     /// The metadata of release `version`.
-    pub(crate) fn of(version: u64, about: &ReleaseMetadata) -> Self {
+    pub(crate) fn new(version: u64, about: &ReleaseMetadata) -> Self {
         Self {
             version,
             base: about.base,
             message: about.message.clone(),
             author: about.author.clone(),
-            released_at: about.released_at(),
+            released_at: Timestamp::from_ms(about.at_ms).filter(|_| about.at_ms > 0),
             rollback_to: about.rollback_to,
             has_schema: about.has_schema,
         }
@@ -166,53 +170,30 @@ pub(crate) async fn list(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    mut query: Query,
+    Query(page): Query<PageParams>,
 ) -> Result<Response, Problem> {
-    let folder = set.key("about/");
-    let page = Page::of(&mut query, &folder)?;
-    query.finish()?;
+    let folder = set.key(part::ABOUT);
+    let page = Page::new(page, &folder)?;
     // The first read determines the revision of the page.
-    let labels = read(
-        &rest,
-        &caller,
-        &page,
-        set.folder("labels/"),
-        page.revision(),
-    )
-    .await?;
+    let label = KeyRange::Single(set.key(part::LIVE));
+    let label = read(&rest, &caller, &page, label, page.revision()).await?;
+    let live = label.kvs.first().and_then(|kv| number(&kv.value));
     let revision = page
         .from
         .as_ref()
-        .map_or(labels.revision, |cursor| cursor.revision);
-    let end = match &page.from {
-        Some(cursor) => number(&cursor.after),
-        None => {
-            let latest = read(
-                &rest,
-                &caller,
-                &page,
-                KeyRange::Single(set.key("latest")),
-                revision,
-            )
-            .await?;
-            latest
-                .kvs
-                .first()
-                .and_then(|kv| number(&kv.value))
-                .map(|latest| latest + 1)
-        }
+        .map_or(label.revision, |cursor| cursor.revision);
+    let end = end_of_page(&rest, &caller, &set, &page, revision).await?;
+    let from = |start| KeyRange::Span {
+        start: about_key(&set.prefix(), start),
+        end: about_key(&set.prefix(), end),
     };
-    let end = end.unwrap_or(1);
-    let key = |version| about_key(&set.prefix(), version);
     // Deleted releases leave gaps between the numbers.
     let older = RangeRequest {
         keys_only: true,
-        ..RangeRequest::new(KeyRange::Span {
-            start: key(1),
-            end: key(end),
-        })
+        ..RangeRequest::new(from(1))
     };
     let older = rest
+        .coordinator
         .at(&caller, revision)
         .range(older)
         .await
@@ -225,28 +206,12 @@ pub(crate) async fn list(
     };
     let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
     let start = versions().rev().take(limit).min().unwrap_or(1);
-    let found = read(
-        &rest,
-        &caller,
-        &page,
-        KeyRange::Span {
-            start: key(start),
-            end: key(end),
-        },
-        revision,
-    )
-    .await?;
+    let found = read(&rest, &caller, &page, from(start), revision).await?;
     let response = || {
-        let mut labels = names_by_version(&labels.kvs);
         let mut items = Vec::new();
         let mut size = PageSize::default();
         let mut oldest = start;
-        for release in found
-            .kvs
-            .iter()
-            .rev()
-            .filter_map(|kv| listed(kv, &mut labels))
-        {
+        for release in found.kvs.iter().rev().filter_map(|kv| listed(kv, live)) {
             let version = release.about.version;
             items.push(size.count(release));
             if size.is_full() {
@@ -262,24 +227,32 @@ pub(crate) async fn list(
         let next_page_token = versions()
             .any(|version| version < oldest)
             .then(|| cursor.encode());
-        reply(
-            StatusCode::OK,
-            revision,
-            [],
-            &Listing {
-                items,
-                next_page_token,
-                revision: revision.get(),
-            },
-        )
+        let listing = Listing {
+            items,
+            next_page_token,
+            revision: revision.get(),
+        };
+        reply(StatusCode::OK, revision, [], &listing)
     };
-    Ok(rest
-        .render(
-            &caller,
-            bytes_of(labels.kvs.iter().chain(&found.kvs)),
-            response,
-        )
-        .await)
+    let bytes = bytes_of(&found.kvs);
+    Ok(rest.coordinator.render(&caller, bytes, response).await)
+}
+
+/// The number above all releases of a page.
+async fn end_of_page(
+    rest: &Rest,
+    caller: &Caller,
+    set: &ConfigSet,
+    page: &Page,
+    at: Revision,
+) -> Result<u64, Problem> {
+    if let Some(cursor) = &page.from {
+        return Ok(number(&cursor.after).unwrap_or(1));
+    }
+    let key = KeyRange::Single(set.key(part::LATEST));
+    let found = read(rest, caller, page, key, at).await?;
+    let latest = found.kvs.first().and_then(|kv| number(&kv.value));
+    Ok(latest.unwrap_or(0) + 1)
 }
 
 /// Reads a range for a page at revision `at`. Zero is the newest.
@@ -294,40 +267,20 @@ async fn read(
         serializable: at > Revision::ZERO,
         ..RangeRequest::new(range).at(at)
     };
-    rest.handle
+    rest.handle()
         .range(caller, read)
         .await
         .map_err(|error| page.problem(error))
 }
 
-/// The names of labels by the releases that they name. Omits invalid names, which only etcd's API
-/// can write.
-fn names_by_version(labels: &[KeyValue]) -> BTreeMap<u64, Vec<String>> {
-    let mut names = BTreeMap::<u64, Vec<String>>::new();
-    for label in labels {
-        let name = label
-            .key
-            .rsplit(|byte| *byte == b'/')
-            .next()
-            .and_then(|name| str::from_utf8(name).ok());
-        if let (Some(version), Some(name)) = (
-            number(&label.value),
-            name.filter(|name| check_name("", name).is_ok()),
-        ) {
-            names.entry(version).or_default().push(name.to_owned());
-        }
-    }
-    names
-}
-
-/// The list entry for a stored record. Takes the names of its labels.
-fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<ListedRelease> {
+/// The list entry for a stored record. `live` is the number of the live release.
+fn listed(record: &KeyValue, live: Option<u64>) -> Option<ListedRelease> {
     let version = version_of_release(&record.key)?;
     let about = ReleaseMetadata::read(&record.value);
     Some(ListedRelease {
-        about: ReleaseSummary::of(version, &about),
+        about: ReleaseSummary::new(version, &about),
         item_count: about.item_count,
-        labels: labels.remove(&version).unwrap_or_default(),
+        labels: Vec::from_iter((live == Some(version)).then_some(LIVE)),
     })
 }
 
@@ -340,12 +293,7 @@ fn listed(record: &KeyValue, labels: &mut BTreeMap<u64, Vec<String>>) -> Option<
     params(
         SetParams,
         ("version" = i64, Path, description = "The release's number", example = 1),
-        (
-            "view" = Option<String>,
-            Query,
-            description = "`values` returns the object of values alone, `full` adds the metadata \
-                of each item"
-        ),
+        ViewParams,
     ),
     responses(
         (status = 200, description = "The release", body = ReleaseDocument),
@@ -356,12 +304,11 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     ReleasePath { set, version }: ReleasePath,
-    mut query: Query,
+    Query(params): Query<ViewParams>,
 ) -> Result<Response, Problem> {
-    let view = View::of(&mut query)?;
-    query.finish()?;
-    let release = release_at(&rest, &caller, &set, version).await?;
-    let revision = rest.handle.revision();
+    let view = params.view();
+    let release = release::content(&rest.coordinator, &caller, &set, version).await?;
+    let revision = rest.handle().revision();
     let etag = [(ETAG, format!("\"{version}\""))];
     let bytes = size(&release.items);
     if view == View::Values {
@@ -370,26 +317,26 @@ pub(crate) async fn show(
                 StatusCode::OK,
                 revision,
                 etag,
-                &Plain::of(&release.items).values,
+                &Plain::new(&release.items).values,
             )
         };
-        return Ok(rest.render(&caller, bytes, response).await);
+        return Ok(rest.coordinator.render(&caller, bytes, response).await);
     }
-    let about = about(&rest, &caller, &set, version).await?;
+    let about = release::metadata(&rest.coordinator, &caller, &set, version).await?;
     let response = || {
         let items = release
             .items
             .iter()
             .map(|(key, item)| (key.clone(), document(item)));
         let document = ReleaseDocument {
-            about: ReleaseSummary::of(version, &about),
-            plain: Plain::of(&release.items),
+            about: ReleaseSummary::new(version, &about),
+            plain: Plain::new(&release.items),
             items: (view == View::Full).then(|| items.collect()),
             revision: revision.get(),
         };
         reply(StatusCode::OK, revision, etag, &document)
     };
-    Ok(rest.render(&caller, bytes, response).await)
+    Ok(rest.coordinator.render(&caller, bytes, response).await)
 }
 
 /// Compares two releases. The response is the JSON Patch from the other release to this one.
@@ -401,11 +348,7 @@ pub(crate) async fn show(
     params(
         SetParams,
         ("version" = i64, Path, description = "The release", example = 1),
-        (
-            "against" = Option<i64>,
-            Query,
-            description = "The other release; the default is `base`, the one that was live before"
-        ),
+        CompareParams,
     ),
     responses(
         (status = 200, description = "A JSON Patch of the object of items", body = JsonPatch,
@@ -418,47 +361,31 @@ pub(crate) async fn compare(
     State(rest): State<Rest>,
     caller: Caller,
     ReleasePath { set, version }: ReleasePath,
-    mut query: Query,
+    Query(params): Query<CompareParams>,
 ) -> Result<Response, Problem> {
-    let against = query
-        .text("against")?
-        .map(|text| parse_version(&text))
-        .transpose()?;
-    query.finish()?;
-    let release = release_at(&rest, &caller, &set, version).await?;
-    let against = match against {
-        None => about(&rest, &caller, &set, version).await?.base,
+    let release = release::content(&rest.coordinator, &caller, &set, version).await?;
+    let against = match params.against.map(Positive::unsigned) {
+        None => {
+            release::metadata(&rest.coordinator, &caller, &set, version)
+                .await?
+                .base
+        }
         named => named,
     };
     let other = match against {
-        Some(against) => release_at(&rest, &caller, &set, against).await?,
+        Some(against) => release::content(&rest.coordinator, &caller, &set, against).await?,
         None => Arc::default(),
     };
     let json = || {
         serde_json::to_vec(&diff(&other.items, &release.items)).expect("a patch is texts and JSON")
     };
     let json = rest
+        .coordinator
         .render(&caller, size(&other.items) + size(&release.items), json)
         .await;
     let mut response = ([(CONTENT_TYPE, "application/json-patch+json")], json).into_response();
     response
         .headers_mut()
-        .insert(REVISION, rest.handle.revision().get().into());
+        .insert(REVISION, rest.handle().revision().get().into());
     Ok(response)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_release_has_only_labels_with_valid_names() {
-        let label = |key: &'static str| KeyValue {
-            key: key.into(),
-            value: "1".into(),
-            ..KeyValue::default()
-        };
-        let names = names_by_version(&[label("labels/\u{1}"), label("labels/stable")]);
-        assert_eq!(names[&1], ["stable"]);
-    }
 }

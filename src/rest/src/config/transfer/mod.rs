@@ -12,21 +12,21 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use configuration::diff::{JsonPatch, diff};
 use configuration::item::size;
-use configuration::set::{ConfigSet, all_sets, check_name};
+use configuration::set::{ConfigSet, check_name};
 use configuration::transfer::{Mode, ResponseSize, Transfer, TransferredSet, apply_import};
+use coordination::config::draft;
+use coordination::config::draft::Draft;
+use coordination::config::sets::next_set;
+use coordination::config::validation::{check_flags, check_schema};
 use model::{KeyRange, Revision, Right};
-use recipes::config::{Content, EditDraft, ITEMS_MAX, WRITES_MAX};
+use recipes::config::{Content, EditDraft, ITEMS_MAX, WRITES_MAX, all_sets, app_prefix};
 use recipes::names::Namespace;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::task::yield_now;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::config::draft::Draft;
-use crate::config::draft_items::edit_draft;
 use crate::config::edits::EditedDraft;
-use crate::config::flags::check::check_flags;
-use crate::config::schema;
-use crate::config::set_list::next_set;
+use crate::config::releases::publish::DryRunParams;
 use crate::config::transfer::format::{Format, ImportBody};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
@@ -36,6 +36,26 @@ use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::state::Rest;
+
+/// The filters of an export.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ExportParams {
+    /// Only sets of this application
+    app: Option<String>,
+    /// Only sets of this environment
+    env: Option<String>,
+}
+
+/// The parameter of an import.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ImportParams {
+    /// `merge`, which is the default, keeps items that the import does not have; `replace` deletes
+    /// them
+    #[param(value_type = Option<String>)]
+    mode: Option<Mode>,
+}
 
 /// The result of an import or a dry run.
 #[derive(Debug, Serialize, ToSchema)]
@@ -70,8 +90,7 @@ pub(crate) struct ImportedSet {
     operation_id = "exportConfigs",
     tag = "configuration",
     params(
-        ("app" = Option<String>, Query, description = "Only sets of this application"),
-        ("env" = Option<String>, Query, description = "Only sets of this environment"),
+        ExportParams,
     ),
     responses((
         status = 200,
@@ -83,46 +102,51 @@ pub(crate) async fn export(
     State(rest): State<Rest>,
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
-    mut query: Query,
+    Query(ExportParams { app, env }): Query<ExportParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let app = query.text("app")?;
-    let env = query.text("env")?;
-    query.finish()?;
     let mut folder = all_sets(&namespace);
     // A caller may have the right to read only one application.
     if let Some(app) = &app {
         check_name("an application", app)?;
-        folder = format!("{folder}{app}/");
+        folder = app_prefix(&namespace, app);
     }
     let mut range = KeyRange::prefix(folder.into());
     let mut transfer = Transfer::default();
     let mut total = ResponseSize::default();
     let revision = loop {
-        let next = next_set(&rest, &caller, &namespace, &range, Revision::ZERO).await;
-        let (revision, next) = next.map_err(Problem::of_read)?;
+        let next = next_set(
+            &rest.coordinator,
+            &caller,
+            &namespace,
+            &range,
+            Revision::ZERO,
+        )
+        .await;
+        let (revision, next) = next.map_err(Problem::from_read_error)?;
         let Some((set, after)) = next else {
             break revision;
         };
         range = range.rest_from(after);
         if let Some(set) = set.filter(|set| env.as_ref().is_none_or(|env| *env == set.env)) {
-            let Draft { content, .. } = Draft::read(&rest, &caller, &set).await?;
+            let Draft { content, .. } = draft::read(&rest.coordinator, &caller, &set).await?;
             let set_bytes = total.add_set(&content);
             if total.is_too_large() {
                 let detail = "an export has at most 32 MiB, and 256 MiB when its JSON is parsed; \
                     export the applications one by one, with the parameter app";
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
-            let convert = || TransferredSet::of(set, &content);
+            let convert = || TransferredSet::new(set, &content);
             transfer
                 .sets
-                .push(rest.render(&caller, set_bytes, convert).await?);
+                .push(rest.coordinator.render(&caller, set_bytes, convert).await?);
         }
         // One set can take many milliseconds.
         yield_now().await;
     };
     let format = Format::accepted(&headers);
-    rest.render_large(&caller, move || format.response(&transfer, revision))
+    rest.coordinator
+        .render_large(&caller, move || format.response(&transfer, revision))
         .await
 }
 
@@ -136,13 +160,7 @@ pub(crate) async fn export(
     operation_id = "importConfigs",
     tag = "configuration",
     params(
-        (
-            "mode" = Option<String>,
-            Query,
-            description = "`merge`, which is the default, keeps items that the import does not \
-                have; `replace` deletes them"
-        ),
-        ("dry_run" = Option<bool>, Query, description = "`true`: compares, but writes nothing"),
+        ImportParams, DryRunParams,
         IfLock, IdempotencyKey,
     ),
     request_body(content(
@@ -167,27 +185,22 @@ pub(crate) async fn export(
 pub(crate) async fn import(
     caller: Caller,
     NamespacePath(namespace): NamespacePath,
-    mut query: Query,
+    Query((params, dry_run)): Query<(ImportParams, DryRunParams)>,
     Idempotent(rest, incoming): Idempotent<ImportBody>,
 ) -> Result<Response, Problem> {
-    let mode = query
-        .choice(
-            "mode",
-            &[("merge", Mode::Merge), ("replace", Mode::Replace)],
-        )?
-        .unwrap_or(Mode::Merge);
-    let is_dry = query
-        .choice("dry_run", &[("true", true), ("false", false)])?
-        .unwrap_or(false);
-    query.finish()?;
+    let mode = params.mode.unwrap_or(Mode::Merge);
+    let is_dry = dry_run.is_dry();
     // Checks the permission before parsing, which takes time.
     let right = if is_dry { Right::Read } else { Right::Edit };
     let all = KeyRange::prefix(all_sets(&namespace).into());
-    let auth = rest.handle.auth();
+    let auth = rest.handle().auth();
     auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &all))
         .await
-        .map_err(Problem::of_read)?;
-    let request = rest.render_large(&caller, move || incoming.read()).await?;
+        .map_err(Problem::from_read_error)?;
+    let request = rest
+        .coordinator
+        .render_large(&caller, move || incoming.read())
+        .await?;
     // Checks all sets before writing any.
     let mut checked = Vec::with_capacity(request.sets.len());
     let mut names = BTreeSet::new();
@@ -198,12 +211,18 @@ pub(crate) async fn import(
                 set.app, set.env
             )));
         }
-        let set = CheckedSet::of(&rest, &caller, &namespace, set).await?;
+        let set = CheckedSet::new(&rest, &caller, &namespace, set).await?;
         let own = KeyRange::prefix(set.set.prefix());
         auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &own))
             .await
-            .map_err(Problem::of_read)?;
-        check_flags(&rest, &caller, &set.set, set.content.items.iter().collect()).await?;
+            .map_err(Problem::from_read_error)?;
+        check_flags(
+            &rest.coordinator,
+            &caller,
+            &set.set,
+            set.content.items.iter().collect(),
+        )
+        .await?;
         checked.push(set);
         yield_now().await;
     }
@@ -219,7 +238,7 @@ pub(crate) async fn import(
     let response = || {
         reply(
             StatusCode::OK,
-            rest.handle.revision(),
+            rest.handle().revision(),
             [],
             &Imported {
                 dry_run: is_dry,
@@ -227,7 +246,10 @@ pub(crate) async fn import(
             },
         )
     };
-    Ok(rest.render(&caller, total.bytes(), response).await)
+    Ok(rest
+        .coordinator
+        .render(&caller, total.bytes(), response)
+        .await)
 }
 
 /// A set of an import, checked.
@@ -237,16 +259,23 @@ struct CheckedSet {
 }
 
 impl CheckedSet {
-    async fn of(
+    async fn new(
         rest: &Rest,
         caller: &Caller,
         namespace: &Namespace,
         incoming: &TransferredSet,
     ) -> Result<Self, Problem> {
         let set = ConfigSet::parse(namespace.clone(), &incoming.app, &incoming.env)?;
-        let content = incoming.content(&rest.vault, &set)?;
+        let content = incoming.content(&rest.config_settings.vault, &set)?;
         if let Some(schema) = &content.schema {
-            schema::check(rest, caller, schema.clone().into(), None).await?;
+            check_schema(
+                &rest.coordinator,
+                caller,
+                &rest.config_settings,
+                schema.clone().into(),
+                None,
+            )
+            .await?;
         }
         Ok(Self { set, content })
     }
@@ -262,10 +291,10 @@ impl CheckedSet {
         let Self { set, content } = self;
         if !is_dry
             && rest
-                .handle
+                .handle()
                 .stored_response(caller.identity())
                 .await
-                .map_err(Problem::of_write)?
+                .map_err(Problem::from_write_error)?
                 .is_some()
         {
             // An earlier request with the same idempotency key has imported this set. Edits since
@@ -277,10 +306,10 @@ impl CheckedSet {
                 edited: None,
             });
         }
-        let present = Draft::read(rest, caller, &set).await?.content;
+        let present = draft::read(&rest.coordinator, caller, &set).await?.content;
         let bytes = size(&present.items) + size(&content.items);
         let compare = || {
-            let content = apply_import(&rest.vault, &set, &present, content, mode)?;
+            let content = apply_import(&rest.config_settings.vault, &set, &present, content, mode)?;
             total.add_changes(&present.items, &content.items);
             if total.is_too_large() {
                 let detail = format!(
@@ -293,10 +322,10 @@ impl CheckedSet {
             let changes = diff(&present.items, &content.items);
             Ok::<_, Problem>((
                 changes,
-                present.writes_to(&content, &rest.written_by(caller)),
+                present.writes_to(&content, &draft::written_by(&rest.coordinator, caller)),
             ))
         };
-        let (changes, writes) = rest.render(caller, bytes, compare).await?;
+        let (changes, writes) = rest.coordinator.render(caller, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
             let detail = format!(
                 "the import would change more than {ITEMS_MAX} items of {}/{}, counting its schema \
@@ -311,12 +340,11 @@ impl CheckedSet {
         } else {
             let edit = EditDraft {
                 set: set.prefix(),
-                writes: writes.clone(),
+                writes,
                 conditions: vec![],
                 draft: None,
             };
-            let (revision, before) = edit_draft(rest, caller, edit).await?;
-            Some(EditedDraft::of(&writes, &before, revision))
+            Some(draft::edit(&rest.coordinator, caller, edit).await?.into())
         };
         Ok(ImportedSet {
             app: set.app,

@@ -1,18 +1,19 @@
 //! Changes of existing claims: amendments by their sessions, and requests of other clients to
 //! release or break a claim.
 
-use std::iter::once;
-
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use coordination::lock::{self, Claim};
+use coordination::session::{Notice, NoticeKind};
 use model::{KeyRange, RangeRequest, Revision};
-use node::Claim;
-use recipes::names::SessionId;
-use recipes::{
-    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Notify, NotifyOutcome,
-    Release, ResourceKind, contender_key, readers, sharers, writers,
+use recipes::lock::{
+    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Unlock, contender_key,
+    readers, sharers, writers,
 };
+use recipes::names::SessionId;
+use recipes::session::{Notify, NotifyOutcome};
+use recipes::{Resource, ResourceKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -25,8 +26,6 @@ use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::path::MemberPath;
 use crate::request::reply::reply;
-use crate::request::resource::Resource;
-use crate::session::notice::{Notice, NoticeKind};
 use crate::state::Rest;
 
 /// Longest reason in bytes.
@@ -96,13 +95,10 @@ pub(crate) async fn amend(
             return Err(Problem::invalid("send either mode or meta"));
         }
     };
-    if patch.mode.is_some() {
-        rest.check_wait_queues(&caller, once(&resource.prefix()))?;
-    }
     let token = token_in(&headers)?;
     let record = resource.claimable().record_key(session.lease());
     let amended = rest
-        .handle
+        .handle()
         .run(
             caller.identity(),
             Amend {
@@ -112,7 +108,7 @@ pub(crate) async fn amend(
             },
         )
         .await;
-    match amended.map_err(Problem::of_write)?.1 {
+    match amended.map_err(Problem::from_write_error)?.1 {
         AmendOutcome::Amended { .. } => {}
         AmendOutcome::NotPossible => {
             let detail = format!(
@@ -125,7 +121,7 @@ pub(crate) async fn amend(
         AmendOutcome::Stale { .. } => return Err(stale(&resource)),
     }
     let claim = find(&rest, &caller, &resource, session).await?;
-    let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
+    let document = ClaimDocument::new(&rest, &caller, &resource, &claim).await;
     Ok(reply(
         StatusCode::OK,
         claim.revision,
@@ -140,13 +136,15 @@ async fn find(
     resource: &Resource,
     session: SessionId,
 ) -> Result<Claim, Problem> {
-    let found = rest
-        .handle
-        .locks()
-        .claim_of(caller, &resource.claimable(), session.lease())
-        .await;
+    let found = lock::claim_of(
+        &rest.coordinator,
+        caller,
+        &resource.claimable(),
+        session.lease(),
+    )
+    .await;
     found
-        .map_err(Problem::of_read)?
+        .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(resource, session))
 }
 
@@ -162,7 +160,7 @@ pub(crate) async fn force(
     check_reason(reason.as_ref())?;
     let meant = token_in(&headers)?;
     let found = find(&rest, &caller, &resource, session).await;
-    let seen = rest.handle.revision();
+    let seen = rest.handle().revision();
     let claim = match found {
         Ok(claim) => claim,
         // The lock may stay taken after its session. Then there is no session to notify.
@@ -191,21 +189,21 @@ pub(crate) async fn force(
         extent,
     };
     let broken = match rest
-        .handle
+        .handle()
         .run(caller.identity(), give_up(GiveUpExtent::Broken(stored)))
         .await
     {
         // The session may be full. That must not protect its claim.
         Err(error) if error.limit().is_some_and(|limit| !limit.is_temporary()) => {
             Box::pin(
-                rest.handle
+                rest.handle()
                     .run(caller.identity(), give_up(GiveUpExtent::Whole)),
             )
             .await
         }
         broken => broken,
     };
-    match broken.map_err(Problem::of_write)?.1 {
+    match broken.map_err(Problem::from_write_error)?.1 {
         GiveUpOutcome::Gone { token } => {
             tracing::warn!(
                 resource = notice.resource, session = %session, token = token.get(), by = notice.by,
@@ -247,10 +245,10 @@ async fn break_unlisted(
             ..RangeRequest::new(key)
         };
         let kvs = rest
-            .handle
+            .handle()
             .range(caller, read)
             .await
-            .map_err(Problem::of_read)?
+            .map_err(Problem::from_read_error)?
             .kvs;
         left.extend(kvs.into_iter().filter(|kv| kv.create_revision <= seen));
     }
@@ -262,14 +260,14 @@ async fn break_unlisted(
         return Err(stale(resource));
     }
     for kv in left {
-        let release = Release {
+        let release = Unlock {
             key: kv.key,
             token: Some(kv.create_revision),
         };
-        rest.handle
+        rest.handle()
             .run(caller.identity(), release)
             .await
-            .map_err(Problem::of_write)?;
+            .map_err(Problem::from_write_error)?;
     }
     Ok(())
 }
@@ -296,8 +294,8 @@ pub(crate) async fn request_revocation(
         token: Some(claim.token),
         notice: stored,
     };
-    let notified = rest.handle.run(caller.identity(), notify).await;
-    let (revision, outcome) = notified.map_err(Problem::of_write)?;
+    let notified = rest.handle().run(caller.identity(), notify).await;
+    let (revision, outcome) = notified.map_err(Problem::from_write_error)?;
     match outcome {
         NotifyOutcome::Notified { .. } => {
             let resource = resource.url();

@@ -14,10 +14,12 @@ use std::time::Duration;
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use coordination::lock::{self, Claim, ClaimOutcome};
+use coordination::session::SessionRequest;
 use model::{Identity, Revision};
-use node::{Claim, ClaimOutcome, SessionRequest};
+use recipes::Resource;
+use recipes::lock::{GiveUp, GiveUpExtent, GiveUpOutcome};
 use recipes::names::SessionId;
-use recipes::{ClaimTarget, GiveUp, GiveUpExtent, GiveUpOutcome};
 use serde::Serialize;
 
 use crate::lock::claim::document::ClaimDocument;
@@ -28,12 +30,9 @@ use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::path::MemberPath;
-use crate::request::query::Query;
 use crate::request::reply::{not_modified, reply};
-use crate::request::resource::Resource;
-use crate::request::wait;
+use crate::session::lifetime::expires_in;
 use crate::session::participation::Participation;
-use crate::session::record::expires_in;
 use crate::state::Rest;
 
 /// `Retry-After` of a claim that waits: the pace for clients that poll without `wait`.
@@ -50,15 +49,15 @@ pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Respon
     } = request;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let request = body.check(&resource, session)?;
-    rest.check_wait_queues(&caller, request.targets.iter().map(ClaimTarget::wait_queue))?;
     let outcome = rest
-        .unless_stopping(rest.handle.locks().claim(caller.identity(), request))
+        .unless_stopping(lock::claim(&rest.coordinator, caller.identity(), request))
         .await?;
-    let (status, claim) = match claim_status(outcome.map_err(Problem::of_write)?, opens_session) {
-        Ok(made) => made,
-        Err(refused) => return Err(Box::pin(refusal(&rest, &caller, &resource, refused)).await),
-    };
-    let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
+    let (status, claim) =
+        match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
+            Ok(made) => made,
+            Err(refused) => return Err(Box::pin(refusal(&rest, &caller, &resource, refused)).await),
+        };
+    let document = ClaimDocument::new(&rest, &caller, &resource, &claim).await;
     Ok(claim_response(
         status,
         &claim,
@@ -97,7 +96,7 @@ pub(crate) fn claim_response(
     path: String,
     document: &impl Serialize,
 ) -> Response {
-    let location = format!("{path}/{}", SessionId::of(claim.lease));
+    let location = format!("{path}/{}", SessionId::from_lease(claim.lease));
     if claim.is_held() {
         return reply(
             status,
@@ -126,7 +125,7 @@ async fn refusal(
     let problem = |kind, detail: &str| Problem::new(kind, format!("{name}: {detail}"));
     let (kind, detail, kv) = match outcome {
         ClaimOutcome::Busy { holder } => (Kind::LockHeld, "is held by", holder),
-        ClaimOutcome::QueueFull { holder } => (
+        ClaimOutcome::WaitQueueFull { holder } => (
             Kind::QueueFull,
             "has more waiting claims than max_waiting allows; it is held by",
             holder,
@@ -167,9 +166,9 @@ async fn refusal(
     };
     let holder = match &kv {
         Some(kv) => {
-            let lifetime = expires_in(rest, kv).await;
+            let lifetime = expires_in(&rest.coordinator, kv).await;
             Some(
-                Holder::of(rest, caller, resource, kv)
+                Holder::new(&rest.coordinator, caller, resource, kv)
                     .await
                     .with_lifetime(lifetime),
             )
@@ -209,11 +208,9 @@ pub(crate) async fn show(
     rest: Rest,
     caller: Caller,
     MemberPath { resource, session }: MemberPath,
-    mut query: Query,
+    wait: Duration,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let wait = wait::in_query(&mut query)?;
-    query.finish()?;
     let known = headers.get(IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
     let found = poll(
         &rest,
@@ -229,7 +226,7 @@ pub(crate) async fn show(
     if known == Some(tag.as_str()) {
         return Ok(not_modified(claim.revision, tag));
     }
-    let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
+    let document = ClaimDocument::new(&rest, &caller, &resource, &claim).await;
     Ok(reply(
         StatusCode::OK,
         claim.revision,
@@ -251,21 +248,21 @@ pub(crate) async fn poll(
     let claimable = resource.claimable();
     let lease = session.lease();
     let found = if wait.is_zero() {
-        rest.handle
-            .locks()
-            .claim_of(caller, &claimable, lease)
-            .await
+        lock::claim_of(&rest.coordinator, caller, &claimable, lease).await
     } else {
-        rest.unless_stopping(
-            rest.handle
-                .locks()
-                .wait(caller, &claimable, lease, known, wait),
-        )
+        rest.unless_stopping(lock::wait(
+            &rest.coordinator,
+            caller,
+            &claimable,
+            lease,
+            known,
+            wait,
+        ))
         .await?
     };
     Ok(found
-        .map_err(Problem::of_read)?
-        .filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
+        .map_err(Problem::from_read_error)?
+        .filter(|_| !rest.handle().leases().is_foreign(caller, lease)))
 }
 
 /// The problem of a session without a claim.
@@ -296,7 +293,7 @@ pub(crate) async fn release(
     let record = resource.claimable().record_key(session.lease());
     let extent = hold.map_or(GiveUpExtent::Whole, |hold| GiveUpExtent::Hold(hold.into()));
     match rest
-        .handle
+        .handle()
         .run(
             caller.0,
             GiveUp {
@@ -306,7 +303,7 @@ pub(crate) async fn release(
             },
         )
         .await
-        .map_err(Problem::of_write)?
+        .map_err(Problem::from_write_error)?
         .1
     {
         GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => {

@@ -1,14 +1,14 @@
 //! Bodies of requests for claims, with their checks and defaults.
 
 use bytes::Bytes;
-use node::SessionRequest as OwnerSession;
-use recipes::{ClaimTarget, ResourceKind};
+use coordination::session::SessionRequest as OwnerSession;
+use recipes::lock::ClaimTarget;
+use recipes::{Resource, ResourceKind};
 use serde_json::{Map, Value};
 
 use crate::problem::Problem;
 use crate::problem::documents::Mode;
 use crate::request::duration::ApiDuration;
-use crate::request::resource::Resource;
 use crate::request::wait;
 use crate::session::new_session::bodies;
 
@@ -57,9 +57,9 @@ impl ClaimRequest {
         self,
         resource: &Resource,
         session: OwnerSession,
-    ) -> Result<node::ClaimRequest, Problem> {
+    ) -> Result<coordination::lock::ClaimRequest, Problem> {
         let targets = self.targets(resource)?;
-        Ok(node::ClaimRequest {
+        Ok(coordination::lock::ClaimRequest {
             targets,
             records: matches!(
                 resource.kind,
@@ -141,10 +141,10 @@ pub(crate) fn meta_value(meta: Option<Map<String, Value>>) -> Result<Bytes, Prob
 
 fn hold_name(hold: Option<String>) -> Result<Bytes, Problem> {
     let hold = hold.unwrap_or_default();
-    if hold.len() > recipes::HOLD_BYTES_MAX || hold.chars().any(char::is_control) {
+    if hold.len() > recipes::lock::HOLD_BYTES_MAX || hold.chars().any(char::is_control) {
         return Err(Problem::invalid(format!(
             "the name of a hold has at most {} bytes without control characters",
-            recipes::HOLD_BYTES_MAX
+            recipes::lock::HOLD_BYTES_MAX
         )));
     }
     Ok(hold.into())
@@ -160,7 +160,7 @@ mod tests {
     use crate::session::new_session::OpensSession as _;
     use recipes::names::Namespace;
 
-    fn check(kind: ResourceKind, json: &str) -> Result<node::ClaimRequest, Problem> {
+    fn check(kind: ResourceKind, json: &str) -> Result<coordination::lock::ClaimRequest, Problem> {
         let resource = Resource::new(Namespace::default(), kind, "a").unwrap();
         let request: ClaimRequest = serde_json::from_str(json).unwrap();
         request.check(&resource, OwnerSession::Existing(LeaseId::new(7)))

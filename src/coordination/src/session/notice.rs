@@ -6,29 +6,29 @@ use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
 
-use crate::state::Rest;
+use crate::coordinator::Coordinator;
 
 /// A notice to a session about one claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Notice {
+pub struct Notice {
     /// Kind of the notice.
-    pub(crate) kind: NoticeKind,
+    pub kind: NoticeKind,
     /// Path of the lock or the election.
-    pub(crate) resource: String,
+    pub resource: String,
     /// Token of the claim.
-    pub(crate) token: i64,
+    pub token: i64,
     /// Reason in the request of the other client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
     /// User of the other client; empty while authentication is off.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) by: String,
+    pub by: String,
 }
 
 /// Kind of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum NoticeKind {
+pub enum NoticeKind {
     /// Another client broke the claim.
     Broken,
     /// Another client asks for the release of the claim.
@@ -37,29 +37,29 @@ pub(crate) enum NoticeKind {
 
 impl Notice {
     /// The notice as it is stored for `session`.
-    pub(crate) fn stored(&self, namespace: &Namespace, session: SessionId) -> recipes::Notice {
+    pub fn stored(&self, namespace: &Namespace, session: SessionId) -> recipes::lock::Notice {
         let value = serde_json::to_vec(self)
             .expect("texts are always JSON")
             .into();
-        recipes::Notice {
+        recipes::lock::Notice {
             key: namespace.notice_key(session),
             value,
         }
     }
 
     /// Parses a stored notice; `None` for values of other clients.
-    pub(crate) fn read(value: &[u8]) -> Option<Self> {
+    pub(super) fn read(value: &[u8]) -> Option<Self> {
         RecordBound::SMALL.read(value)
     }
 
     /// The last notice to the session. The member reads it with its own rights, so show it only to
     /// a client that may read the claim.
-    pub(crate) async fn find(
-        rest: &Rest,
+    pub(super) async fn find(
+        coordinator: &Coordinator,
         namespace: &Namespace,
         session: SessionId,
     ) -> Option<Self> {
-        let kv = rest
+        let kv = coordinator
             .latest(&Identity::cluster())
             .key(namespace.notice_key(session))
             .await

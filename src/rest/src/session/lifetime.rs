@@ -1,22 +1,18 @@
-//! The stored record of a session, its TTL and its remaining lifetime.
+//! The TTL of a session, the times for its keepalives, and its remaining lifetime.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
+use coordination::Coordinator;
+use coordination::session::{self, SessionRecord};
 use model::{Identity, KeyValue, LeaseId};
 use node::LeaseLifetime;
 use recipes::names::{Namespace, SessionId};
-use recipes::{LockDelay, SESSION_BOUND};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use crate::request::duration::ApiDuration;
 use crate::state::Rest;
-
-/// Longest name of a session, and longest value of a label, in bytes.
-pub(crate) const TEXT_BYTES_MAX: usize = 256;
 
 /// Longest wait for the leader, which has the remaining lifetimes.
 const LIFETIME_DEADLINE: Duration = Duration::from_secs(1);
@@ -36,47 +32,6 @@ pub(crate) struct Lifetime {
     /// `disconnect_grace`. A grace of 0 counts as 1 s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_deadline: Option<ApiDuration>,
-}
-
-/// The stored settings of a session.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct SessionRecord {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) labels: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) disconnect_grace_s: Option<u64>,
-    /// The state machine reads this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) lock_delay: Option<LockDelay>,
-}
-
-impl SessionRecord {
-    /// The record in a key.
-    pub(crate) fn of(kv: &KeyValue) -> Self {
-        Self::read(&kv.value)
-    }
-
-    /// Parses a stored record. A foreign value is an empty record.
-    pub(crate) fn read(value: &[u8]) -> Self {
-        // A response can repeat the name for each of thousands of claims.
-        let fits = |record: &Self| {
-            record
-                .name
-                .as_ref()
-                .is_none_or(|name| name.len() <= TEXT_BYTES_MAX)
-        };
-        SESSION_BOUND.read(value).filter(fits).unwrap_or_default()
-    }
-
-    /// The value to store.
-    pub(crate) fn write(&self) -> Bytes {
-        serde_json::to_vec(self)
-            .expect("a record of texts is always JSON")
-            .into()
-    }
 }
 
 impl Lifetime {
@@ -99,25 +54,25 @@ impl Lifetime {
     /// The lifetime of a session with this TTL, and with the grace in its record. It is empty if
     /// the store cannot be read, because a deadline without the grace could be too long.
     pub(crate) fn read(rest: &Rest, namespace: &Namespace, lease: LeaseId, ttl_s: i64) -> Self {
-        let key = namespace.session_record(SessionId::of(lease));
-        let Ok(record) = rest.handle.sessions().local_record(lease, key) else {
+        let key = namespace.session_record(SessionId::from_lease(lease));
+        let Ok(record) = session::local_record(&rest.coordinator, lease, key) else {
             return Self::default();
         };
         Self::new(
             ttl_s,
-            record.and_then(|kv| SessionRecord::of(&kv).disconnect_grace_s),
+            record.and_then(|kv| SessionRecord::from_kv(&kv).disconnect_grace_s),
         )
     }
 
     /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty
     /// if the caller may not read it.
-    pub(crate) fn of_named(
+    pub(crate) fn from_lease(
         rest: &Rest,
         caller: &Identity,
         namespace: &Namespace,
         lease: LeaseId,
     ) -> Self {
-        rest.handle
+        rest.handle()
             .leases()
             .ttl_for(caller, lease)
             .map(|ttl| Self::read(rest, namespace, lease, ttl))
@@ -126,8 +81,8 @@ impl Lifetime {
 
     /// The lifetime of the session of a key that the caller may read or use. It is empty if the key
     /// has left the session.
-    pub(crate) fn of_key(rest: &Rest, namespace: &Namespace, kv: &KeyValue) -> Self {
-        rest.handle
+    pub(crate) fn from_key(rest: &Rest, namespace: &Namespace, kv: &KeyValue) -> Self {
+        rest.handle()
             .leases()
             .ttl_of_key(kv)
             .map(|ttl| Self::read(rest, namespace, kv.lease, ttl))
@@ -140,9 +95,9 @@ impl Lifetime {
 ///
 /// It waits for the leader, and thousands of requests can wait together. So call it before you copy
 /// a large value into a document.
-pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<ApiDuration> {
+pub(crate) async fn expires_in(coordinator: &Coordinator, kv: &KeyValue) -> Option<ApiDuration> {
     // On the heap, because most callers rarely get here.
-    let lifetime = Box::pin(rest.handle.leases().lifetime_of_key(kv));
+    let lifetime = Box::pin(coordinator.handle().leases().lifetime_of_key(kv));
     timeout(LIFETIME_DEADLINE, lifetime)
         .await
         .ok()?
@@ -153,13 +108,13 @@ pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<ApiDuration
 /// Lifetimes of sessions in the order of `leases`, if the leader responds in time. A lifetime is
 /// `None` if its session has ended, or if the caller may not read it.
 pub(crate) async fn lifetimes(
-    rest: &Rest,
+    coordinator: &Coordinator,
     caller: &Identity,
     leases: &[LeaseId],
 ) -> Option<Vec<Option<LeaseLifetime>>> {
     timeout(
         LIFETIME_DEADLINE,
-        rest.handle.leases().lifetimes_for(caller, leases),
+        coordinator.handle().leases().lifetimes_for(caller, leases),
     )
     .await
     .ok()?
@@ -193,20 +148,6 @@ mod tests {
         for (grace, deadline) in [(0, "0.832s"), (1, "0.832s"), (6, "5s"), (10, "6.666s")] {
             let lifetime = serde_json::to_value(Lifetime::new(10, Some(grace))).unwrap();
             assert_eq!(lifetime["client_deadline"], deadline);
-        }
-    }
-
-    #[test]
-    fn a_record_reads_back_and_foreign_values_are_empty_records() {
-        let labels = BTreeMap::from([("b".to_owned(), "c".to_owned())]);
-        let record = SessionRecord {
-            name: Some("a".to_owned()),
-            labels,
-            ..SessionRecord::default()
-        };
-        assert_eq!(SessionRecord::read(&record.write()), record);
-        for value in [&b""[..], b"\xff", b"[]", br#"{"name":7}"#] {
-            assert_eq!(SessionRecord::read(value), SessionRecord::default());
         }
     }
 }

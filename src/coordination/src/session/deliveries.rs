@@ -1,48 +1,52 @@
 //! The messages that a session has in flight. The holds on its lease lead to them.
 
-use model::Rejection;
+use model::{Rejection, Revision};
+use node::Error;
 use percent_encoding::percent_decode_str;
-use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
-use recipes::sync::HOLDS;
-use serde::Serialize;
+use recipes::queue::HOLDS;
+use recipes::{Resource, ResourceKind};
 use tokio::task::coop::consume_budget;
-use utoipa::ToSchema;
 
-use crate::request::resource::Resource;
+use crate::read_at::ReadAt;
 use crate::session::claims::CLAIMS_MAX;
-use crate::state::ReadAt;
 
 /// A message that a session has taken and not settled.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SessionDelivery {
-    /// Path of the queue.
-    #[schema(examples("/v1/queues/jobs"))]
-    resource: String,
-    /// Id of the delivery, for `…/claims/{claim}`.
-    #[schema(examples("0000000000001842.1845"))]
-    claim: String,
+#[derive(Debug)]
+pub struct Delivery {
+    /// Its queue.
+    pub queue: Resource,
+    /// Id of the message.
+    pub message: String,
+    /// Create revision of its hold.
+    pub token: Revision,
 }
 
 /// The deliveries of a session, without those that the caller may not read.
-pub(crate) async fn deliveries_of(
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`] or
+/// [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another member.
+pub async fn deliveries_of(
     at: ReadAt<'_>,
     namespace: &Namespace,
     session: SessionId,
-) -> Result<Vec<SessionDelivery>, node::Error> {
+) -> Result<Vec<Delivery>, Error> {
     let mut deliveries = Vec::new();
-    for key in at.rest.handle.leases().keys(session.lease()) {
+    for key in at.coordinator.handle.leases().keys(session.lease()) {
         consume_budget().await;
         let Some((queue, message)) = message_of_hold(namespace, &key) else {
             continue;
         };
         match at.key(key.clone()).await {
             // Another session may have taken the message meanwhile.
-            Ok(Some(hold)) if hold.lease == session.lease() => deliveries.push(SessionDelivery {
-                resource: queue.url(),
-                claim: format!("{message}.{}", hold.create_revision),
+            Ok(Some(hold)) if hold.lease == session.lease() => deliveries.push(Delivery {
+                queue,
+                message: message.to_owned(),
+                token: hold.create_revision,
             }),
-            Ok(_) | Err(node::Error::Rejected(Rejection::PermissionDenied)) => {}
+            Ok(_) | Err(Error::Rejected(Rejection::PermissionDenied)) => {}
             Err(error) => return Err(error),
         }
         if deliveries.len() == CLAIMS_MAX {

@@ -1,0 +1,174 @@
+//! The cache of all that a member computes from releases: their parsed form with the compiled
+//! flags, documents, and events.
+//!
+//! Nothing invalidates an entry. Its key has the revisions that made its releases, and a request
+//! gets those from the store, with the caller's rights. So no request finds a deleted release, or
+//! an earlier one with the same number. A snapshot from the leader continues the same revisions,
+//! and a restore starts a new process.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use admission::WeakMap;
+use bytes::Bytes;
+use model::Revision;
+use parking_lot::Mutex;
+use quick_cache::{Weighter, unsync};
+use tokio::sync::OnceCell;
+
+use crate::config::error::Error;
+
+/// Maximum memory of the entries in bytes.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Memory of an entry in bytes, beside its key and its value.
+const ENTRY_BYTES: usize = 256;
+
+/// Expected number of entries. It decides how many evicted keys the eviction policy remembers.
+const ENTRIES_EXPECTED: usize = 4096;
+
+/// Recently used values.
+#[derive(Debug)]
+pub(super) struct Cache {
+    entries: Mutex<unsync::Cache<Key, Entry, ByMemory>>,
+    /// The values in progress, by tenant: no tenant may wait for the permits of another.
+    pending: WeakMap<(String, Key), OnceCell<Value>>,
+}
+
+/// Everything on which a value depends. The values of one variant have one type.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Key {
+    /// The key of a release in the store, and the revision that made it.
+    Release(Bytes, Revision),
+    Document(String),
+    Event(String),
+}
+
+type Value = Arc<dyn Any + Send + Sync>;
+
+#[derive(Debug)]
+struct Entry {
+    value: Value,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct ByMemory;
+
+impl Default for Cache {
+    fn default() -> Self {
+        let entries = unsync::Cache::with_weighter(ENTRIES_EXPECTED, BYTES_MAX as u64, ByMemory);
+        Self {
+            entries: Mutex::new(entries),
+            pending: WeakMap::default(),
+        }
+    }
+}
+
+impl Cache {
+    /// Returns the value of a key. On a miss, `make` returns the value and its memory in bytes.
+    /// Concurrent requests of the tenant wait for that value, but do not share an error.
+    pub(super) async fn get_or_make<T, F>(
+        &self,
+        tenant: &str,
+        key: Key,
+        make: impl FnOnce() -> F,
+    ) -> Result<Arc<T>, Error>
+    where
+        T: Any + Send + Sync,
+        F: Future<Output = Result<(T, usize), Error>>,
+    {
+        if let Some(value) = self.get(&key) {
+            return Ok(downcast(value));
+        }
+        let pending = self
+            .pending
+            .get_or_create(&(tenant.to_owned(), key.clone()), Arc::default);
+        let insert = || async {
+            // Another request can have finished since the first look.
+            if let Some(value) = self.get(&key) {
+                return Ok(value);
+            }
+            // On the heap, because a hit does not need this future.
+            let (value, bytes) = Box::pin(make()).await?;
+            let value: Value = Arc::new(value);
+            let entry = Entry {
+                value: Arc::clone(&value),
+                bytes,
+            };
+            self.entries.lock().insert(key, entry);
+            Ok::<_, Error>(value)
+        };
+        pending.get_or_try_init(insert).await.cloned().map(downcast)
+    }
+
+    fn get(&self, key: &Key) -> Option<Value> {
+        Some(Arc::clone(&self.entries.lock().get(key)?.value))
+    }
+}
+
+fn downcast<T: Any + Send + Sync>(value: Value) -> Arc<T> {
+    value.downcast().expect("the key decides the type")
+}
+
+impl Weighter<Key, Entry> for ByMemory {
+    fn weight(&self, key: &Key, entry: &Entry) -> u64 {
+        let key_bytes = match key {
+            Key::Release(key, _) => key.len(),
+            Key::Document(text) | Key::Event(text) => text.capacity(),
+        };
+        (ENTRY_BYTES + key_bytes + entry.bytes) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::pin::pin;
+
+    use futures::FutureExt;
+    use futures::future::join;
+
+    use super::*;
+
+    fn key(number: u8) -> Key {
+        Key::Document(number.to_string())
+    }
+
+    /// Gets the value of a key. A miss makes `value`, which takes a quarter of the cache.
+    async fn get(cache: &Cache, tenant: &str, number: u8, value: u8) -> Arc<u8> {
+        let make = || async {
+            tokio::task::yield_now().await;
+            Ok((value, BYTES_MAX / 4))
+        };
+        cache.get_or_make(tenant, key(number), make).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_value_is_made_once() {
+        let cache = Cache::default();
+        let (first, second) = join(get(&cache, "a", 0, 1), get(&cache, "a", 0, 2)).await;
+        let later = get(&cache, "b", 0, 3).await;
+        assert_eq!((*first, *second, *later), (1, 1, 1));
+    }
+
+    #[tokio::test]
+    async fn a_tenant_does_not_wait_for_another() {
+        let cache = Cache::default();
+        let mut stuck = pin!(cache.get_or_make::<u8, _>("a", key(0), pending));
+        assert!(stuck.as_mut().now_or_never().is_none());
+        let other = cache.get_or_make("b", key(0), || async { Ok((7_u8, 1)) });
+        assert!(other.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn the_cache_is_bounded() {
+        let cache = Cache::default();
+        let mut values = Vec::new();
+        for number in 0..10 {
+            values.push(Arc::downgrade(&get(&cache, "a", number, number).await));
+        }
+        values.retain(|value| value.strong_count() > 0);
+        assert_eq!(values.len(), 3);
+    }
+}

@@ -1,0 +1,199 @@
+//! The changes of a configuration for one stream or long poll: its position in a shared feed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use configuration::selection::Selection;
+use model::{Identity, Revision};
+use tokio::sync::watch as latest;
+use tokio::time::Instant;
+
+use crate::config::error::Error;
+use crate::config::feed::{Backlog, Feed, FeedEnd};
+use crate::config::feed_task::FeedTask;
+use crate::config::release::identify;
+use crate::config::selected::{Lookup, lookup, pointers};
+use crate::coordinator::Coordinator;
+use crate::wait::client_wait::wait_for_clients;
+
+/// The changes of a set's label and rollout. The caller's rights are checked only at the start.
+#[derive(Debug)]
+pub struct Changes {
+    /// Lets other followers find the feed.
+    _feed: Arc<Feed>,
+    backlog: latest::Receiver<Backlog>,
+    pub(super) selection: Selection,
+    /// The follower has got all changes up to this revision.
+    seen: Revision,
+    /// The number of the client's release at that revision.
+    pub(super) version: Option<u64>,
+}
+
+/// A change of the label or the rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// Its revision.
+    pub revision: Revision,
+    /// Whether several changes became one, because the follower was far behind.
+    pub coalesced: bool,
+    /// The number of the client's release, if that can be another release than before.
+    pub(super) new_version: Option<u64>,
+}
+
+impl Changes {
+    /// Follows the changes after the newest revision of this member.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Read`] if the member cannot read for the caller.
+    pub async fn start(
+        coordinator: &Coordinator,
+        caller: &Identity,
+        selection: &Selection,
+    ) -> Result<Self, Error> {
+        Self::after(coordinator, caller, selection, Revision::ZERO).await
+    }
+
+    /// Follows the changes after a revision that this member has applied; `None` if it is
+    /// compacted.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Read`] if the member cannot read for the caller.
+    pub async fn resume(
+        coordinator: &Coordinator,
+        caller: &Identity,
+        selection: &Selection,
+        seen: Revision,
+    ) -> Result<Option<Self>, Error> {
+        match Self::after(coordinator, caller, selection, seen).await {
+            Err(error) if error.is_compacted() => Ok(None),
+            changes => changes.map(Some),
+        }
+    }
+
+    /// The revision of the last change or progress.
+    pub const fn seen(&self) -> Revision {
+        self.seen
+    }
+
+    /// The configuration that the client follows.
+    pub const fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    /// Waits for the next change.
+    ///
+    /// # Errors
+    ///
+    /// The feed has ended. After [`FeedEnd::Compacted`], the caller starts again.
+    ///
+    /// # Cancel safety
+    ///
+    /// A change is not lost when the future is dropped.
+    pub async fn next(&mut self) -> Result<Change, FeedEnd> {
+        loop {
+            if let Some(change) = self.try_next()? {
+                return Ok(change);
+            }
+            self.backlog.changed().await.map_err(|_| FeedEnd::Stopped)?;
+        }
+    }
+
+    /// Moves to the revision of the feed, if that has advanced without a change.
+    pub fn progress(&mut self) -> Option<Revision> {
+        let backlog = self.backlog.borrow();
+        if backlog.complete <= self.seen || backlog.after(self.seen).is_some() {
+            return None;
+        }
+        self.seen = backlog.complete;
+        Some(self.seen)
+    }
+
+    async fn after(
+        coordinator: &Coordinator,
+        caller: &Identity,
+        selection: &Selection,
+        at: Revision,
+    ) -> Result<Self, Error> {
+        let set = &selection.set;
+        let (seen, pointers) = pointers(coordinator, caller, set, at).await?;
+        let version = pointers.version(selection);
+        let feeds = &coordinator.shared.configs.feeds;
+        let (feed, sender) = feeds.join(caller.tenant(), set.prefix(), seen);
+        if let Some(sender) = sender {
+            node::spawn(FeedTask::new(coordinator, caller, set, pointers).run(sender));
+        }
+        Ok(Self {
+            backlog: feed.backlog.clone(),
+            _feed: feed,
+            selection: selection.clone(),
+            seen,
+            version,
+        })
+    }
+
+    fn try_next(&mut self) -> Result<Option<Change>, FeedEnd> {
+        let backlog = self.backlog.borrow_and_update();
+        let Some((revision, pointers)) = backlog.after(self.seen).cloned() else {
+            return backlog.end.clone().map_or(Ok(None), Err);
+        };
+        let coalesced = backlog.has_dropped(self.seen);
+        drop(backlog);
+        let version = pointers.version(&self.selection);
+        // Among coalesced changes, a set can have been deleted and published again.
+        let can_differ = coalesced || version != self.version;
+        self.seen = revision;
+        self.version = version;
+        Ok(Some(Change {
+            revision,
+            coalesced,
+            new_version: version.filter(|_| can_differ),
+        }))
+    }
+}
+
+/// Waits until a client gets another release than at revision `seen`, for at most `timeout`.
+/// Returns the release that it gets then. A compaction can end the wait early.
+///
+/// # Errors
+///
+/// [`Error::Read`] if the member cannot read for the caller.
+///
+/// # Cancel safety
+///
+/// The function only reads.
+pub async fn wait_for_change(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    selection: &Selection,
+    seen: Revision,
+    timeout: Duration,
+) -> Result<Lookup, Error> {
+    let deadline = Instant::now() + timeout;
+    // The reads are on the heap, because a waiting request holds the whole future.
+    let read_again = || Box::pin(lookup(coordinator, caller, selection));
+    let resumed = Box::pin(Changes::resume(coordinator, caller, selection, seen));
+    let Some(mut changes) = resumed.await? else {
+        return read_again().await;
+    };
+    while let Ok(changed) = wait_for_clients(deadline, changes.next()).await {
+        match changed {
+            Ok(change) if change.new_version.is_some() => break,
+            Ok(_) => {}
+            Err(FeedEnd::Refused(error)) => return Err(Error::Read(error)),
+            Err(FeedEnd::Compacted | FeedEnd::Stopped) => return read_again().await,
+        }
+    }
+    let id = Box::pin(identify(
+        coordinator,
+        caller,
+        &selection.set,
+        changes.version,
+    ))
+    .await?;
+    Ok(Lookup {
+        id,
+        revision: changes.seen,
+    })
+}

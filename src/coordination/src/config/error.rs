@@ -1,0 +1,93 @@
+//! The errors of operations on configurations.
+
+use configuration::flags::InvalidFlag;
+use configuration::set::ConfigSet;
+use model::{Rejection, Revision};
+
+/// The reason why an operation on a configuration failed. Only [`Error::Write`] can have changed
+/// anything.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A read failed, or the caller is above its limit of memory.
+    #[error(transparent)]
+    Read(node::Error),
+    /// A proposal failed. The inner error says whether it may still commit.
+    #[error(transparent)]
+    Write(node::Error),
+    /// The items, a secret or the schema are invalid or too large.
+    #[error(transparent)]
+    Content(#[from] configuration::Error),
+    /// Some flags are invalid. The client must correct them.
+    #[error("{summary}")]
+    InvalidFlags {
+        /// Names the set and the first defect.
+        summary: String,
+        /// The first defects.
+        flags: Vec<InvalidFlag>,
+    },
+    /// The release never existed, or was deleted.
+    #[error("there is no release {version} of {}/{}", set.app, set.env)]
+    NoRelease {
+        /// The set.
+        set: Box<ConfigSet>,
+        /// The release's number.
+        version: u64,
+    },
+    /// A condition on a key of the draft does not hold. The client must read the key again.
+    #[error("{key} is not as expected")]
+    KeyChanged {
+        /// The key, relative to the set.
+        key: String,
+        /// Revision of its last write; zero if it does not exist.
+        current: Revision,
+        /// Store revision of the check.
+        revision: Revision,
+    },
+    /// The draft has changed since the client read it. The client must review it again.
+    #[error("the draft has changed since; nothing was written")]
+    DraftChanged {
+        /// Store revision of the check.
+        revision: Revision,
+    },
+    /// The newest release is not the expected one. The client must review it.
+    #[error("the newest release is {latest}")]
+    LatestChanged {
+        /// Its number; 0 if there is none.
+        latest: u64,
+        /// Store revision of the check.
+        revision: Revision,
+    },
+    /// A rollout is active. The client must wait for its end, or abort it.
+    #[error("release {version} is being rolled out")]
+    RolloutActive {
+        /// The release of that rollout.
+        version: u64,
+    },
+    /// Other clients changed the set during each attempt. The client may retry.
+    #[error("other requests changed the draft or the live release during each attempt")]
+    Contended,
+}
+
+impl Error {
+    pub(super) fn invalid(detail: impl Into<String>) -> Self {
+        configuration::Error::Invalid(detail.into()).into()
+    }
+
+    pub(super) fn too_large(detail: impl Into<String>) -> Self {
+        configuration::Error::ConfigTooLarge(detail.into()).into()
+    }
+
+    pub(super) fn no_release(set: &ConfigSet, version: u64) -> Self {
+        Self::NoRelease {
+            set: Box::new(set.clone()),
+            version,
+        }
+    }
+
+    pub(super) const fn is_compacted(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(node::Error::Rejected(Rejection::Compacted))
+        )
+    }
+}

@@ -1,0 +1,173 @@
+//! The task that fills a feed from one watcher. A revision is one change, even if it writes both
+//! the label and the rollout.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use configuration::selection::Pointers;
+use configuration::set::ConfigSet;
+use model::{Event, EventKind, Identity, Revision};
+use node::{MemoryReservation, WatchMessage, WatchRequest};
+use recipes::config::{followed_range, part};
+use tokio::sync::watch as latest;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until};
+
+use crate::config::feed::{Backlog, FeedEnd};
+use crate::coordinator::Coordinator;
+use crate::read_at::bytes_of;
+
+/// Capacity of the queue between the hub and the task, in messages.
+const QUEUED_MESSAGES: usize = 16;
+
+/// Time between two requests for the progress of a quiet feed. Followers send it with their
+/// heartbeats.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The state of the task.
+pub(super) struct FeedTask {
+    coordinator: Coordinator,
+    /// The first follower. The task uses its tenant, and not its rights.
+    caller: Identity,
+    prefix: Bytes,
+    label_key: Bytes,
+    rollout_key: Bytes,
+    /// The pointers after the last change of the feed.
+    pointers: Pointers,
+    memory: Option<MemoryReservation>,
+}
+
+impl FeedTask {
+    /// A task for a feed that starts with `pointers`.
+    pub(super) fn new(
+        coordinator: &Coordinator,
+        caller: &Identity,
+        set: &ConfigSet,
+        pointers: Pointers,
+    ) -> Self {
+        Self {
+            coordinator: coordinator.clone(),
+            caller: caller.clone(),
+            prefix: set.prefix(),
+            label_key: set.key(part::LIVE),
+            rollout_key: set.key(part::ROLLOUT),
+            pointers,
+            memory: None,
+        }
+    }
+
+    /// Fills the feed until it ends or has no followers.
+    pub(super) async fn run(mut self, feed: latest::Sender<Backlog>) {
+        tokio::select! {
+            biased;
+            () = feed.closed() => {}
+            Err(end) = self.fill(&feed) => feed.send_modify(|backlog| backlog.close(end)),
+        }
+    }
+
+    async fn fill(&mut self, feed: &latest::Sender<Backlog>) -> Result<Infallible, FeedEnd> {
+        let stream = self
+            .coordinator
+            .handle
+            .watch_for(&self.caller, QUEUED_MESSAGES);
+        let start = feed.borrow().complete.next();
+        let request = WatchRequest::new(followed_range(&self.prefix));
+        stream.create(request.starting_at(start)).await;
+        let mut requested_at = Instant::now();
+        loop {
+            self.count_memory(feed)?;
+            let request_progress = async {
+                sleep_until(requested_at + PROGRESS_INTERVAL).await;
+                stream.request_progress().await;
+            };
+            tokio::select! {
+                biased;
+                message = stream.recv() => {
+                    self.take(message.ok_or(FeedEnd::Stopped)?, feed).await?;
+                    // A long history can fill the queue as fast as this loop takes from it.
+                    yield_now().await;
+                }
+                () = request_progress => requested_at = Instant::now(),
+            }
+        }
+    }
+
+    /// Processes a message of the hub.
+    async fn take(
+        &mut self,
+        message: WatchMessage,
+        feed: &latest::Sender<Backlog>,
+    ) -> Result<(), FeedEnd> {
+        match message {
+            WatchMessage::Events(events) => {
+                // The watcher also delivers the releases, whose keys lie between these two.
+                let keys = [&self.label_key, &self.rollout_key];
+                let followed: Vec<&Event> = events
+                    .iter()
+                    .filter(|event| keys.contains(&&event.kv.key))
+                    .collect();
+                let bytes = bytes_of(followed.iter().map(|event| &event.kv));
+                // The member parses each rollout, which can take long.
+                let push = || self.push_changes(&followed, feed);
+                self.pointers = self.coordinator.render(&self.caller, bytes, push).await;
+                if let Some(last) = events.iter().last() {
+                    record_progress(feed, last.kv.mod_revision);
+                }
+            }
+            WatchMessage::Progress { revision, .. } => record_progress(feed, revision),
+            WatchMessage::Created { .. } => {}
+            // The range is not empty and nothing here cancels the watcher. So all of these mean
+            // that the followers have to start again.
+            WatchMessage::Compacted { .. }
+            | WatchMessage::CreateRefused { .. }
+            | WatchMessage::Canceled { .. } => return Err(FeedEnd::Compacted),
+        }
+        Ok(())
+    }
+
+    /// Adds the revisions that change the pointers to the feed. Returns the last pointers.
+    fn push_changes(&self, events: &[&Event], feed: &latest::Sender<Backlog>) -> Pointers {
+        let mut pointers = self.pointers.clone();
+        for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
+            let before = pointers.clone();
+            for event in events {
+                let value = (event.kind == EventKind::Put).then_some(&*event.kv.value);
+                if event.kv.key == self.label_key {
+                    pointers.set_live(value);
+                } else {
+                    pointers.set_rollout(value);
+                }
+            }
+            // Each report of a client writes the rollout. It must not wake all others.
+            if pointers != before {
+                let revision = events[0].kv.mod_revision;
+                feed.send_modify(|backlog| backlog.push(revision, pointers.clone()));
+            }
+        }
+        pointers
+    }
+
+    /// Counts the rollouts of the task and its feed as followed keys of the tenant.
+    fn count_memory(&mut self, feed: &latest::Sender<Backlog>) -> Result<(), FeedEnd> {
+        let bytes = self.pointers.memory() + feed.borrow().memory();
+        match &mut self.memory {
+            Some(memory) if bytes <= memory.bytes() => memory.set(bytes),
+            memory => {
+                let counted = self
+                    .coordinator
+                    .count_kept(&self.caller, &self.prefix, bytes);
+                *memory = counted.map_err(FeedEnd::Refused)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Records that the feed has all changes up to `revision`. This wakes no follower.
+fn record_progress(feed: &latest::Sender<Backlog>, revision: Revision) {
+    feed.send_if_modified(|backlog| {
+        backlog.complete = backlog.complete.max(revision);
+        false
+    });
+}

@@ -1,0 +1,41 @@
+//! Configuration: operators edit a [`draft`], and [`publish()`] releases. A client gets one
+//! release by a [`lookup`], and later ones through a [`Follower`].
+//!
+//! The crate `configuration` has the pure logic, and `recipes::config` decides each command. This
+//! module reads the store, composes and retries commands, and shares work between clients: a member
+//! parses a release once, and renders it once for all clients with the same options.
+//!
+//! Each read needs the caller's rights, also if a cache has the result. Secrets are encrypted
+//! before they are proposed.
+
+mod cache;
+mod changes;
+pub mod clients;
+pub mod draft;
+mod error;
+mod feed;
+mod feed_task;
+mod follower;
+mod held_release;
+mod metadata;
+mod publish;
+pub mod release;
+pub mod rollout;
+mod selected;
+pub mod sets;
+mod settings;
+mod shared;
+pub(crate) mod state;
+mod store;
+pub mod validation;
+
+pub use changes::{Change, Changes, wait_for_change};
+pub use error::Error;
+pub use feed::FeedEnd;
+pub use follower::Follower;
+pub use held_release::{HeldRelease, ReleaseId};
+pub use metadata::ReleaseMetadata;
+pub use publish::{Preview, PublishRequest, Published, Source, preview, publish};
+pub use selected::{Lookup, document, hold, lookup, pointers};
+pub use settings::Settings;
+pub use state::SetCounts;

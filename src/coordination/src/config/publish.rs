@@ -1,0 +1,318 @@
+//! Publishes a release from the draft, from changes in the request, or from an older release.
+//!
+//! This member composes and validates the release. The log then decides: the draft and the live
+//! release must not have changed since this member read them. Otherwise it starts again. So no
+//! release loses a concurrent change.
+
+use std::sync::Arc;
+
+use configuration::set::ConfigSet;
+use model::{Identity, KeyRange, Revision};
+use recipes::Outcome;
+use recipes::config::{
+    Content, ItemMeta, Plan, Publish, PublishOutcome, REVERTED_MAX, ReleaseLimit, Rollout, Write,
+    number, part,
+};
+use serde_json::{Map, Value};
+
+use crate::config::draft::{self, ATTEMPTS_MAX, Draft};
+use crate::config::error::Error;
+use crate::config::metadata::ReleaseMetadata;
+use crate::config::release;
+use crate::config::rollout::{self, RequestedPlan};
+use crate::config::settings::Settings;
+use crate::config::store::read_together;
+use crate::config::validation::check_content;
+use crate::coordinator::Coordinator;
+
+/// A request for a release.
+#[derive(Clone, Debug)]
+pub struct PublishRequest {
+    /// The set.
+    pub set: ConfigSet,
+    /// The origin of the content.
+    pub source: Source,
+    /// A description for people.
+    pub message: String,
+    /// Only if the draft has not changed after this revision.
+    pub draft_revision: Option<Revision>,
+    /// Only if this is the newest release; 0: only if there is none.
+    pub expected_latest: Option<u64>,
+    /// Whether the release replaces an active rollout, whose changes then leave the draft.
+    pub aborts_rollout: bool,
+    /// The steps by which clients get the release; `None` makes it live at once.
+    pub rollout: Option<RequestedPlan>,
+}
+
+/// The origin of a release's content.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// The draft.
+    Draft,
+    /// The live release with these values in plain JSON. `null` deletes an item. The draft gets the
+    /// changes too.
+    Changes(Map<String, Value>),
+    /// The release with this number. The draft loses the changes that the live release has against
+    /// it.
+    Rollback(u64),
+}
+
+/// A release that a request has made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Published {
+    /// Its number.
+    pub version: u64,
+    /// The revision that made it.
+    pub revision: Revision,
+}
+
+/// A valid release that is not proposed yet, and the state on which it builds.
+#[derive(Debug)]
+pub struct Preview {
+    /// Its content.
+    pub content: Content,
+    /// The number of the live release.
+    pub base: Option<u64>,
+    /// The content of the live release; empty if there is none.
+    pub base_content: Arc<Content>,
+    /// The release of the active rollout.
+    active_rollout: Option<u64>,
+    /// The revision at which the draft was read, if it matters.
+    draft_revision: Option<Revision>,
+    /// Changes of the draft in the same revision.
+    writes: Vec<Write>,
+}
+
+/// Publishes a release. With the idempotency key of an earlier request, it returns that release.
+///
+/// # Errors
+///
+/// Those of [`preview`], and [`Error::LatestChanged`], [`Error::RolloutActive`],
+/// [`Error::Contended`] or [`Error::Write`].
+///
+/// # Cancel safety
+///
+/// The release is one log entry, which may commit after the future is dropped.
+pub async fn publish(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    settings: &Settings,
+    request: &PublishRequest,
+) -> Result<Published, Error> {
+    if let Some(published) = stored_response(coordinator, caller).await? {
+        return Ok(published);
+    }
+    let plan = rollout::plan(coordinator, caller, &request.set, request.rollout.as_ref()).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let preview = preview(coordinator, caller, settings, request).await?;
+        let written = draft::written_by(coordinator, caller);
+        let command = preview.into_command(request, written, plan.clone());
+        let (revision, outcome) = coordinator
+            .handle
+            .run(caller.clone(), command)
+            .await
+            .map_err(Error::Write)?;
+        match outcome {
+            PublishOutcome::Published { version } => return Ok(Published { version, revision }),
+            PublishOutcome::Outdated => {}
+            // A rollout has begun since this request looked for one.
+            PublishOutcome::RolloutActive { .. } if request.aborts_rollout => {}
+            PublishOutcome::RolloutActive { version } => {
+                return Err(Error::RolloutActive { version });
+            }
+            PublishOutcome::Conflict { latest } => {
+                return Err(Error::LatestChanged { latest, revision });
+            }
+            PublishOutcome::TooLarge(limit) => return Err(too_large(&request.set, limit)),
+        }
+    }
+    Err(Error::Contended)
+}
+
+/// Composes and validates a release, and writes nothing. The reads are linearizable.
+///
+/// # Errors
+///
+/// [`Error::Content`] or [`Error::InvalidFlags`] if the release is invalid or too large.
+/// [`Error::NoRelease`] for a rollback. [`Error::DraftChanged`] or [`Error::Read`].
+pub async fn preview(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    settings: &Settings,
+    request: &PublishRequest,
+) -> Result<Preview, Error> {
+    let set = &request.set;
+    let preview = compose(coordinator, caller, settings, request).await?;
+    // The command decides. This check serves dry runs, and bounds the work of the validation.
+    let may_revert = request.rollout.is_some() || request.source.rollback_to().is_some();
+    let base = (may_revert && preview.base.is_some()).then_some(&*preview.base_content);
+    if let Some(limit) = ReleaseLimit::exceeded_by(&preview.content, base) {
+        return Err(too_large(set, limit));
+    }
+    check_content(coordinator, caller, set, settings, &preview.content).await?;
+    Ok(preview)
+}
+
+impl Source {
+    const fn rollback_to(&self) -> Option<u64> {
+        match self {
+            Self::Rollback(version) => Some(*version),
+            Self::Draft | Self::Changes(_) => None,
+        }
+    }
+}
+
+impl Preview {
+    /// Whether all clients get this content already.
+    pub fn is_unchanged(&self) -> bool {
+        self.base.is_some() && self.active_rollout.is_none() && self.content == *self.base_content
+    }
+
+    fn into_command(
+        self,
+        request: &PublishRequest,
+        written: ItemMeta,
+        rollout: Option<Plan>,
+    ) -> Publish {
+        let rollback_to = request.source.rollback_to();
+        let about = ReleaseMetadata {
+            message: request.message.clone(),
+            author: written.author,
+            at_ms: written.at_ms,
+            base: self.base,
+            rollback_to,
+            item_count: self.content.items.len(),
+            has_schema: self.content.schema.is_some(),
+        };
+        Publish {
+            set: request.set.prefix(),
+            content: self.content.write(),
+            about: about.write(),
+            base: self.base,
+            writes: self.writes,
+            rollback_to,
+            draft: self.draft_revision,
+            expect: request.expected_latest,
+            aborts: self.active_rollout.filter(|_| request.aborts_rollout),
+            rollout,
+        }
+    }
+}
+
+async fn compose(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    settings: &Settings,
+    request: &PublishRequest,
+) -> Result<Preview, Error> {
+    let set = &request.set;
+    let keys = [part::LIVE, part::ROLLOUT].map(|part| KeyRange::Single(set.key(part)));
+    let (_, [live, rollout]) = read_together(coordinator, caller, keys, Revision::ZERO).await?;
+    let base = live.first().and_then(|kv| number(&kv.value));
+    let active = rollout
+        .first()
+        .and_then(|kv| Rollout::parse(&kv.value))
+        .filter(|rollout| rollout.state.is_active());
+    let draft = reviewed_draft(coordinator, caller, request).await?;
+    let draft_revision = draft.as_ref().map(|draft| draft.revision);
+    let base_content = release::content_or_empty(coordinator, caller, set, base).await?;
+    let mut writes = Vec::new();
+    let content = match &request.source {
+        Source::Draft => {
+            let mut content = draft.map(|draft| draft.content).unwrap_or_default();
+            if let Some(aborted) = active.as_ref().filter(|_| request.aborts_rollout) {
+                revert(coordinator, caller, set, aborted, &mut content).await?;
+            }
+            content
+        }
+        Source::Changes(changes) => {
+            let changes =
+                draft::stored_changes(coordinator, caller, set, &settings.vault, changes).await?;
+            writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
+            let mut content = Content::clone(&base_content);
+            for (key, item) in changes {
+                match item {
+                    Some(item) => _ = content.items.insert(key, item),
+                    None => _ = content.items.remove(&key),
+                }
+            }
+            content
+        }
+        Source::Rollback(version) => {
+            Arc::unwrap_or_clone(release::content(coordinator, caller, set, *version).await?)
+        }
+    };
+    Ok(Preview {
+        content,
+        base,
+        base_content,
+        active_rollout: active.map(|rollout| rollout.version),
+        draft_revision,
+        writes,
+    })
+}
+
+/// Reads the draft, if the request depends on it.
+async fn reviewed_draft(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    request: &PublishRequest,
+) -> Result<Option<Draft>, Error> {
+    if request.draft_revision.is_none() && !matches!(request.source, Source::Draft) {
+        return Ok(None);
+    }
+    let draft = draft::read(coordinator, caller, &request.set).await?;
+    if request
+        .draft_revision
+        .is_some_and(|seen| draft.changed > seen)
+    {
+        return Err(Error::DraftChanged {
+            revision: draft.revision,
+        });
+    }
+    Ok(Some(draft))
+}
+
+/// Takes the changes of an aborted rollout out of `content`, as the command does in the draft.
+async fn revert(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    aborted: &Rollout,
+    content: &mut Content,
+) -> Result<(), Error> {
+    if let Some(base) = release::local(coordinator, caller, set, aborted.base).await?
+        && let Some(release) =
+            release::local(coordinator, caller, set, Some(aborted.version)).await?
+    {
+        content.revert(release.content(), base.content());
+    }
+    Ok(())
+}
+
+/// The release of an earlier request with the same idempotency key. The present draft does not
+/// matter then.
+async fn stored_response(
+    coordinator: &Coordinator,
+    caller: &Identity,
+) -> Result<Option<Published>, Error> {
+    let stored = coordinator.handle.stored_response(caller.clone());
+    match stored.await.map_err(Error::Write)? {
+        None => Ok(None),
+        Some((revision, Outcome::Publish(PublishOutcome::Published { version }))) => {
+            Ok(Some(Published { version, revision }))
+        }
+        // Another client has overwritten the stored response.
+        Some(_) => Err(Error::Write(node::Error::KeyReused)),
+    }
+}
+
+fn too_large(set: &ConfigSet, limit: ReleaseLimit) -> Error {
+    match limit {
+        ReleaseLimit::Items => draft::too_large(set),
+        ReleaseLimit::Changes => Error::too_large(format!(
+            "a rollout or a rollback changes at most {REVERTED_MAX} items; publish the changes in \
+             parts, or move the label \"live\" to the older release"
+        )),
+    }
+}

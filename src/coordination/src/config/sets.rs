@@ -1,0 +1,182 @@
+//! Finds the sets of a namespace, and summarizes each.
+//!
+//! Counting the changes of a draft reads all its values. So the numbers are cached until the draft
+//! or the live release changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use configuration::Error::{ConfigTooLarge, Invalid};
+use configuration::diff;
+use configuration::set::ConfigSet;
+use model::{Identity, KeyRange, RangeRequest, Revision};
+use recipes::config::{Rollout, all_sets, number, part, parts_of};
+use recipes::names::Namespace;
+
+use crate::config::error::Error;
+use crate::config::state::{CountedState, SetCounts};
+use crate::config::store::read_together;
+use crate::config::{draft, release};
+use crate::coordinator::Coordinator;
+use crate::read_at::ReadAt;
+
+/// Maximum number of sets whose numbers are cached.
+const COUNTED_SETS_MAX: usize = 10_000;
+
+/// The state of a set at one revision.
+#[derive(Debug)]
+pub struct Summary {
+    /// The number of the live release.
+    pub live: Option<u64>,
+    /// The number of the newest release.
+    pub newest: Option<u64>,
+    /// The newest rollout.
+    pub rollout: Option<Rollout>,
+    /// Number of clients that have reported and whose sessions are open.
+    pub clients: i64,
+    /// Numbers of its flags and of the draft's changes.
+    pub counts: SetCounts,
+}
+
+/// The set to which the first key of a range belongs, if it does, and the first key that can belong
+/// to another set.
+pub type Found = (Option<ConfigSet>, Bytes);
+
+/// Finds the set of the first key of `range` at revision `at`, and returns the store revision. Zero
+/// is the newest. The range is a part of all sets of `namespace`.
+///
+/// # Errors
+///
+/// Those of [`node::Handle::range`].
+pub async fn next_set(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    namespace: &Namespace,
+    range: &KeyRange,
+    at: Revision,
+) -> Result<(Revision, Option<Found>), node::Error> {
+    let serializable = at > Revision::ZERO;
+    let read = RangeRequest {
+        keys_only: true,
+        serializable,
+        ..RangeRequest::new(range.clone()).at(at).with_limit(1)
+    };
+    let read = coordinator.handle.range(caller, read).await?;
+    Ok((
+        read.revision,
+        read.kvs.first().map(|kv| set_of_key(namespace, &kv.key)),
+    ))
+}
+
+/// Summarizes a set.
+///
+/// # Errors
+///
+/// [`Error::Read`] if the member cannot read for the caller.
+pub async fn summary(at: ReadAt<'_>, set: &ConfigSet) -> Result<Summary, Error> {
+    let keys =
+        [part::LIVE, part::LATEST, part::ROLLOUT].map(|part| KeyRange::Single(set.key(part)));
+    let (_, [live, newest, rollout]) =
+        read_together(at.coordinator, at.caller, keys, at.revision).await?;
+    let live = live.first().and_then(|kv| number(&kv.value));
+    Ok(Summary {
+        live,
+        newest: newest.first().and_then(|kv| number(&kv.value)),
+        clients: at
+            .count(set.key(part::CLIENTS))
+            .await
+            .map_err(Error::Read)?,
+        counts: counts(at, set, live).await?,
+        rollout: rollout.first().and_then(|kv| Rollout::parse(&kv.value)),
+    })
+}
+
+async fn counts(at: ReadAt<'_>, set: &ConfigSet, live: Option<u64>) -> Result<SetCounts, Error> {
+    let names = |range| {
+        at.range(RangeRequest {
+            keys_only: true,
+            ..RangeRequest::new(range)
+        })
+    };
+    let items = names(set.folder(part::ITEMS)).await.map_err(Error::Read)?;
+    let removed = names(KeyRange::Single(set.key(part::REMOVED)))
+        .await
+        .map_err(Error::Read)?;
+    let changed = items
+        .kvs
+        .iter()
+        .chain(&removed.kvs)
+        .map(|kv| kv.mod_revision)
+        .max();
+    let counted = CountedState {
+        changed: changed.unwrap_or(Revision::ZERO),
+        items: items.kvs.len(),
+        live,
+    };
+    let cache = &at.coordinator.shared.configs.counts;
+    let known = cache.lock().get(&set.prefix()).copied();
+    if let Some((_, counts)) = known.filter(|(known, _)| *known == counted) {
+        return Ok(counts);
+    }
+    let live = release::local(at.coordinator, at.caller, set, live).await?;
+    let flags = live.as_ref().map_or(0, |live| live.flag_keys().len());
+    let live = live.map_or_else(Arc::default, |live| Arc::clone(live.content()));
+    let draft_changes = match draft::read_at(at.coordinator, at.caller, set, at.revision).await {
+        Ok(draft) => Some(diff::count(&live.items, &draft.content.items)),
+        Err(Error::Content(ConfigTooLarge(_) | Invalid(_))) => None,
+        Err(error) => return Err(error),
+    };
+    let counts = SetCounts {
+        flags,
+        draft_changes,
+    };
+    let mut cache = cache.lock();
+    if cache.len() >= COUNTED_SETS_MAX {
+        cache.clear();
+    }
+    cache.insert(set.prefix(), (counted, counts));
+    Ok(counts)
+}
+
+fn set_of_key(namespace: &Namespace, key: &Bytes) -> Found {
+    let rest = std::str::from_utf8(key)
+        .ok()
+        .and_then(|key| key.strip_prefix(&all_sets(namespace)));
+    let Some((app, env, part)) = rest.and_then(parts_of) else {
+        return (None, [&key[..], b"\0"].concat().into());
+    };
+    // `0` is the character after the slash, so it sorts behind all keys of the set.
+    let after = [&key[..key.len() - part.len() - 1], b"0"].concat().into();
+    (ConfigSet::parse(namespace.clone(), app, env).ok(), after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_set_is_found_once_and_the_next_begins_behind_its_keys() {
+        let found = |key: &'static str| {
+            let (set, after) =
+                set_of_key(&Namespace::default(), &Bytes::from_static(key.as_bytes()));
+            (set, String::from_utf8(after.into()).unwrap())
+        };
+        let shop = |env: &str| Some(ConfigSet::parse(Namespace::default(), "shop", env).unwrap());
+        assert_eq!(
+            found("/default/config/shop/prod/items/a/b"),
+            (shop("prod"), "/default/config/shop/prod0".to_owned())
+        );
+        assert_eq!(
+            found("/default/config/shop/prod.eu/x"),
+            (shop("prod.eu"), "/default/config/shop/prod.eu0".to_owned())
+        );
+        assert_eq!(
+            found("/default/config/a b/c/d"),
+            (None, "/default/config/a b/c0".to_owned())
+        );
+        assert_eq!(
+            found("/default/config/shop/prod"),
+            (None, "/default/config/shop/prod\0".to_owned())
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! Large values that many streams and requests need at the same time, such as releases and events.
+//!
+//! They share one copy. Its memory counts for the tenant that made it, until the last of them drops
+//! it. So each key has to name the tenant. Otherwise, a reader could keep values that count for
+//! another tenant.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use admission::WeakMap;
+use node::MemoryReservation;
+use tokio::sync::OnceCell;
+
+use crate::config::error::Error;
+
+/// A value with the reservation of its memory.
+pub(super) type Counted<T> = (T, MemoryReservation);
+
+/// A value whose memory counts until its last holder drops it.
+#[derive(Debug)]
+pub(super) struct Shared<T>(Arc<OnceCell<Counted<T>>>);
+
+/// The values that have a holder. A key names everything on which its value depends.
+#[derive(Debug)]
+pub(super) struct SharedValues<K, T>(WeakMap<K, OnceCell<Counted<T>>>);
+
+impl<T> Shared<T> {
+    /// A value that no other stream can find.
+    pub(super) fn alone(value: Counted<T>) -> Self {
+        Self(Arc::new(OnceCell::from(value)))
+    }
+
+    /// Whether other streams can find the value in [`SharedValues`].
+    pub(super) fn is_findable(&self) -> bool {
+        Arc::weak_count(&self.0) > 0
+    }
+}
+
+impl<T> Clone for Shared<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0.get().expect("a value is made before it is shared").0
+    }
+}
+
+impl<K, T> Default for SharedValues<K, T> {
+    fn default() -> Self {
+        Self(WeakMap::default())
+    }
+}
+
+impl<K: Ord + Clone, T> SharedValues<K, T> {
+    /// Returns the value of a key. Runs `make` only if the value has no holder.
+    pub(super) async fn get_or_create<F: Future<Output = Result<Counted<T>, Error>>>(
+        &self,
+        key: K,
+        make: impl FnOnce() -> F,
+    ) -> Result<Shared<T>, Error> {
+        let cell = self.0.get_or_create(&key, Arc::default);
+        // On the heap, because only one of many callers needs this future.
+        cell.get_or_try_init(|| Box::pin(make())).await?;
+        Ok(Shared(cell))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use admission::{MemoryAccount, Purpose};
+    use futures::future::join;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_value_is_made_once_and_counts_until_its_last_holder_drops_it() {
+        let values = SharedValues::default();
+        let account = MemoryAccount::new_root(0);
+        let get = |value: u8| {
+            let mut memory = account.count(Purpose::Streams, 0);
+            values.get_or_create("a", move || async move {
+                tokio::task::yield_now().await;
+                memory.grow(1).expect("no other value counts");
+                Ok((value, memory))
+            })
+        };
+        let (first, second) = join(get(1), get(2)).await;
+        let first = first.unwrap();
+        let second = second.unwrap();
+        let later = get(3).await.unwrap();
+        assert_eq!((*first, *second, *later), (1, 1, 1));
+        assert!(
+            first.is_findable()
+                && !Shared::alone((1, account.count(Purpose::Streams, 0))).is_findable()
+        );
+        drop((first, second));
+        assert!(account.count(Purpose::Streams, 0).grow(0).is_err());
+        drop(later);
+        assert_eq!(*get(4).await.unwrap(), 4);
+    }
+}

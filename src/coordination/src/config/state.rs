@@ -1,0 +1,69 @@
+//! What the requests and streams of all configurations share at one member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use configuration::release::Release;
+use model::Revision;
+use parking_lot::Mutex;
+
+use crate::config::cache::Cache;
+use crate::config::feed::Feeds;
+use crate::config::held_release::{HeldRelease, ReleaseId};
+use crate::config::shared::SharedValues;
+
+/// The shared state. Nothing in it checks rights: a request does so before it takes a value.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigState {
+    pub(super) cache: Cache,
+    pub(super) feeds: Feeds,
+    /// The releases that streams and requests hold, by tenant, key and revision. The cache may have
+    /// dropped them.
+    pub(super) releases: SharedValues<(String, Bytes, Revision), Option<Arc<Release>>>,
+    /// The transitions that streams prepare or send now.
+    pub(super) transitions: SharedValues<TransitionKey, Transition>,
+    /// The numbers of sets, by their prefixes.
+    pub(super) counts: Mutex<BTreeMap<Bytes, (CountedState, SetCounts)>>,
+}
+
+/// The way of a stream to its next configuration.
+#[derive(Debug)]
+pub(super) struct Transition {
+    /// The frames of the event; none if the client keeps its configuration.
+    pub(super) frames: Arc<Vec<Bytes>>,
+    /// The configuration of the client after them.
+    pub(super) after: HeldRelease,
+}
+
+/// Everything on which a [`Transition`] depends.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TransitionKey {
+    pub(super) revision: Revision,
+    pub(super) coalesced: bool,
+    pub(super) tenant: String,
+    /// The set, and the options of the stream that shape its events.
+    pub(super) variant: Arc<str>,
+    pub(super) before: ReleaseId,
+    pub(super) version: u64,
+}
+
+/// The state of a set that was counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CountedState {
+    /// Revision of the last write or deletion of an item in the draft.
+    pub(super) changed: Revision,
+    /// Number of items in the draft. Other clients can delete an item without raising `changed`.
+    pub(super) items: usize,
+    pub(super) live: Option<u64>,
+}
+
+/// Numbers of a set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SetCounts {
+    /// Flags of the live release.
+    pub flags: usize,
+    /// Number of items that a release of the draft would change. `None`: the draft cannot be
+    /// published.
+    pub draft_changes: Option<usize>,
+}

@@ -1,0 +1,120 @@
+//! Refuses invalid flags and schemas, and items that violate their schema.
+//!
+//! A schema describes one object with a member for each item. It sees that a secret is present, but
+//! not its value, because the caller may lack the right to read it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use configuration::flags::{self, InvalidFlag};
+use configuration::item::{check_memory, plain, size};
+use configuration::schema::{Checker, Instance, Limits};
+use configuration::secret::is_sealed;
+use configuration::set::ConfigSet;
+use model::Identity;
+use node::Unavailable;
+use recipes::config::{Content, Item};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::config::error::Error;
+use crate::config::settings::Settings;
+use crate::coordinator::Coordinator;
+
+/// Most invalid flags that one error lists.
+const INVALID_FLAGS_MAX: usize = 20;
+
+/// Longest duration of a schema check, and longest wait for its permit.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Checks the flags among `items`, which have their stored form.
+///
+/// # Errors
+///
+/// [`Error::InvalidFlags`] with the first 20 defects.
+pub async fn check_flags(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    items: Vec<(&String, &Item)>,
+) -> Result<(), Error> {
+    let bytes = items.iter().map(|(_, item)| item.value.len()).sum();
+    let find_invalid = || -> Vec<InvalidFlag> {
+        items
+            .into_iter()
+            // An item that is too large to parse can never be published.
+            .filter(|entry| check_memory([*entry]).is_ok())
+            .filter_map(|(key, item)| flags::check(key, item).err())
+            .take(INVALID_FLAGS_MAX)
+            .collect()
+    };
+    let flags = coordinator.render(caller, bytes, find_invalid).await;
+    let Some(InvalidFlag { pointer, detail }) = flags.first() else {
+        return Ok(());
+    };
+    let summary = format!(
+        "a flag of {}/{} is invalid at {pointer}: {detail}",
+        set.app, set.env
+    );
+    Err(Error::InvalidFlags { summary, flags })
+}
+
+/// Checks in a child process that a text is a valid schema, and validates `items` against it.
+///
+/// # Errors
+///
+/// [`Error::Content`] with the violations, or with the failure of the checker. [`Error::Read`] if
+/// the caller gets no permit within 10 seconds.
+pub async fn check_schema(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    settings: &Settings,
+    text: Bytes,
+    items: Option<Instance>,
+) -> Result<(), Error> {
+    let Some(program) = settings.schema_program.clone() else {
+        let detail = "the member has no schema checker".to_owned();
+        return Err(configuration::Error::Internal(detail).into());
+    };
+    let checker = Checker {
+        program,
+        limits: Limits::default(),
+        timeout: CHECK_TIMEOUT,
+    };
+    // A check counts as a scan, because watch events must not wait that long for their encoding.
+    // It weighs a whole share, so at most two child processes need memory.
+    let handle = &coordinator.handle;
+    let share = handle.limiters().scans.share(handle.tenant(caller));
+    let permit = timeout(CHECK_TIMEOUT, share.acquire(u32::MAX))
+        .await
+        .map_err(|_| Error::Read(Unavailable::TooManyRequests.into()))?;
+    let checked = spawn_blocking(move || {
+        let _permit = permit;
+        checker.check(&text, items)
+    });
+    Ok(node::output_of(checked.await).await?)
+}
+
+/// Checks the content of a new release: its memory, its flags, and its items against its schema.
+pub(super) async fn check_content(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    set: &ConfigSet,
+    settings: &Settings,
+    content: &Content,
+) -> Result<(), Error> {
+    check_memory(&content.items)?;
+    check_flags(coordinator, caller, set, content.items.iter().collect()).await?;
+    let Some(text) = content.schema.clone() else {
+        return Ok(());
+    };
+    let entry = |(key, item): (&String, &Item)| {
+        let value = (!is_sealed(&item.value)).then(|| plain(item));
+        (key.clone(), value)
+    };
+    let instance = || content.items.iter().map(entry).collect::<Instance>();
+    let instance = coordinator
+        .render(caller, size(&content.items), instance)
+        .await;
+    check_schema(coordinator, caller, settings, text.into(), Some(instance)).await
+}

@@ -1,0 +1,103 @@
+//! The stored record of a session.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::{Identity, KeyValue};
+use node::Error;
+use recipes::lock::LockDelay;
+use recipes::names::{Namespace, SessionId};
+use recipes::session::SESSION_BOUND;
+use serde::{Deserialize, Serialize};
+
+use crate::coordinator::Coordinator;
+use crate::session::open::record;
+
+/// Longest name of a session, and longest value of a label, in bytes.
+pub const TEXT_BYTES_MAX: usize = 256;
+
+/// The stored settings of a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SessionRecord {
+    /// Name of the client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Labels of the client.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Seconds that the session lives after its last stream has closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disconnect_grace_s: Option<u64>,
+    /// The state machine reads this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lock_delay: Option<LockDelay>,
+}
+
+impl SessionRecord {
+    /// The record in a key.
+    pub fn from_kv(kv: &KeyValue) -> Self {
+        Self::read(&kv.value)
+    }
+
+    /// Parses a stored record. A foreign value is an empty record.
+    pub fn read(value: &[u8]) -> Self {
+        // A response can repeat the name for each of thousands of claims.
+        let fits = |record: &Self| {
+            record
+                .name
+                .as_ref()
+                .is_none_or(|name| name.len() <= TEXT_BYTES_MAX)
+        };
+        SESSION_BOUND.read(value).filter(fits).unwrap_or_default()
+    }
+
+    /// The value to store.
+    pub fn write(&self) -> Bytes {
+        serde_json::to_vec(self)
+            .expect("a record of texts is always JSON")
+            .into()
+    }
+}
+
+/// The record of a session of `namespace`. A key with its name on another lease does not count.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`] or
+/// [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another member.
+pub async fn find_record(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    namespace: &Namespace,
+    id: SessionId,
+) -> Result<Option<SessionRecord>, Error> {
+    let record = record(
+        coordinator,
+        caller,
+        id.lease(),
+        namespace.session_record(id),
+    )
+    .await?;
+    Ok(record.as_ref().map(SessionRecord::from_kv))
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn a_record_reads_back_and_foreign_values_are_empty_records() {
+        let labels = BTreeMap::from([("b".to_owned(), "c".to_owned())]);
+        let record = SessionRecord {
+            name: Some("a".to_owned()),
+            labels,
+            ..SessionRecord::default()
+        };
+        assert_eq!(SessionRecord::read(&record.write()), record);
+        for value in [&b""[..], b"\xff", b"[]", br#"{"name":7}"#] {
+            assert_eq!(SessionRecord::read(value), SessionRecord::default());
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The confirmation of a recovery.
+
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::response::Response;
+use model::ClusterId;
+
+use crate::problem::{Kind, Problem};
+use crate::request::call::Call;
+use crate::request::path::Params;
+use crate::request::reply::no_content;
+use crate::state::Rest;
+
+/// The former cluster in the path.
+pub(crate) struct FormerCluster(ClusterId);
+
+/// Confirms the recovery or restore that began this cluster. For administrators.
+///
+/// If the former cluster returns, it then stops serving. Without the confirmation, this one stops.
+#[utoipa::path(
+    put,
+    path = "/cluster/recoveries/{former}/confirmation",
+    operation_id = "confirmRecovery",
+    tag = "cluster",
+    params((
+        "former" = String,
+        Path,
+        description = "Id of the former cluster, as in the finding of `getCluster`",
+        example = "28d0874b71795e31"
+    )),
+    responses(
+        (status = 204, description = "The recovery is confirmed"),
+        (status = 403, description = "`permission-denied`"),
+        (status = 404, description = "`not-found`"),
+    )
+)]
+pub(crate) async fn confirm(
+    State(rest): State<Rest>,
+    Call(caller, FormerCluster(former)): Call<FormerCluster>,
+) -> Result<Response, Problem> {
+    let confirmed = rest
+        .handle()
+        .cluster()
+        .confirm_recovery(caller.identity(), former);
+    if confirmed.await.map_err(Problem::from_write_error)? {
+        Ok(no_content(rest.handle().revision()))
+    } else {
+        Err(Problem::new(
+            Kind::NotFound,
+            format!(
+                "this cluster was not recovered from cluster {:x}",
+                former.get()
+            ),
+        ))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for FormerCluster {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let params = Params::extract(parts, state).await?;
+        u64::from_str_radix(params.part("former"), 16)
+            .map(|id| Self(ClusterId::new(id)))
+            .map_err(|_| Problem::invalid("the id of a cluster has up to 16 hexadecimal digits"))
+    }
+}
