@@ -607,6 +607,9 @@ pub struct Member {
     /// 0: the member has not started yet.
     #[prost(uint32, tag = "7")]
     pub max_cluster_version: u32,
+    /// Whether the member set earlier data aside by itself before it joined.
+    #[prost(bool, tag = "8")]
+    pub has_rejoined: bool,
 }
 /// A change of the membership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -881,6 +884,9 @@ pub struct ReportResponse {
     /// Why the member's last scheduled backup failed, for operators. Absent: it did not fail.
     #[prost(string, optional, tag = "21")]
     pub backup_error: ::core::option::Option<::prost::alloc::string::String>,
+    /// The member's --backup-to. Absent: it has none.
+    #[prost(string, optional, tag = "19")]
+    pub backup_target: ::core::option::Option<::prost::alloc::string::String>,
     /// Whether other machines can connect to a client port without a certificate.
     #[prost(bool, tag = "22")]
     pub is_client_port_open: bool,
@@ -1002,6 +1008,10 @@ pub struct ProbeResponse {
     /// with a priority measures this.
     #[prost(uint64, tag = "14")]
     pub fit_for_ms: u64,
+    /// Upper bound of the revisions in the member's data, while it yields to another cluster and
+    /// serves only probes. 0: it does not yield.
+    #[prost(int64, tag = "15")]
+    pub yielded_revision: i64,
 }
 /// The longest recent times without progress in a member's storage, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -68,9 +68,7 @@ mod tests {
                 name: String::new(),
                 successor: ClusterId::new(2),
                 revision: Revision::new(40),
-                left_behind: Vec::new(),
-                restore: None,
-                directories: Vec::new(),
+                ..Succession::default()
             }],
         };
         let manifest = |&(cluster, revision, time_ms): &(&str, _, _)| Manifest {

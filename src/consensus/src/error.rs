@@ -118,12 +118,9 @@ pub enum Error {
     /// data of this member.
     #[error("{0} has continued this member's cluster as a new one, with all data of this member")]
     Succeeded(String),
-    /// A recovery has left two clusters, and that of the named member has precedence.
-    #[error(
-        "{0} serves another history of this cluster's data. This member stops, and keeps its data. \
-         To give them up and join {0}, move the data directory away and start again. To keep \
-         them, stop the cluster of {0} first"
-    )]
+    /// A recovery has left two clusters, and that of the named member has precedence. Start this
+    /// member again: it then waits, and tells the other cluster its revision.
+    #[error("{0} serves another history of this cluster's data, so this member stops serving")]
     RivalCluster(String),
     /// A disk call has not returned. End the process without a shutdown, which needs the disk.
     #[error("the disk is stalled: {0}. Check the disk; --disk-stall-timeout sets this limit")]

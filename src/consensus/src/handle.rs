@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use model::{LogIndex, MemberId, Term};
+use model::{LogIndex, MemberId, Revision, Term};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -86,6 +86,8 @@ pub struct Shared {
     pub(crate) down_leader: Mutex<Option<Vote>>,
     /// A term, and the time for which this follower has been fit to lead in it.
     pub(crate) fit_in_term: Mutex<Option<(Term, Duration)>>,
+    /// The highest revision that a rival has reported after it yielded.
+    pub(crate) yielded_revision: Mutex<Revision>,
 }
 
 /// The applied state, and the progress of the apply worker.

@@ -47,7 +47,8 @@ use crate::peers::service::Service;
 use crate::propose::admission::Admission;
 use crate::propose::forward::{FORWARD_INBOX, ForwardTask};
 use crate::propose::submissions::{SUBMISSION_INBOX, SubmissionTask};
-use crate::recovery::rivals;
+use crate::recovery::rival_watch;
+use crate::recovery::yield_mark::YieldMark;
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::snapshot::{Durable, Flushed};
 use crate::stall::watchdog::Watchdog;
@@ -117,6 +118,7 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
         return Err(not_a_member());
     }
     let execution = log.execution();
+    let yield_mark = YieldMark::new(log.location(), identity);
     let snapshots = SnapshotReceiver::new(location, execution.clone());
     let Storage {
         log,
@@ -186,7 +188,7 @@ async fn start_parts(config: Config, parts: Parts) -> Result<Started, Error> {
         was_in,
         fault: fault.clone(),
     };
-    watch_members(&config, &mut tasks, removal);
+    watch_members(&config, &mut tasks, removal, yield_mark);
     let watchdog = Watchdog::new(handle.clone(), log_activity, fault.clone());
     tasks.spawn_until_stopping("the watchdog of the storage", watchdog.run(execution));
     tasks.spawn_until_stopping(
@@ -359,6 +361,7 @@ fn serve(
         heartbeat_sender: Mutex::default(),
         down_leader: Mutex::default(),
         fit_in_term: Mutex::default(),
+        yielded_revision: Mutex::default(),
     };
     let handle = Handle {
         shared: Arc::new(shared),
@@ -373,9 +376,9 @@ fn serve(
 }
 
 /// Spawns the tasks that watch the membership, the votes, and the reachability of the leader.
-fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask) {
+fn watch_members(config: &Config, tasks: &mut Tasks, removal: RemovalTask, yield_mark: YieldMark) {
     let handle = removal.handle.clone();
-    let rivals = rivals::watch(handle.clone(), removal.fault.clone());
+    let rivals = rival_watch::run(handle.clone(), yield_mark, removal.fault.clone());
     tasks.spawn_until_stopping("the search for rival clusters", rivals);
     tasks.spawn_until_stopping(
         "the calls of a member without a leader",

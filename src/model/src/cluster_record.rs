@@ -14,6 +14,11 @@ pub enum ClusterRecord {
     },
     /// This cluster has succeeded another one.
     Succession(Succession),
+    /// The succession of this former cluster is final.
+    Confirmation(ClusterId),
+    /// The revision rises to at least this one, above those of a cluster that has yielded. The
+    /// skipped revisions have no changes.
+    RevisionFloor(Revision),
 }
 
 /// A recovery: a new cluster takes over the data of another one, from a member or from a backup.
@@ -38,11 +43,17 @@ pub struct Succession {
     pub restore: Option<ClusterId>,
     /// Ids of the restored data directories that agreed on the founder.
     pub directories: Vec<u64>,
+    /// Number of voters of the former cluster; 0 if the data came from etcd.
+    pub former_voters: u64,
+    /// Whether the former cluster has to yield if it returns. Otherwise the new one yields.
+    pub is_confirmed: bool,
 }
 
 wire! { ClusterRecord:
     1 member name => Removal { name, member },
     2 succession => Succession(succession),
+    3 cluster => Confirmation(cluster),
+    4 revision => RevisionFloor(revision),
 }
 
 wire!(Succession {
@@ -54,6 +65,8 @@ wire!(Succession {
     revision,
     left_behind,
     restore,
-    directories
+    directories,
+    former_voters,
+    is_confirmed
 });
 wire!(LogId { term, index });

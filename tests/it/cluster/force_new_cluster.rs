@@ -1,8 +1,14 @@
 //! Tests of `--force-new-cluster`: on a cluster that has lost its majority for ever, and on one
 //! whose majority is only paused.
 
+use futures::SinkExt;
 use proto::etcdserverpb::kv_client::KvClient;
-use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
+use proto::etcdserverpb::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    PutRequest, RangeRequest, RangeResponse, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchResponse,
+};
 use rustix::process::Signal;
 
 use super::members::Cluster;
@@ -39,6 +45,14 @@ pub(super) async fn read(cluster: &Cluster, at: usize, key: &str) -> RangeRespon
             .ok()
     };
     cluster.until("a read", responded).await.into_inner()
+}
+
+async fn next(watch: &mut tonic::Streaming<WatchResponse>) -> WatchResponse {
+    let message = tokio::time::timeout(testkit::TIMEOUT, watch.message()).await;
+    message
+        .expect("in time")
+        .expect("no error")
+        .expect("an open stream")
 }
 
 /// The flag can stay in a unit file, because it works only once. The other members join without a
@@ -85,7 +99,8 @@ async fn one_member_goes_on_alone_once_although_all_keep_the_flag() {
     cluster.agree().await;
 }
 
-/// The majority was only paused. It continues, and the writes of the lone member are lost.
+/// The majority was only paused. It continues above the revisions of the lone member, whose writes
+/// are lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     if Program::chosen() == Program::Etcd {
@@ -93,6 +108,21 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     }
     let mut cluster = Cluster::start(3, 0, &[]).await;
     put(&cluster, 0, "k").await;
+    cluster.agree().await;
+    let (mut requests, stream) = futures::channel::mpsc::channel(1);
+    let create = RequestUnion::CreateRequest(WatchCreateRequest {
+        key: "k".into(),
+        ..WatchCreateRequest::default()
+    });
+    requests
+        .send(WatchRequest {
+            request_union: Some(create),
+        })
+        .await
+        .expect("an open stream");
+    let watch = WatchClient::new(cluster.channel(1)).watch(stream).await;
+    let mut watch = watch.expect("a stream").into_inner();
+    assert!(next(&mut watch).await.created);
     cluster.members[0].kill();
     for number in [1, 2] {
         cluster.members[number].signal(Signal::STOP);
@@ -100,15 +130,31 @@ async fn a_member_that_went_on_alone_stops_when_its_former_cluster_is_back() {
     cluster.flags.push(FORCE.to_owned());
     cluster.start_member(0);
     put(&cluster, 0, "alone").await;
+    let highest = read(&cluster, 0, "alone").await.kvs[0].mod_revision;
     for number in [1, 2] {
         cluster.members[number].signal(Signal::CONT);
     }
-    assert!(
-        cluster.members[0].ended().await.success(),
-        "a service manager must not start it again"
-    );
-    assert!(cluster.members[0].has_logged("serves another history") > 0);
+    cluster.wait_for_log(0, "this member has yielded").await;
+    assert!(cluster.status(0).await.is_none(), "it serves no clients");
+    let is_raised =
+        async || (read(&cluster, 1, "k").await.header?.revision > highest).then_some(());
+    cluster
+        .until("a revision above the lone member's", is_raised)
+        .await;
 
+    // The watch reaches the new revision without a write, and then continues.
+    let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+    requests
+        .send(WatchRequest {
+            request_union: Some(progress),
+        })
+        .await
+        .expect("an open stream");
+    assert!(next(&mut watch).await.header.expect("a header").revision > highest);
+    put(&cluster, 1, "k").await;
+    assert_eq!(next(&mut watch).await.events.len(), 1);
+
+    cluster.members[0].kill();
     cluster.flags.pop();
     std::fs::remove_dir_all(&cluster.members[0].data).expect("a folder of its own");
     cluster.start_member(0);

@@ -29,6 +29,7 @@ mod program;
 mod run;
 
 mod compaction;
+mod confirmed_recovery;
 mod crashes;
 mod damage;
 mod disk;
@@ -36,6 +37,7 @@ mod divergence;
 mod force_new_cluster;
 mod leases;
 mod lock_contention;
+mod logins;
 mod maintenance;
 mod membership;
 mod overload;

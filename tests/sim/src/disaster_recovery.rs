@@ -39,7 +39,7 @@ enum Disaster {
     /// A majority loses its disks. Of the others, the member with the longest log continues alone,
     /// and all others join it.
     LostMajority,
-    /// One member continues alone, although the majority is only paused.
+    /// One member continues alone, although the majority is only paused. An operator may confirm it.
     FalseAlarm,
     /// All disks are lost. A backup exists.
     Restoration,
@@ -92,7 +92,7 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
                 None
             }
             Disaster::FalseAlarm => {
-                go_on_beside(&mut rng, cluster).await;
+                go_on_beside(&mut rng, cluster, &mut tokens).await;
                 None
             }
         };
@@ -184,9 +184,9 @@ fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
     Invariants::watch(cluster)
 }
 
-/// Makes one member continue alone while the others are paused. When they run again, the lone
-/// member has to stop.
-async fn go_on_beside(rng: &mut Rng, cluster: &Cluster) {
+/// Makes one member continue alone while the others are paused. When they run again, they have to
+/// yield if an operator has confirmed the recovery. Otherwise the lone member has to.
+async fn go_on_beside(rng: &mut Rng, cluster: &Cluster, tokens: &mut Tokens) {
     let alone = rng.pick(&cluster.nodes());
     let others: Vec<NodeIndex> = cluster
         .nodes()
@@ -203,12 +203,52 @@ async fn go_on_beside(rng: &mut Rng, cluster: &Cluster) {
     {
         sleep(RETRY_BACKOFF).await;
     }
+    tokens.take(cluster, alone).await;
+    let highest = cluster
+        .process(alone)
+        .map(|process| process.handle.revision());
+    let (winner, losers) = if rng.once_in(2) {
+        confirm(cluster, alone).await;
+        (alone, others)
+    } else {
+        (others[0], vec![alone])
+    };
     sleep(Duration::from_millis(rng.between(0, 3000))).await;
     cluster.resume();
-    while !cluster.is_down(alone) {
+    while !losers.iter().all(|node| cluster.is_down(*node)) {
         sleep(RETRY_BACKOFF).await;
     }
-    // Its later writes are lost. The last line of its log reports this, and an operator deletes its
-    // data.
-    cluster.lose_disks(alone);
+    // The program starts a member again after it has yielded. The winner then learns its revision.
+    losers.iter().for_each(|node| cluster.start(*node));
+    while cluster
+        .process(winner)
+        .map(|process| process.handle.revision())
+        < highest
+    {
+        sleep(RETRY_BACKOFF).await;
+    }
+    // The losers' later writes are lost. Their logs report this, and an operator deletes their data.
+    for node in losers {
+        cluster.kill(node, ExitCause::Killed);
+        cluster.lose_disks(node);
+        cluster.list(node, winner);
+    }
+}
+
+/// Confirms the recovery at a member, as `quorate confirm-recovery` does.
+async fn confirm(cluster: &Cluster, node: NodeIndex) {
+    trace!(cluster.trace, "the recovery of {node} is confirmed");
+    loop {
+        let request = cluster.send_request(node, TIMEOUT, |handle| async move {
+            let former = handle.cluster().recovery()?.unwrap_or_default().cluster;
+            handle
+                .cluster()
+                .confirm_recovery(cluster.tenants.root(), former)
+                .await
+        });
+        if matches!(request.await, Ok(true)) {
+            return;
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
 }

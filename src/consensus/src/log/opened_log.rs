@@ -116,6 +116,10 @@ impl OpenedLog {
             .map(|last| model_log_id(from_wal(last)))
     }
 
+    pub(crate) const fn location(&self) -> &LogLocation {
+        &self.location
+    }
+
     /// Index of the first entry, or of the next one if there is none.
     pub(crate) fn first(&self) -> u64 {
         next(
@@ -253,7 +257,7 @@ impl OpenedLog {
     /// # Errors
     ///
     /// [`Error::ForeignData`] when it belongs to another member; [`Error::Log`].
-    pub(crate) fn of(self, identity: Owner) -> Result<(wal::Log, wal::Recovered), Error> {
+    pub(crate) fn into_parts(self, identity: Owner) -> Result<(wal::Log, wal::Recovered), Error> {
         let owner = self.owner()?;
         let is_blank = self.is_blank();
         let Self {

@@ -4,7 +4,7 @@
 //! admission. If all listed members are waiting too, they found a cluster: each computes it from
 //! the ids and addresses that they exchange, with the same result. Two consecutive complete rounds
 //! must agree. Between them every listed disk was empty at one moment, so no empty cluster can
-//! appear beside a running one. A member also founds no cluster while it gets calls from members of
+//! appear beside a running one. A member also founds no cluster after a call from a member of
 //! a cluster that its settings do not list.
 
 use std::collections::BTreeMap;
@@ -34,9 +34,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 const QUIET: Duration = Duration::from_secs(5);
 const REMIND_AFTER: Duration = Duration::from_secs(60);
 
-/// Time for which a call proves that the caller's cluster is running. Its members call several
-/// times a second.
-const CALL_COUNTS_FOR: Duration = Duration::from_secs(10);
+/// Time for which a call to this member's own id counts. Members call several times a second.
+const INVITATION_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Serves a peer to the other members. Each call replaces the previous peer.
 pub type Serve = Arc<dyn Fn(Arc<dyn Peer>) + Send + Sync>;
@@ -110,10 +109,7 @@ pub async fn find_cluster(
         new_member,
         dialer,
         peers,
-        calls: Calls {
-            latest: Arc::default(),
-            expire: !new_member.others.is_empty(),
-        },
+        calls: Calls::default(),
     };
     let mut initial_members = None;
     let mut report = Report::default();
@@ -216,28 +212,37 @@ impl Report {
     }
 }
 
-/// The latest call from a member of a cluster: the cluster and the time. Clones share it.
-#[derive(Clone)]
-struct Calls {
-    latest: Arc<Mutex<Option<(u64, Instant)>>>,
-    /// False if the settings list no other member. A call is then the only sign of the cluster's
-    /// data, and it must still count while an operator stops the caller for a recovery.
-    expire: bool,
+/// The calls from members of a cluster. Clones share them.
+#[derive(Clone, Default)]
+struct Calls(Arc<Mutex<Callers>>);
+
+#[derive(Default)]
+struct Callers {
+    /// A cluster that has called a former member at this address. That may be the only sign of its
+    /// data. It counts until a restart, because an operator stops the caller for a recovery.
+    former: Option<u64>,
+    /// A cluster that has called this member's own id, and the time. It expires, because a founder
+    /// can lose its disk before the others have joined.
+    invitation: Option<(u64, Instant)>,
 }
 
 impl Calls {
-    fn record(&self, header: Option<Header>) {
-        if let Some(header) = header {
-            *self.latest.lock() = Some((header.cluster_id, Instant::now()));
+    fn record(&self, header: &Header, own: MemberId) {
+        let mut callers = self.0.lock();
+        if header.to == own.get() {
+            callers.invitation = Some((header.cluster_id, Instant::now()));
+        } else {
+            callers.former = Some(header.cluster_id);
         }
     }
 
-    /// The cluster whose members call this one.
+    /// The cluster beside which this member founds no other one.
     fn cluster(&self) -> Option<u64> {
-        let latest = *self.latest.lock();
-        latest
-            .filter(|(_, at)| !self.expire || at.elapsed() < CALL_COUNTS_FOR)
-            .map(|(cluster, _)| cluster)
+        let callers = self.0.lock();
+        let invitation = callers
+            .invitation
+            .filter(|(_, at)| at.elapsed() < INVITATION_COUNTS_FOR);
+        callers.former.or(invitation.map(|(cluster, _)| cluster))
     }
 }
 
@@ -276,7 +281,9 @@ impl Peer for Waiting {
         {
             return Absent.call(call, timeout);
         }
-        self.calls.record(call.header().copied());
+        if let Some(header) = call.header() {
+            self.calls.record(header, self.member.id);
+        }
         Absent.call(call, timeout)
     }
 }

@@ -9,9 +9,20 @@ use model::{ClusterId, MemberId};
 use proto::quoratepb as pb;
 use transport::{Dialer, Header, Peer, ProbeResponse};
 
+/// As [`probe_with_yielded`], but a member that yields to another cluster counts as absent.
+pub(crate) async fn probe_all(
+    peers: &[Arc<dyn Peer>],
+    timeout: Duration,
+) -> Vec<Option<ProbeResponse>> {
+    let responses = probe_with_yielded(peers, timeout).await.into_iter();
+    responses
+        .map(|reply| reply.filter(|reply| !has_yielded(reply)))
+        .collect()
+}
+
 /// Probes all peers at once; none for each that does not respond in time. Callers take that for
 /// absence, so the time begins when DNS has responded or failed for all peers.
-pub(crate) async fn probe_all(
+pub(crate) async fn probe_with_yielded(
     peers: &[Arc<dyn Peer>],
     timeout: Duration,
 ) -> Vec<Option<ProbeResponse>> {
@@ -27,6 +38,11 @@ pub(crate) async fn probe_all(
 /// Whether the responding member has no cluster yet.
 pub(crate) const fn is_waiting(reply: &ProbeResponse) -> bool {
     reply.cluster_id == 0
+}
+
+/// Whether the responding member yields to another cluster, and serves only probes.
+pub(crate) const fn has_yielded(reply: &ProbeResponse) -> bool {
+    reply.yielded_revision != 0
 }
 
 /// The leader named in a response.

@@ -18,7 +18,7 @@ const EPOCH_MS: u64 = 1_735_689_600_000;
 const REVISIONS_PER_MS: u64 = 200;
 
 /// End of the scale. It leaves as many revisions again below 2^53, up to which JSON is exact.
-const SCALE_END: i64 = 1 << 52;
+pub(super) const SCALE_END: i64 = 1 << 52;
 
 /// Increase of the revision if the clock is of no use.
 const FALLBACK_BUMP: i64 = 1_000_000_000;

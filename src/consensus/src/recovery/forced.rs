@@ -11,6 +11,7 @@ use model::LogId;
 use tokio::time::{Instant, sleep};
 use transport::{Dialer, ProbeResponse};
 
+use super::yield_mark::YieldMark;
 use super::{Starting, dial_all, responses_of, successions};
 use crate::membership::probe::is_waiting;
 use crate::peers::frames;
@@ -32,19 +33,20 @@ pub struct LostMajority {
 }
 
 impl LostMajority {
-    /// The claim for the owner of `log`; none if it has no data, or is the only voter. Blocks on
-    /// the disk.
+    /// The claim for the owner of `log`; none if it has no data, or is the only voter and has not
+    /// yielded. Blocks on the disk.
     ///
     /// # Errors
     ///
     /// [`Error::Corrupt`], [`Error::Log`]: the log cannot be read. Do not use it.
-    pub fn of(log: &OpenedLog) -> Result<Option<Self>, Error> {
+    pub fn from_log(log: &OpenedLog) -> Result<Option<Self>, Error> {
         let others = log.other_voters()?;
-        let found = log
-            .owner()?
-            .zip(log.last())
-            .filter(|_| !others.peer_urls.is_empty());
-        Ok(found.map(|(owner, last)| Self {
+        let Some((owner, last)) = log.owner()?.zip(log.last()) else {
+            return Ok(None);
+        };
+        let needs_recovery =
+            !others.peer_urls.is_empty() || YieldMark::new(log.location(), owner).is_set()?;
+        Ok(needs_recovery.then_some(Self {
             owner,
             last,
             others,
@@ -119,8 +121,8 @@ impl LostMajority {
             .iter()
             .filter(|reply| reply.cluster_id == cluster.get())
             .collect();
-        if present.len() >= self.others.majority || present.iter().any(|reply| reply.leader_id != 0)
-        {
+        let has_majority = !present.is_empty() && present.len() >= self.others.majority;
+        if has_majority || present.iter().any(|reply| reply.leader_id != 0) {
             return Some("the cluster is not lost, since it has a majority or a leader".to_owned());
         }
         let mut recoveries = of_voters.iter().chain(of_listed).flat_map(successions);

@@ -4,12 +4,17 @@
 //! The ids keep Raft from mixing two histories. The first entry of the new cluster is a
 //! [`Succession`], which names the former one. Probes carry these entries, so members recognise the
 //! clusters that compete with theirs (`rivals`). The data come from one member (`forced`) or from a
-//! backup (`restored`).
+//! backup (`restored`). A member looks for rivals at its start (`starting_member`), and while it
+//! runs (`rival_watch`).
 
 pub(crate) mod first_entry;
 pub(crate) mod forced;
+mod records;
 pub(crate) mod restored;
-pub(crate) mod rivals;
+pub(crate) mod rival_watch;
+mod rivals;
+pub(crate) mod starting_member;
+pub(crate) mod yield_mark;
 
 use std::sync::Arc;
 use std::time::Duration;

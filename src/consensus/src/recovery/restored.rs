@@ -61,6 +61,8 @@ wire!(RestorePlan {
 #[derive(Clone)]
 pub(crate) struct Restored {
     plan: RestorePlan,
+    /// Number of voters in the backup.
+    former_voters: u64,
     /// Random id of the directory; 0 before its first start.
     directory: u64,
     /// The first entry of the cluster, from the moment when this directory belongs to one.
@@ -69,14 +71,16 @@ pub(crate) struct Restored {
 
 wire!(Restored {
     plan,
+    former_voters,
     directory,
     decision
 });
 
 impl Restored {
-    pub(crate) const fn new(plan: RestorePlan) -> Self {
+    pub(crate) const fn new(plan: RestorePlan, former_voters: u64) -> Self {
         Self {
             plan,
+            former_voters,
             directory: 0,
             decision: None,
         }
@@ -328,6 +332,9 @@ impl Founding {
             left_behind: Vec::new(),
             restore: Some(plan.id),
             directories,
+            former_voters: self.file.former_voters,
+            // Data from etcd have no membership, and no cluster to yield to.
+            is_confirmed: self.file.former_voters == 0,
         }
     }
 

@@ -1,174 +1,98 @@
 //! Rival clusters: they have different ids and a common past. Only one of them serves.
 //!
-//! A member whose cluster has no leader yields to a rival that serves. If both serve, because they
-//! could not reach each other, the one with the lower [`precedence`] stops. A cluster without a
-//! common past is never a rival, so a reused address stops nobody.
+//! An old majority cannot tell a recovery from a stray flag or a drill. So it yields only to a
+//! successor that is confirmed, and that responds at the peer URL of one of its own members. An
+//! unconfirmed successor yields to it instead. Among other rivals, a confirmed one wins, and then
+//! the higher [`precedence`].
+//!
+//! A cluster without a common past is never a rival, so a reused address stops nobody. Only
+//! responses to this member's own probes count, which the transport authenticates like all calls.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::LogThrottle;
-use model::{ClusterId, LogId, Succession, Wire};
-use state::Machine;
-use tokio::time::{Instant, sleep};
-use transport::{Absent, Dialer, ProbeResponse};
+use futures::future::join;
+use model::{ClusterId, LogId, Revision, Succession, Wire};
+use transport::{Dialer, Peer, ProbeResponse};
 
-use super::{Starting, dial_all, origin, responses_of, successions};
-use crate::fault::FaultReport;
-use crate::format::decode_stored_membership;
-use crate::membership::probe::confirmed_leader;
-use crate::membership::removal::is_left_alone;
+use super::first_entry::SCALE_END;
+use super::{origin, successions};
+use crate::membership::probe::{confirmed_leader, has_yielded, probe_with_yielded};
 use crate::membership::roster::members_of;
 use crate::peers::frames;
-use crate::types::{StoredMembership, model_log_id};
-use crate::{Error, Handle, Owner, Serve, secret};
+use crate::types::StoredMembership;
+use crate::{Error, Owner};
 
 /// Interval of the search for rivals.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum addition to that interval for a member that waits, in milliseconds.
-const JITTER_MS: u64 = 2000;
-
-/// Time without a leader after which a running member yields. A majority that was only unreachable
-/// finds a leader much earlier.
-const YIELDS_AFTER: Duration = Duration::from_secs(60);
-
-/// Waits until no rival keeps a starting member from serving. Its log ends with `last`. `machine`
-/// is its state, if that could be opened. `listed` has the peer URLs of the other members in the
-/// settings.
-///
-/// # Errors
-///
-/// [`Error::Succeeded`]: a rival has all data of this member. Do not start on these data; join the
-/// rival instead. [`Error::State`], [`Error::Corrupt`]: the state cannot be read.
-pub fn yield_to_rivals<'a>(
-    identity: Owner,
-    last: LogId,
-    machine: Option<&Machine>,
-    listed: &'a [Vec<String>],
-    dialer: &'a dyn Dialer,
-    serve: &'a Serve,
-) -> impl Future<Output = Result<(), Error>> + use<'a> {
-    let stored = machine.map(|machine| (machine.applied().1, machine.reader().successions()));
-    async move {
-        let own = match stored {
-            Some((membership, past)) => {
-                description(identity, &decode_stored_membership(membership)?, &past?)
-            }
-            None => description(identity, &StoredMembership::default(), &[]),
-        };
-        let others = own
-            .members
-            .iter()
-            .filter(|member| member.id != own.member_id);
-        let mut peers = dial_all(dialer, others.map(|member| &member.peer_urls));
-        peers.extend(dial_all(dialer, &outside_addresses(&own, listed)));
-        let mut timeout = if own.succeeded.is_empty() {
-            // Nothing hints at a recovery, and a dead machine delays the start by this time.
-            dialer.timing().down_after()
-        } else {
-            dialer.timing().call()
-        };
-        let throttle = LogThrottle::default();
-        let mut successor = None;
-        loop {
-            // A sole voter needs nobody to serve. It shows itself before it looks, so of two that
-            // start together at least one sees the other. The jitter then separates them.
-            if sole_voter(&own).is_some() {
-                serve(Arc::new(Starting(own.clone())));
-            }
-            let mut has_waited = false;
-            loop {
-                let mut responses = responses_of(&peers, timeout).await;
-                #[cfg(feature = "seeded-bugs")]
-                if model::seeded_bug("silent successor that is forgotten") {
-                    successor = None;
-                }
-                // A silent successor may only be restarting. It counts until this member restarts.
-                responses.extend(successor.take());
-                successor = responses
-                    .iter()
-                    .find(|reply| successions(reply).any(|past| past.cluster == identity.cluster))
-                    .cloned();
-                let Some(name) = rival_of(&own, last, responses, dialer).await? else {
-                    break;
-                };
-                serve(Arc::new(Absent));
-                if has_waited && throttle.is_due() {
-                    tracing::warn!(
-                        "{name} serves another history of this cluster's data, which lacks entries \
-                         of this member. This member waits. To give them up and join {name}, move \
-                         the data directory away and start again. To keep them, stop the cluster \
-                         of {name}, and restart this member"
-                    );
-                }
-                has_waited = true;
-                timeout = dialer.timing().call();
-                sleep(CHECK_INTERVAL + Duration::from_millis(secret()[0] % JITTER_MS)).await;
-            }
-            if !has_waited {
-                return Ok(());
-            }
-        }
-    }
+/// The responses of one search.
+pub(super) struct Survey {
+    /// Those from the peer URLs in the membership.
+    members: Vec<ProbeResponse>,
+    /// Those from other addresses.
+    outside: Vec<ProbeResponse>,
 }
 
-/// Stops a running member that has to yield to a rival. Runs until it is dropped.
-pub(crate) async fn watch(handle: Handle, fault: FaultReport) {
-    let mut led_at = Instant::now();
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let is_led = !is_left_alone(&handle);
-        if is_led {
-            led_at = Instant::now();
-        }
-        if (is_led || led_at.elapsed() >= YIELDS_AFTER)
-            && let Err(error) = check(&handle, is_led).await
-        {
-            fault.report(error);
+impl Survey {
+    pub(super) async fn take(
+        members: &[Arc<dyn Peer>],
+        outside: &[Arc<dyn Peer>],
+        timeout: Duration,
+    ) -> Self {
+        let (members, outside) = join(
+            probe_with_yielded(members, timeout),
+            probe_with_yielded(outside, timeout),
+        )
+        .await;
+        Self {
+            members: members.into_iter().flatten().collect(),
+            outside: outside.into_iter().flatten().collect(),
         }
     }
-}
 
-/// Looks for rivals once. The error is the reason to stop.
-async fn check(handle: &Handle, is_led: bool) -> Result<(), Error> {
-    let past = handle.applied.reader.successions()?;
-    // A cluster that was never recovered has the highest precedence.
-    if is_led && past.is_empty() {
-        return Ok(());
+    /// The responses of all members that have not yielded.
+    pub(super) fn active(&self) -> Vec<ProbeResponse> {
+        self.all()
+            .filter(|reply| !has_yielded(reply))
+            .cloned()
+            .collect()
     }
-    let Some(last) = handle.last_log() else {
-        return Ok(());
-    };
-    let identity = Owner {
-        cluster: handle.config.cluster,
-        member: handle.config.member,
-    };
-    let own = description(identity, &handle.applied.roster.newest(), &past);
-    let dialer = handle.peers.dialer();
-    let others = own
-        .members
-        .iter()
-        .filter(|member| member.id != own.member_id);
-    let mut peers: Vec<_> = others
-        .filter_map(|member| handle.peers.to(member.id))
-        .collect();
-    peers.extend(dial_all(
-        dialer,
-        &outside_addresses(&own, &handle.config.others),
-    ));
-    let mut responses = responses_of(&peers, dialer.timing().call()).await;
-    let rival = if is_led {
-        responses.retain(|reply| {
-            reply.leader_id != 0 && are_rivals(&own, reply) && precedence(reply) > precedence(&own)
-        });
-        serving_member(&responses, dialer).await
-    } else {
-        rival_of(&own, model_log_id(last), responses, dialer).await?
-    };
-    rival.map_or(Ok(()), |name| Err(Error::RivalCluster(name)))
+
+    /// The members of confirmed successors that have taken the address of one of `own` members.
+    pub(super) fn replacements(&self, own: &ProbeResponse) -> Vec<ProbeResponse> {
+        let replaces = |reply: &&ProbeResponse| !has_yielded(reply) && has_replaced(reply, own);
+        self.members.iter().filter(replaces).cloned().collect()
+    }
+
+    /// The members of ancestors and siblings that have a leader, and win against `own`.
+    pub(super) fn superiors(&self, own: &ProbeResponse) -> Vec<ProbeResponse> {
+        let wins = |reply: &&ProbeResponse| {
+            reply.leader_id != 0
+                && are_rivals(own, reply)
+                && !descends_from(reply, own)
+                && precedence(reply, own) > precedence(own, reply)
+        };
+        self.all().filter(wins).cloned().collect()
+    }
+
+    /// The highest revision of a rival that has yielded; zero without one.
+    pub(super) fn yielded_revision(&self, own: &ProbeResponse) -> Revision {
+        let rivals = self.all().filter(|reply| are_rivals(own, reply));
+        let revisions = rivals.map(|reply| reply.yielded_revision);
+        Revision::new(
+            revisions
+                .filter(|revision| *revision < SCALE_END)
+                .max()
+                .unwrap_or(0),
+        )
+    }
+
+    fn all(&self) -> impl Iterator<Item = &ProbeResponse> {
+        self.members.iter().chain(&self.outside)
+    }
 }
 
 /// The name of a member to whose cluster a member without a leader yields.
@@ -176,7 +100,7 @@ async fn check(handle: &Handle, is_led: bool) -> Result<(), Error> {
 /// # Errors
 ///
 /// [`Error::Succeeded`]: that cluster has all entries up to `last`.
-async fn rival_of(
+pub(super) async fn rival_of(
     own: &ProbeResponse,
     last: LogId,
     responses: Vec<ProbeResponse>,
@@ -185,7 +109,7 @@ async fn rival_of(
     let cluster = ClusterId::new(own.cluster_id);
     let (rivals, rest): (Vec<_>, Vec<_>) = responses
         .into_iter()
-        .partition(|reply| are_rivals(own, reply));
+        .partition(|reply| are_rivals(own, reply) && !has_replaced(own, reply));
     if rivals.is_empty() || confirmed_leader(cluster, &rest, dialer).await.is_some() {
         return Ok(None);
     }
@@ -219,7 +143,7 @@ pub(super) async fn serving_member(
 }
 
 /// The name of the responding member, if it is the only voter of a cluster.
-fn sole_voter(reply: &ProbeResponse) -> Option<&str> {
+pub(super) fn sole_voter(reply: &ProbeResponse) -> Option<&str> {
     let mut voters = reply.members.iter().filter(|member| member.votes);
     let first = voters.next()?;
     let is_alone = reply.cluster_id != 0 && first.id == reply.member_id && voters.next().is_none();
@@ -233,19 +157,36 @@ fn are_rivals(one: &ProbeResponse, other: &ProbeResponse) -> bool {
     {
         return false;
     }
-    let lineage = |reply: &ProbeResponse| -> BTreeSet<u64> {
-        let former = successions(reply).map(|succession| succession.cluster.get());
-        former.chain([reply.cluster_id]).collect()
-    };
     one.cluster_id != other.cluster_id && !lineage(one).is_disjoint(&lineage(other))
 }
 
-/// Order of two serving rivals. Fewer recoveries win, because each may have lost writes. Then more
-/// voters win, and then the higher fencing tokens.
-fn precedence(reply: &ProbeResponse) -> impl Ord + use<> {
+/// The ids of the responding member's cluster and of its ancestors.
+fn lineage(reply: &ProbeResponse) -> BTreeSet<u64> {
+    let former = successions(reply).map(|succession| succession.cluster.get());
+    former.chain([reply.cluster_id]).collect()
+}
+
+pub(super) fn descends_from(reply: &ProbeResponse, ancestor: &ProbeResponse) -> bool {
+    successions(reply).any(|succession| succession.cluster.get() == ancestor.cluster_id)
+}
+
+fn has_replaced(reply: &ProbeResponse, ancestor: &ProbeResponse) -> bool {
+    descends_from(reply, ancestor) && is_confirmed(reply, ancestor)
+}
+
+/// Whether a recovery is confirmed that separates the responding member's cluster from `rival`.
+fn is_confirmed(reply: &ProbeResponse, rival: &ProbeResponse) -> bool {
+    let shared = lineage(rival);
+    successions(reply).any(|past| past.is_confirmed && !shared.contains(&past.successor.get()))
+}
+
+/// Order of two serving rivals. A confirmed one wins. Then fewer recoveries win, because each may
+/// have lost writes. Then more voters win, and then the higher fencing tokens.
+fn precedence(reply: &ProbeResponse, rival: &ProbeResponse) -> impl Ord + use<> {
     let voters = reply.members.iter().filter(|member| member.votes).count();
     let revision = origin(reply).map(|first| first.revision);
     (
+        is_confirmed(reply, rival),
         Reverse(reply.succeeded.len()),
         voters,
         revision,
@@ -254,7 +195,10 @@ fn precedence(reply: &ProbeResponse) -> impl Ord + use<> {
 }
 
 /// Addresses outside of the membership at which a rival may run.
-fn outside_addresses(own: &ProbeResponse, listed: &[Vec<String>]) -> BTreeSet<Vec<String>> {
+pub(super) fn outside_addresses(
+    own: &ProbeResponse,
+    listed: &[Vec<String>],
+) -> BTreeSet<Vec<String>> {
     let left_behind = origin(own).into_iter().flat_map(|first| first.left_behind);
     left_behind
         .chain(listed.iter().cloned())
@@ -274,5 +218,81 @@ pub(super) fn description(
         members: members_of(membership).iter().map(frames::member).collect(),
         succeeded: past.iter().map(Wire::encode).collect(),
         ..ProbeResponse::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A serving cluster that descends from cluster 1. Each step has the id of a successor, and
+    /// whether it is confirmed.
+    fn cluster(steps: &[(u64, bool)]) -> ProbeResponse {
+        let mut reply = ProbeResponse {
+            cluster_id: 1,
+            leader_id: 1,
+            ..ProbeResponse::default()
+        };
+        for &(id, is_confirmed) in steps {
+            let succession = Succession {
+                cluster: ClusterId::new(reply.cluster_id),
+                successor: ClusterId::new(id),
+                is_confirmed,
+                ..Succession::default()
+            };
+            reply.succeeded.push(succession.encode());
+            reply.cluster_id = id;
+        }
+        reply
+    }
+
+    fn at_member(reply: &ProbeResponse) -> Survey {
+        Survey {
+            members: vec![reply.clone()],
+            outside: Vec::new(),
+        }
+    }
+
+    fn yields(own: &ProbeResponse, survey: &Survey) -> bool {
+        !survey.replacements(own).is_empty() || !survey.superiors(own).is_empty()
+    }
+
+    #[test]
+    fn exactly_one_of_two_serving_rivals_yields() {
+        let pairs = [
+            (cluster(&[]), cluster(&[(2, false)])),
+            (cluster(&[(2, true)]), cluster(&[])),
+            (cluster(&[(2, true), (3, false)]), cluster(&[])),
+            (cluster(&[(2, false), (3, true)]), cluster(&[])),
+            (cluster(&[(2, true)]), cluster(&[(2, true), (3, false)])),
+            (cluster(&[(2, true)]), cluster(&[(3, false)])),
+            (cluster(&[(3, true)]), cluster(&[(2, true)])),
+        ];
+        for (case, (winner, loser)) in pairs.iter().enumerate() {
+            assert!(yields(loser, &at_member(winner)), "{case}");
+            assert!(!yields(winner, &at_member(loser)), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_successor_outside_of_the_membership_stops_no_serving_cluster() {
+        let survey = Survey {
+            members: Vec::new(),
+            outside: vec![cluster(&[(2, true), (3, true)])],
+        };
+        assert!(!yields(&cluster(&[(2, true)]), &survey));
+    }
+
+    #[test]
+    fn a_rival_that_has_yielded_only_reports_a_revision() {
+        let own = cluster(&[]);
+        for (yielded_revision, accepted) in [(500, 500), (i64::MAX, 0)] {
+            let survey = at_member(&ProbeResponse {
+                yielded_revision,
+                ..cluster(&[(2, true)])
+            });
+            assert!(!yields(&own, &survey) && survey.active().is_empty());
+            assert_eq!(survey.yielded_revision(&own).get(), accepted);
+        }
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use model::MemberId;
 use state::{Import, Machine, StoreLocation};
 
-use crate::format::encode_stored_membership;
+use crate::format::{decode_stored_membership, encode_stored_membership};
 use crate::recovery::restored::{RestorePlan, Restored};
 use crate::types::{MemberInfo, Membership, StoredMembership, raft_log_id};
 use crate::{Error, LogLocation};
@@ -71,11 +71,12 @@ impl Restoration {
     ///
     /// [`Error::State`] when chunks are missing or the store cannot be written; [`Error::Log`].
     pub fn finish(mut self, log: &LogLocation) -> Result<(), Error> {
+        let former = decode_stored_membership(self.import.replaced_membership())?;
         let imported = self.import.finish()?;
         if imported.applied() != Some(self.plan.last) {
             return Err(Error::Corrupt("a state that ends with an unexpected entry"));
         }
-        Restored::new(self.plan).write(log)?;
+        Restored::new(self.plan, former.voter_ids().count() as u64).write(log)?;
         self.machine.install(imported)?;
         Ok(())
     }

@@ -314,6 +314,41 @@ async fn a_member_without_data_bootstraps_no_cluster_while_members_of_another_on
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn one_call_keeps_several_emptied_members_from_founding_a_cluster() {
+    let wires = Wires::default();
+    let search = async |member| {
+        let disks = Disks::new();
+        let plug = wires.clone();
+        let serve: Serve = Arc::new(move |peer| plug.plug(&url(member), peer));
+        let newcomer = NewMember {
+            listens_for: Duration::from_secs(2),
+            ..newcomer(member, &[1, 2, 3])
+        };
+        find_cluster(&disks.log().open().unwrap(), &newcomer, &wires, &serve).await
+    };
+    let mut found = futures::future::select_all([1, 2, 3].map(|member| Box::pin(search(member))));
+    let second = Duration::from_secs(1);
+    assert!(timeout(second, &mut found).await.is_err());
+    let request = pb::AppendRequest {
+        header: Some(Header {
+            cluster_id: 7,
+            from: 4,
+            to: 5,
+            version: 0,
+        }),
+        ..pb::AppendRequest::default()
+    };
+    assert!(
+        wires
+            .dial(&[url(1)])
+            .heartbeat(request, second)
+            .await
+            .is_err()
+    );
+    assert!(timeout(60 * second, found).await.is_err());
+}
+
 /// A waiting member as a connection shows it: a stream opens, and its first response is an error.
 struct NotServing;
 

@@ -23,6 +23,12 @@ pub(crate) enum Recipe {
     /// Prints the cluster's health, its problems and its members
     #[command(after_help = "Exit codes: 0 writes succeed; others: they fail, or no response.")]
     Status,
+    /// Makes a recovery final, even if the former cluster returns
+    ConfirmRecovery {
+        /// Id of the former cluster, as "quorate status" prints it
+        #[arg(value_parser = |text: &str| u64::from_str_radix(text, 16))]
+        old_id: u64,
+    },
     /// Lists the locks, elections, queues and all else in a namespace
     #[command(after_help = EXIT_CODES)]
     List {

@@ -4,6 +4,7 @@
 //! wal, state       the member's log and state
 //! id               the id of a member without a log (consensus)
 //! restored         marks a restored state that belongs to no cluster yet (consensus)
+//! yielded-ID       marks that the cluster of this member has lost against a rival (consensus)
 //! quorate-restore/ an unfinished restore; beside a missing directory, it is DIR.quorate-restore
 //! left             marks log and state as useless: the next start sets them aside
 //! gone/            log and state that were set aside; deleted once the member has caught up without them

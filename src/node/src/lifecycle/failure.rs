@@ -147,10 +147,14 @@ impl Failure {
     /// Whether a restart is useless until an operator has acted.
     #[must_use]
     pub const fn is_permanent(&self) -> bool {
-        matches!(
-            self,
-            Self::Dismissed { .. } | Self::Consensus(consensus::Error::RivalCluster(_))
-        )
+        matches!(self, Self::Dismissed { .. })
+    }
+
+    /// Whether the member yields to another cluster. Start it again: it then serves only the probes
+    /// from which that cluster learns its revision.
+    #[must_use]
+    pub const fn is_yield(&self) -> bool {
+        matches!(self, Self::Consensus(consensus::Error::RivalCluster(_)))
     }
 
     /// Whether the member's data are useless, and it can join its cluster again without them.

@@ -1,6 +1,6 @@
 //! The health verdict of a cluster. The console and `quorate status` only display it.
 
-use model::{Alarm, AlarmKind};
+use model::{Alarm, AlarmKind, Succession};
 use node::CLOCK_OFFSET_MS_MAX;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -65,6 +65,8 @@ pub(super) struct Observations<'a> {
     pub(super) members: &'a [MemberDocument],
     pub(super) alarms: &'a [Alarm],
     pub(super) store: &'a StoreDocument,
+    /// The recovery that began the cluster.
+    pub(super) recovery: Option<&'a Succession>,
     /// Whether a test write succeeded.
     pub(super) commits: bool,
     /// Id of the member that observes.
@@ -81,6 +83,8 @@ impl Observations<'_> {
         findings.extend(self.members.iter().flat_map(member_findings));
         findings.extend(store_findings(self.store));
         findings.extend(self.security_findings());
+        findings.extend(self.backup_finding());
+        findings.extend(self.recovery.and_then(recovery_finding));
         findings.sort_by_key(|finding| !finding.critical);
         let (status, headline, summary) = match (self.outage(), findings.first()) {
             (Some((headline, summary)), _) => (Status::Unavailable, headline, summary),
@@ -198,6 +202,36 @@ impl Observations<'_> {
         clients.into_iter().chain(peers)
     }
 
+    /// Names the members that can lead, and lack the backup target of another member.
+    fn backup_finding(&self) -> Option<Finding> {
+        let can_lead =
+            |member: &MemberDocument| !matches!(member.role, Role::Replica | Role::Learner);
+        let is_bucket = |target: &str| target.starts_with("s3://");
+        let targets = self
+            .members
+            .iter()
+            .filter_map(|member| Some((member, member.backup_target.as_deref()?)));
+        // Only a leader writes to a bucket, but each member may have a folder of its own.
+        let (model, expected) = targets
+            .clone()
+            .filter(|(member, target)| is_bucket(target) || can_lead(member) && !target.is_empty())
+            .min_by_key(|(member, target)| (!is_bucket(target), name_of(member)))?;
+        let differs = |target: &str| target.is_empty() || is_bucket(expected) && target != expected;
+        let mut names: Vec<_> = targets
+            .filter(|(member, target)| can_lead(member) && differs(target))
+            .map(|(member, _)| name_of(member))
+            .collect();
+        names.sort_unstable();
+        (!names.is_empty()).then(|| {
+            let model = name_of(model);
+            let names = names.join(", ");
+            Finding::warning(
+                format!("The backup target of {model} is not set at {names}"),
+                "Give them the same --backup-to, or backups stop when another member takes over",
+            )
+        })
+    }
+
     fn alarm_finding(&self, alarm: Alarm) -> Finding {
         let id = format!("{:x}", alarm.member.get());
         let summary = match self.members.iter().find(|member| member.id == id) {
@@ -294,6 +328,16 @@ fn member_findings(member: &MemberDocument) -> Vec<Finding> {
     findings
 }
 
+fn recovery_finding(recovery: &Succession) -> Option<Finding> {
+    let former = recovery.cluster.get();
+    (!recovery.is_confirmed).then(|| {
+        Finding::warning(
+            format!("The recovery is unconfirmed: this cluster stops if cluster {former:x} returns"),
+            &format!("Add members on empty data directories, or run \"quorate confirm-recovery {former:x}\""),
+        )
+    })
+}
+
 fn store_findings(store: &StoreDocument) -> impl Iterator<Item = Finding> {
     let parts = [
         (
@@ -362,6 +406,7 @@ mod tests {
             stall: None,
             last_backup_at: None,
             backup_error: None,
+            backup_target: None,
             behind: Some(0),
             store_bytes: None,
             disk: None,
@@ -372,7 +417,7 @@ mod tests {
     }
 
     /// The verdict on three healthy members after a change.
-    fn health(change: fn(&mut Cluster)) -> HealthDocument {
+    fn health(change: impl FnOnce(&mut Cluster)) -> HealthDocument {
         let mut cluster = Cluster {
             members: [1, 2, 3].map(member),
             alarm: None,
@@ -396,13 +441,14 @@ mod tests {
             store: &cluster.store,
             commits: cluster.commits,
             observer: "1",
+            recovery: None,
         };
         observations.health()
     }
 
     #[test]
     fn the_headline_says_why_writes_fail() {
-        let check = |headline: &str, change| {
+        let check = |headline: &str, change: fn(&mut Cluster)| {
             let health = health(change);
             assert_eq!(
                 (health.status, &*health.headline),
@@ -430,9 +476,33 @@ mod tests {
     }
 
     #[test]
+    fn each_member_that_can_lead_needs_the_backup_target() {
+        for (targets, third, lacking) in [
+            (["", "", ""], Role::Voter, None),
+            (["/a", "/b", "/c"], Role::Voter, None),
+            (["s3://a", "s3://a", ""], Role::Replica, None),
+            (["", "", "/c"], Role::Replica, None),
+            (["", "s3://a", "s3://a"], Role::Voter, Some("n1")),
+            (["s3://a", "s3://b", "/c"], Role::Spare, Some("n2, n3")),
+            (["/a", "/a", ""], Role::Voter, Some("n3")),
+            (["", "", "s3://a"], Role::Replica, Some("n1, n2")),
+        ] {
+            let health = health(|cluster| {
+                cluster.members[2].role = third;
+                for (member, target) in cluster.members.iter_mut().zip(targets) {
+                    member.backup_target = Some(target.to_owned());
+                }
+            });
+            let finding = health.findings.first();
+            let names = finding.and_then(|finding| finding.summary.split(" not set at ").last());
+            assert_eq!(names, lacking, "{targets:?}");
+        }
+    }
+
+    #[test]
     fn each_finding_degrades_a_cluster() {
         assert_eq!(health(|_| {}).status, Status::Healthy);
-        let check = |summary: &str, change| {
+        let check = |summary: &str, change: fn(&mut Cluster)| {
             let health = health(change);
             assert_eq!(health.status, Status::Degraded);
             assert!(health.summary.starts_with(summary), "{health:?}");

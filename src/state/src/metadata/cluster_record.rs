@@ -1,7 +1,7 @@
 //! Notes about the cluster's members and its past, kept as metadata.
 
 use bytes::Bytes;
-use model::{ClusterRecord, MemberId, Succession, Wire};
+use model::{ClusterId, MemberId, Succession, Wire};
 
 use crate::Fault;
 use crate::metadata::{METADATA_NAME_BYTES_MAX, Metadata, MetadataTable};
@@ -28,26 +28,31 @@ pub(crate) fn successions(metadata: &Metadata) -> Result<Vec<Succession>, Fault>
         .collect()
 }
 
-/// Adds or deletes a note. A name that is too long for a metadata entry is ignored.
-pub(crate) fn record(table: &mut MetadataTable, note: &ClusterRecord) {
-    match note {
-        ClusterRecord::Removal { name, member } => {
-            let name = entry_name(REMOVED, name.as_bytes());
-            match member {
-                None => table.remove(&name),
-                Some(member) if name.len() <= METADATA_NAME_BYTES_MAX => {
-                    table.set(name, member.encode())
-                }
-                Some(_) => {}
-            }
-        }
-        ClusterRecord::Succession(succession) => {
-            table.set(
-                entry_name(SUCCEEDED, &succession.cluster.get().to_be_bytes()),
-                succession.encode(),
-            );
-        }
+/// Adds or deletes the note of a removal. A name that is too long for a metadata entry is ignored.
+pub(crate) fn record_removal(table: &mut MetadataTable, name: &str, member: Option<MemberId>) {
+    let name = entry_name(REMOVED, name.as_bytes());
+    match member {
+        None => table.remove(&name),
+        Some(member) if name.len() <= METADATA_NAME_BYTES_MAX => table.set(name, member.encode()),
+        Some(_) => {}
     }
+}
+
+pub(crate) fn record_succession(table: &mut MetadataTable, succession: &Succession) {
+    table.set(
+        entry_name(SUCCEEDED, &succession.cluster.get().to_be_bytes()),
+        succession.encode(),
+    );
+}
+
+/// Confirms the succession of `former`, if there was one.
+pub(crate) fn confirm(table: &mut MetadataTable, former: ClusterId) -> Result<(), Fault> {
+    let mut past = successions(table.metadata())?.into_iter();
+    if let Some(mut succession) = past.find(|succession| succession.cluster == former) {
+        succession.is_confirmed = true;
+        record_succession(table, &succession);
+    }
+    Ok(())
 }
 
 fn entry_name(prefix: &[u8], rest: &[u8]) -> Bytes {

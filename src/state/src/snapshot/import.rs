@@ -39,6 +39,7 @@ pub struct Import {
     group_bytes_max: usize,
     /// Replaces the received membership.
     membership: Option<Bytes>,
+    replaced_membership: Bytes,
     is_refused: bool,
 }
 
@@ -59,6 +60,7 @@ impl Import {
             group_bytes: 0,
             group_bytes_max: GROUP_BYTES,
             membership: None,
+            replaced_membership: Bytes::new(),
             is_refused: false,
         })
     }
@@ -97,7 +99,7 @@ impl Import {
         self.decoder.feed(&chunk)?;
         while let Some((key, value)) = self.decoder.next()? {
             match self.membership.clone() {
-                Some(_) if key == format::MEMBERSHIP_KEY => {}
+                Some(_) if key == format::MEMBERSHIP_KEY => self.replaced_membership = value,
                 // The record of the membership comes after the head, which every store has.
                 Some(membership) if key == format::HEAD_KEY => {
                     self.take(key, value)?;
@@ -123,6 +125,12 @@ impl Import {
     fn ingest(&mut self) -> Result<(), Fault> {
         self.group_bytes = 0;
         self.staging.ingest(&mut self.group.drain(..))
+    }
+
+    /// The received membership that [`Self::with_membership`] has replaced; empty if none came.
+    #[must_use]
+    pub fn replaced_membership(&self) -> Bytes {
+        self.replaced_membership.clone()
     }
 
     /// The position for the sender of the rest; none after a chunk was refused.
@@ -166,12 +174,12 @@ impl RevisionBump {
             .ok_or(Fault::Damaged("no head"))?;
         storage.ingest(&mut std::iter::once((
             format::HEAD_KEY,
-            Some(self.of(&head)?),
+            Some(self.apply_to(&head)?),
         )))
     }
 
     /// The head record with the raised revision.
-    fn of(self, head: &[u8]) -> Result<Bytes, Fault> {
+    fn apply_to(self, head: &[u8]) -> Result<Bytes, Fault> {
         let head = Head::decode(head)?;
         let forward = i64::try_from(self.0)
             .ok()

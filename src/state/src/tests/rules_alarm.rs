@@ -5,7 +5,8 @@ use model::{
     Alarm, AlarmCause, AlarmChange, AlarmKind, ClusterId, ClusterRecord, Command, LeaseCheckpoint,
     LeaseId, LogId, LogIndex, MemberId, Op, Rejection, Succession, Term, TxnRequest,
 };
-use recipes::{Enqueue, Release, Session, contender_key};
+use recipes::lock::{Enqueue, Unlock, contender_key};
+use recipes::session::Session;
 
 use super::harness::{
     Harness, compact, delete, delete_request, grant, lock, put, put_leased, put_request, revoke,
@@ -124,11 +125,11 @@ fn without_space_a_recipe_is_refused_if_it_would_take_some() {
     // A client that has missed the response repeats its request.
     harness.ok(acquire());
     harness.ok(acquire());
-    let release = Release {
+    let release = Unlock {
         key: contender_key(b"lock/", session),
         token: None,
     };
-    harness.ok(Command::Recipe(recipes::Command::Release(release).encode()));
+    harness.ok(Command::Recipe(recipes::Command::Unlock(release).encode()));
 }
 
 #[test]
@@ -217,6 +218,12 @@ fn the_cluster_keeps_notes_of_removals_and_successions() {
         [id, None, None]
     );
     assert_eq!(reader.successions().unwrap(), [succession]);
+    for (former, is_confirmed) in [(8, false), (7, true)] {
+        harness.ok(Command::Cluster(ClusterRecord::Confirmation(
+            ClusterId::new(former),
+        )));
+        assert_eq!(reader.successions().unwrap()[0].is_confirmed, is_confirmed);
+    }
 }
 
 #[test]

@@ -1,0 +1,217 @@
+//! The search of a starting member for [rivals](super::rivals). A member that yields stays here: it
+//! keeps its data, and serves only probes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admission::LogThrottle;
+use model::{ClusterRecord, Command, LogId, Proposal, Revision, Succession};
+use state::Machine;
+use tokio::time::sleep;
+use transport::{Absent, Dialer, ProbeResponse};
+
+use super::rivals::{
+    CHECK_INTERVAL, Survey, descends_from, description, outside_addresses, rival_of,
+    serving_member, sole_voter,
+};
+use super::yield_mark::YieldMark;
+use super::{Starting, dial_all};
+use crate::format::decode_stored_membership;
+use crate::types::{Payload, StoredMembership, next, raft_log_id};
+use crate::{Error, OpenedLog, Owner, Serve, secret};
+
+/// Maximum addition to the interval of the search, in milliseconds.
+const JITTER_MS: u64 = 2000;
+
+/// A member with data, before it takes part in its cluster.
+#[derive(Debug)]
+pub struct StartingMember {
+    identity: Owner,
+    last: LogId,
+    own: ProbeResponse,
+    /// Upper bound of the revisions in its data.
+    revision: i64,
+    mark: YieldMark,
+    is_marked: bool,
+}
+
+impl StartingMember {
+    /// The owner of `log`; none if the log is blank. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Corrupt`], [`Error::Log`]: the log cannot be read. Do not use it.
+    pub fn from_log(log: &OpenedLog) -> Result<Option<Self>, Error> {
+        let Some((identity, last)) = log.owner()?.zip(log.last()) else {
+            return Ok(None);
+        };
+        let mark = YieldMark::new(log.location(), identity);
+        Ok(Some(Self {
+            identity,
+            last,
+            own: description(identity, &StoredMembership::default(), &[]),
+            revision: Revision::FIRST.get(),
+            is_marked: mark.is_set()?,
+            mark,
+        }))
+    }
+
+    /// Adds the member's state. A member whose state is lost can still join a successor. Blocks on
+    /// the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::State`], [`Error::Corrupt`], [`Error::Log`]: the data cannot be read.
+    pub fn read_state(&mut self, log: &OpenedLog, machine: &Machine) -> Result<(), Error> {
+        let (applied, membership) = machine.applied();
+        let first_unapplied = next(applied.map(raft_log_id));
+        let mut past = machine.reader().successions()?;
+        let mut revision = machine.reader().revision();
+        let is_open =
+            |past: &Succession| past.successor == self.identity.cluster && !past.is_confirmed;
+        // After a crash, only the log has the newest records.
+        if self.is_marked || past.iter().any(is_open) {
+            for record in cluster_records(log, first_unapplied)? {
+                match record {
+                    ClusterRecord::Confirmation(former) => {
+                        for succession in &mut past {
+                            succession.is_confirmed |= succession.cluster == former;
+                        }
+                    }
+                    ClusterRecord::RevisionFloor(floor) => revision = revision.max(floor),
+                    ClusterRecord::Removal { .. } | ClusterRecord::Succession(_) => {}
+                }
+            }
+        }
+        // Each other entry adds at most one revision.
+        let unapplied = (self.last.index.get() + 1).saturating_sub(first_unapplied);
+        self.revision = revision.get().saturating_add_unsigned(unapplied);
+        self.own = description(self.identity, &decode_stored_membership(membership)?, &past);
+        Ok(())
+    }
+
+    /// Waits until no rival keeps this member from serving, and returns its identity. `listed` has
+    /// the peer URLs of the other members in the settings.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Succeeded`]: a rival has all data of this member. Do not start on these data; join
+    /// the rival instead. [`Error::Log`]: the data directory cannot be written.
+    pub async fn yield_to_rivals(
+        mut self,
+        listed: &[Vec<String>],
+        dialer: &dyn Dialer,
+        serve: &Serve,
+    ) -> Result<Owner, Error> {
+        let own = self.own.clone();
+        let others = own
+            .members
+            .iter()
+            .filter(|member| member.id != own.member_id);
+        let members = dial_all(dialer, others.map(|member| &member.peer_urls));
+        let outside = dial_all(dialer, &outside_addresses(&own, listed));
+        let mut timeout = if own.succeeded.is_empty() {
+            // Nothing hints at a recovery, and a dead machine delays the start by this time.
+            dialer.timing().down_after()
+        } else {
+            dialer.timing().call()
+        };
+        let yielded = Arc::new(Starting(ProbeResponse {
+            yielded_revision: self.revision,
+            ..own.clone()
+        }));
+        let throttle = LogThrottle::default();
+        let mut successor = None;
+        loop {
+            if self.is_marked {
+                serve(yielded.clone());
+            } else if sole_voter(&own).is_some() {
+                // A sole voter needs nobody to serve. It shows itself before it looks, so of two
+                // that start together at least one sees the other. The jitter then separates them.
+                serve(Arc::new(Starting(own.clone())));
+            }
+            let mut has_waited = false;
+            loop {
+                let survey = Survey::take(&members, &outside, timeout).await;
+                let Some(reason) = self.reason_to_wait(&survey, &mut successor, dialer).await?
+                else {
+                    break;
+                };
+                serve(yielded.clone());
+                if (has_waited || self.is_marked) && throttle.is_due() {
+                    tracing::warn!("{reason}");
+                }
+                has_waited = true;
+                timeout = dialer.timing().call();
+                sleep(CHECK_INTERVAL + Duration::from_millis(secret()[0] % JITTER_MS)).await;
+            }
+            if !has_waited {
+                return Ok(self.identity);
+            }
+            serve(Arc::new(Absent));
+        }
+    }
+
+    /// Judges one search. `successor` keeps the last response of a successor for the next call.
+    async fn reason_to_wait(
+        &mut self,
+        survey: &Survey,
+        successor: &mut Option<ProbeResponse>,
+        dialer: &dyn Dialer,
+    ) -> Result<Option<String>, Error> {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("silent successor that is forgotten") {
+            *successor = None;
+        }
+        let mut responses = survey.active();
+        // A silent successor may only be restarting. It counts until this member restarts.
+        responses.extend(successor.take());
+        *successor = responses
+            .iter()
+            .find(|reply| descends_from(reply, &self.own))
+            .cloned();
+        let rival = rival_of(&self.own, self.last, responses, dialer).await?;
+        let replacements = survey.replacements(&self.own);
+        // The stored membership may be old. If the cluster has a leader, the running member judges.
+        if rival.is_some()
+            && !self.is_marked
+            && serving_member(&replacements, dialer).await.is_some()
+        {
+            self.mark.set().await?;
+            self.is_marked = true;
+        }
+        if self.is_marked {
+            return Ok(Some(
+                "this member has yielded to a cluster that serves another history of its data. It \
+                 keeps its data, and serves no clients. To give them up and join that cluster, move \
+                 the data directory away and start again. To keep them, stop that cluster, run \
+                 `quorate recover --data-dir DIR`, and restart this member".to_owned(),
+            ));
+        }
+        Ok(rival.map(|name| {
+            format!(
+                "{name} serves another history of this cluster's data, which lacks entries of this \
+                 member. This member waits. To give them up and join {name}, move the data \
+                 directory away and start again. To keep them, stop the cluster of {name}, and \
+                 restart this member"
+            )
+        }))
+    }
+}
+
+/// The cluster's records in the entries from index `first` on.
+fn cluster_records(log: &OpenedLog, first: u64) -> Result<Vec<ClusterRecord>, Error> {
+    let mut records = Vec::new();
+    log.read_from(first, |entries| {
+        for entry in entries {
+            if let Payload::Normal(encoded) = entry.payload
+                && let Ok(proposal) = Proposal::decode(encoded.0)
+                && let Command::Cluster(record) = proposal.command
+            {
+                records.push(record);
+            }
+        }
+        Ok(())
+    })?;
+    Ok(records)
+}

@@ -1,0 +1,50 @@
+//! A revision floor leaves a gap in the revisions, and keeps the history.
+
+use model::{ClusterRecord, Command, RangeRequest, Revision};
+
+use super::harness::{Harness, compact, put, read};
+
+fn floor(revision: i64) -> Command {
+    Command::Cluster(ClusterRecord::RevisionFloor(Revision::new(revision)))
+}
+
+/// Checks reads and changes before, in and after the gaps, from revision `oldest` on.
+fn assert_history(harness: &Harness, oldest: i64) {
+    let reader = harness.reader();
+    assert_eq!(reader.revision().get(), 200);
+    let cases: [(i64, &str, &[i64]); 6] = [
+        (2, "a", &[2, 3, 101, 102]),
+        (3, "b", &[3, 101, 102]),
+        (50, "b", &[101, 102]),
+        (101, "c", &[101, 102]),
+        (102, "d", &[102]),
+        (200, "d", &[]),
+    ];
+    for (revision, value, later) in cases.into_iter().filter(|case| case.0 >= oldest) {
+        let revision = Revision::new(revision);
+        let request = RangeRequest {
+            revision,
+            ..read("a", "z")
+        };
+        assert_eq!(reader.range(&request).unwrap().kvs[0].value, value);
+        let changes = reader.changes(revision, usize::MAX).unwrap();
+        let changed: Vec<_> = changes.iter().map(|change| change.revision.get()).collect();
+        assert_eq!(changed, later);
+    }
+}
+
+#[test]
+fn a_revision_floor_only_raises_the_revision() {
+    for mut harness in Harness::both() {
+        harness.apply([put("k", "a"), put("k", "b"), floor(100), put("k", "c")]);
+        harness.apply([floor(7), put("k", "d"), floor(200)]);
+        assert_history(&harness, 2);
+        harness.flush();
+        harness.crash();
+        assert_history(&harness, 2);
+        harness.ok(compact(50));
+        harness.clean();
+        assert_history(&harness, 50);
+        assert_eq!(harness.put("k", "e").get(), 201);
+    }
+}
