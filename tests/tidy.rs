@@ -390,7 +390,8 @@ fn code_behaves_the_same_in_unit_tests() {
         for path in rust_files(&root().join(folder)) {
             let text = std::fs::read_to_string(&path).expect("a readable source file");
             let is_switch = |line: &&str| {
-                line.contains("not(test)")
+                // The level of a lint changes no behaviour.
+                (line.contains("not(test)") && !line.contains("clippy::"))
                     || (line.contains("cfg!(")
                         && line.split(['(', ')', ',', ' ']).any(|word| word == "test"))
             };

@@ -32,8 +32,8 @@ use node::{Config, Handle};
 use tonic::Status;
 use tower::Service;
 
-use crate::auth::caller::Secured;
-use crate::gateway::refusal;
+use crate::auth::client_info::Secured;
+use crate::json_errors::refusal;
 
 /// Request headers for pages of other sites: etcd's list, and those of the REST API.
 const HEADERS: HeaderValue = HeaderValue::from_static(

@@ -48,7 +48,7 @@ const CODES: [&str; 17] = [
 pub(crate) const BOUNDS_MS: [u64; 11] = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000];
 
 /// The name of a code in grpc-go.
-pub(crate) fn name_of_code(code: Code) -> &'static str {
+pub fn name_of_code(code: Code) -> &'static str {
     CODES[code as usize]
 }
 
@@ -67,7 +67,7 @@ const fn is_failure(code: Code) -> bool {
 
 /// Counters of one method.
 #[derive(Debug)]
-pub(crate) struct MethodCalls {
+pub struct MethodCalls {
     started: AtomicU64,
     received: AtomicU64,
     sent: AtomicU64,
@@ -94,31 +94,32 @@ impl MethodCalls {
 
 /// Counters of all methods. Cheap to clone; all clones share the counts.
 #[derive(Clone, Debug)]
-pub(crate) struct Calls(Arc<[Arc<MethodCalls>; Method::ALL.len()]>);
+pub struct Calls(Arc<[Arc<MethodCalls>; Method::ALL.len()]>);
 
 impl Calls {
-    pub(crate) fn new(traffic: &Arc<Traffic>) -> Self {
+    /// Creates the counters. Each call also counts in `traffic`.
+    pub fn new(traffic: &Arc<Traffic>) -> Self {
         Self(Arc::new(
             Method::ALL.map(|method| Arc::new(MethodCalls::new(method, traffic))),
         ))
     }
 
     /// Begins a call with one request and one response.
-    pub(crate) fn unary(&self, method: Method) -> Call<&MethodCalls> {
+    pub fn unary(&self, method: Method) -> Call<&MethodCalls> {
         let call = Call::begin(&*self.0[method as usize]);
         call.received();
         call
     }
 
     /// Begins a call whose messages are counted one by one.
-    pub(crate) fn stream(&self, method: Method) -> Call<Arc<MethodCalls>> {
+    pub fn stream(&self, method: Method) -> Call<Arc<MethodCalls>> {
         Call::begin(Arc::clone(&self.0[method as usize]))
     }
 }
 
 /// A call in progress. If it is dropped before its end, the client has cancelled it.
 #[derive(Debug)]
-pub(crate) struct Call<M: Deref<Target = MethodCalls>> {
+pub struct Call<M: Deref<Target = MethodCalls>> {
     method: M,
     begun: Instant,
     code: Code,
@@ -135,24 +136,28 @@ impl<M: Deref<Target = MethodCalls>> Call<M> {
     }
 
     /// Counts a message from the client.
-    pub(crate) fn received(&self) {
+    pub fn received(&self) {
         add_one(&self.method.received);
     }
 
     /// Counts a message to the client.
-    pub(crate) fn sent(&self) {
+    pub fn sent(&self) {
         add_one(&self.method.sent);
     }
 
     /// Ends the call with `code`.
-    pub(crate) fn end(mut self, code: Code) {
+    pub fn end(mut self, code: Code) {
         self.code = code;
     }
 }
 
 impl Call<&MethodCalls> {
     /// Ends the call with `result`, and returns the response.
-    pub(crate) fn respond<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
+    ///
+    /// # Errors
+    ///
+    /// The error in `result`.
+    pub fn respond<T>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
         match &result {
             Ok(_) => {
                 self.sent();

@@ -9,11 +9,11 @@ use crate::connection::account::Account;
 
 /// Largest message in bytes that is encoded or decoded without a permit. That takes a few
 /// milliseconds at most.
-pub const INLINE_BYTES_MAX: usize = 64 * 1024;
+pub const INLINE_BYTES_MAX: usize = coordination::INLINE_BYTES_MAX;
 
 /// The share of the tenant that the head of a request names. The body is decoded before a handler
 /// identifies the caller.
-pub(crate) fn share_of(handle: &Handle, account: &Account) -> Share {
+pub fn share_of(handle: &Handle, account: &Account) -> Share {
     let encoding = &handle.limiters().encoding;
     if handle.auth().is_enabled() {
         account.encoding_share(encoding)
@@ -23,7 +23,11 @@ pub(crate) fn share_of(handle: &Handle, account: &Account) -> Share {
 }
 
 /// Converts a message of `bytes` bytes: a small one at once, and a large one on the blocking pool.
-pub(crate) async fn convert<T: Send + 'static>(
+///
+/// # Errors
+///
+/// The error of `job`.
+pub async fn convert<T: Send + 'static>(
     share: &Share,
     bytes: usize,
     job: impl FnOnce() -> Result<T, Status> + Send + 'static,

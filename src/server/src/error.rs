@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 use crate::connection::account::report_refusal;
 
 /// The status for `error`. Reports a refusal by a limit.
-pub(crate) fn status(error: impl Into<Error>) -> Status {
+pub fn status(error: impl Into<Error>) -> Status {
     let error = error.into();
     match error.limit() {
         Some(limit) => report_refusal(limit).status(code(&error), error.to_string()),
@@ -17,12 +17,12 @@ pub(crate) fn status(error: impl Into<Error>) -> Status {
 }
 
 /// The status for a refused change of the membership.
-pub(crate) fn members_status(error: MembersError) -> Status {
+pub fn members_status(error: MembersError) -> Status {
     Status::new(code_of_members(error), format!("etcdserver: {error}"))
 }
 
 /// The status for a failed transfer of the leadership.
-pub(crate) fn transfer_status(error: TransferError) -> Status {
+pub fn transfer_status(error: TransferError) -> Status {
     let code = match error {
         TransferError::NotLeader | TransferError::NotAVoter => Code::FailedPrecondition,
         TransferError::Timeout => Code::Unknown,

@@ -13,7 +13,7 @@ use crate::refusals::{DETAIL_HEADER, LIMIT_HEADER};
 
 /// The body of an error.
 #[derive(Debug, Serialize)]
-struct Refusal<'a> {
+struct ErrorBody<'a> {
     error: &'a str,
     code: i32,
     message: &'a str,
@@ -37,7 +37,7 @@ struct StreamError<'a> {
 }
 
 /// The response for a failed call.
-pub(crate) fn refusal(status: &Status) -> Response {
+pub fn refusal(status: &Status) -> Response {
     let mut response = respond(http_status_of(status), status.code(), status.message());
     let metadata = status.metadata().clone().into_headers();
     for name in [LIMIT_HEADER, DETAIL_HEADER] {
@@ -49,12 +49,12 @@ pub(crate) fn refusal(status: &Status) -> Response {
 }
 
 /// The response for a request without a method: the text of `http`, and its gRPC code.
-pub(crate) fn no_route(http: StatusCode, code: Code) -> Response {
+pub fn no_route(http: StatusCode, code: Code) -> Response {
     respond(http, code, http.canonical_reason().unwrap_or_default())
 }
 
 /// The last line of a stream that fails after it has begun.
-pub(crate) fn last_line(status: &Status) -> Bytes {
+pub fn last_line(status: &Status) -> Bytes {
     let http = http_status_of(status);
     let error = StreamError {
         grpc_code: status.code().into(),
@@ -70,7 +70,7 @@ pub(crate) fn last_line(status: &Status) -> Bytes {
 }
 
 fn respond(http: StatusCode, code: Code, message: &str) -> Response {
-    let body = to_json(&Refusal {
+    let body = to_json(&ErrorBody {
         error: message,
         code: code.into(),
         message,

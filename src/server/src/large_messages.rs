@@ -27,7 +27,6 @@ use tonic::{Code, Extensions, Response, Status};
 use crate::ResponsePermit;
 use crate::connection::account::{Account, report_refusal};
 use crate::encoding_limiter::{self, INLINE_BYTES_MAX};
-use crate::gateway::JsonLines;
 
 /// Size in bytes from which a message of a stream is large.
 const LARGE_BYTES: usize = 32 * 1024;
@@ -51,7 +50,7 @@ const FIELDS_BYTES: usize = 64;
 /// Marks a response whose only message is too large to be compressed without a permit, in its
 /// extensions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LargeResponse {
+pub struct LargeResponse {
     /// Whether even its plain encoding takes long.
     pub(crate) is_slow_to_encode: bool,
 }
@@ -59,10 +58,10 @@ pub(crate) struct LargeResponse {
 /// The way of large messages from a stream to the body of its response, which has it as an
 /// extension.
 #[derive(Clone, Debug)]
-pub(crate) struct LargeMessages(Arc<Shared>);
+pub struct LargeMessages(Arc<Channel>);
 
 #[derive(Debug)]
-struct Shared {
+struct Channel {
     /// The permits of the tenant for encoding.
     share: Mutex<Share>,
     compression: Option<CompressionEncoding>,
@@ -71,6 +70,17 @@ struct Shared {
     /// Whether `encoded` waits for the body. With it, a stream of small messages takes no lock.
     is_ready: AtomicBool,
     encoded: Mutex<Bytes>,
+}
+
+/// Translates an uncompressed frame of gRPC to a line of JSON. The gateway puts it into the
+/// extensions of a request for a stream.
+#[derive(Clone)]
+pub struct JsonLines(pub Arc<dyn Fn(Bytes) -> Result<Bytes, Status> + Send + Sync>);
+
+impl std::fmt::Debug for JsonLines {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JsonLines").finish_non_exhaustive()
+    }
 }
 
 /// Encodes messages for tonic, which frames and compresses them.
@@ -83,7 +93,7 @@ impl LargeResponse {
     /// # Errors
     ///
     /// `Unavailable`: the account is full. A write has happened by now.
-    pub(crate) fn mark(response: &mut Response<impl Message>) -> Result<(), Status> {
+    pub fn mark(response: &mut Response<impl Message>) -> Result<(), Status> {
         let bytes = response.get_ref().encoded_len();
         if bytes > INLINE_BYTES_MAX {
             if !Account::current().reserve_next_frame(bytes) {
@@ -99,12 +109,12 @@ impl LargeResponse {
 
 impl LargeMessages {
     /// The way for the responses to a request with these extensions.
-    pub(crate) fn new(
+    pub fn new(
         extensions: &Extensions,
         compression: Option<CompressionEncoding>,
         share: Share,
     ) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(Channel {
             share: Mutex::new(share),
             compression,
             json: extensions.get::<JsonLines>().cloned(),
@@ -114,12 +124,12 @@ impl LargeMessages {
     }
 
     /// Sets the permits of a stream that has identified its caller.
-    pub(crate) fn set_share(&self, share: Share) {
+    pub fn set_share(&self, share: Share) {
         *self.0.share.lock() = share;
     }
 
     /// Whether a message has to take this way.
-    pub(crate) fn is_large(&self, message: &impl Message) -> bool {
+    pub fn is_large(&self, message: &impl Message) -> bool {
         message.encoded_len() >= self.large_bytes()
     }
 
@@ -132,7 +142,7 @@ impl LargeMessages {
     }
 
     /// Whether a message with these events has to take this way.
-    pub(crate) fn are_large(&self, events: &WatchEvents) -> bool {
+    pub fn are_large(&self, events: &WatchEvents) -> bool {
         let many = if self.are_json() {
             MANY_EVENTS_IN_JSON
         } else {
@@ -142,7 +152,7 @@ impl LargeMessages {
     }
 
     /// Whether the messages are compressed or translated.
-    pub(crate) fn are_costly(&self) -> bool {
+    pub fn are_costly(&self) -> bool {
         self.0.compression.is_some() || self.are_json()
     }
 
@@ -157,15 +167,15 @@ impl LargeMessages {
     /// # Errors
     ///
     /// `Internal`: they cannot be encoded.
-    pub(crate) async fn send<M: Message + 'static>(
+    pub async fn send<M: Message + 'static>(
         &self,
         bytes: usize,
         make: impl FnOnce() -> VecDeque<M> + Send + 'static,
     ) -> Result<usize, Status> {
         let memory = ResponsePermit::wait(bytes).await;
-        let shared = Arc::clone(&self.0);
-        let share = shared.share.lock().clone();
-        let encode = move || shared.encode(make());
+        let channel = Arc::clone(&self.0);
+        let share = channel.share.lock().clone();
+        let encode = move || channel.encode(make());
         let (count, encoded) = if self.are_costly() {
             share.run(encode).await?
         } else {
@@ -189,20 +199,20 @@ impl LargeMessages {
 
     /// The encoded messages that wait. A body asks whenever tonic is pending: then it has all
     /// earlier messages.
-    pub(crate) fn take(&self) -> Option<Bytes> {
+    pub fn take(&self) -> Option<Bytes> {
         let is_ready = self.0.is_ready.load(Ordering::Relaxed)
             && self.0.is_ready.swap(false, Ordering::Relaxed);
         is_ready.then(|| std::mem::take(&mut *self.0.encoded.lock()))
     }
 }
 
-impl Shared {
+impl Channel {
     /// The number of the messages, and their bytes for the client.
     fn encode<M: Message>(&self, messages: VecDeque<M>) -> Result<(usize, Bytes), Status> {
         let mut parts = Vec::new();
         for message in messages {
             parts.push(match &self.json {
-                Some(json) => json.encode_frame(&frame(message, None)?)?,
+                Some(JsonLines(translate)) => translate(frame(message, None)?)?,
                 None => frame(message, self.compression)?,
             });
         }
@@ -223,7 +233,7 @@ fn count_of(events: &WatchEvents) -> usize {
 
 /// An upper bound of the size of a message with these events. So a message that this calls small
 /// does not turn out large when it is built.
-pub(crate) fn message_bytes(events: &WatchEvents) -> usize {
+pub fn message_bytes(events: &WatchEvents) -> usize {
     let size = |kv: &KeyValue| FIELDS_BYTES + kv.key.len() + kv.value.len();
     let previous = |event: &Event| {
         event

@@ -1,17 +1,35 @@
 //! The server for clients: gRPC and HTTP on one listener.
 //!
-//! It has everything between a client's bytes and [`node::Handle`]: connections and their
-//! deadlines, credentials, the etcd v3 services, the routes for operators, and metrics. No client
-//! can occupy a task, a connection or memory without a limit. Codes and error texts are those that
-//! etcd's clients know.
+//! It has everything between a client's bytes and an API: connections and their deadlines,
+//! credentials, limits, the framing of gRPC, the audit log, metrics, and the routes for operators.
+//! No client can occupy a task, a connection or memory without a limit.
 //!
-//! `node` and the crates below it execute the requests. The crate `rest` provides the REST API, and
-//! passes its routes to [`Server::new`].
+//! The program passes the APIs of the crates `etcd-api` and `rest` to [`Server::new`]. Each of
+//! their operations declares its [`Callers`], its [`Effect`], and what it [`Holds`].
+//!
+//! # Tasks
+//!
+//! | task | one for each | owns | at its limit |
+//! |---|---|---|---|
+//! | listener | port | the tasks of its connections | replaces or refuses a connection |
+//! | connection | connection | the socket, and a request over HTTP/1 | – |
+//! | responder | request over HTTP/2 | the handler and its response | refuses the stream |
+//! | read-ahead | stream of requests over HTTP/2 | frames that wait | fails the stream |
+//! | decoder | compressed or large gRPC request | the message, until it has a permit | – |
+//! | stalled readers | server with unsent responses | their progress | closes connections |
+//! | audit log (thread) | server | its file, and 4 MiB of lines | drops and counts lines |
+//! | trace export (thread) | server | spans that wait | drops spans |
+//!
+//! # Admission
+//!
+//! ARCHITECTURE.md lists all stages. The router opens the memory account of a request from its
+//! head, and sets it as a task-local while it polls the request. So code that builds a response can
+//! wait for memory, and code that builds an error can report its limit.
 
+mod apis;
 mod options;
 mod served_apis;
 mod server;
-mod signing_keys;
 
 mod connection;
 mod draining;
@@ -19,8 +37,8 @@ mod draining;
 mod access;
 pub mod audit;
 mod auth;
-mod frame;
-mod large_messages;
+pub mod frame;
+pub mod large_messages;
 mod refusals;
 mod request_router;
 mod traces;
@@ -28,42 +46,47 @@ mod traffic;
 mod user_rates;
 mod wake_queue;
 
-mod calls;
-mod grpc;
+pub mod calls;
 pub mod methods;
+mod operation;
+mod rest_operations;
 
-mod gateway;
-
-mod convert;
-mod encoding_limiter;
-mod error;
-mod version;
+pub mod encoding_limiter;
+pub mod error;
+pub mod json_errors;
+pub mod version;
 
 mod metrics;
 mod ops;
 mod process;
 
 pub use access::{Names, RefusedPage, authority};
+pub use apis::{ApiContext, EtcdApi, GrpcFuture, GrpcHandler, RestApi};
 pub use audit::{Audit, AuditScope, AuditTarget};
 pub use auth::{
-    AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant,
-    allows_everything, service_scopes,
+    AccessTokens, ClientCertificate, Credentials, Login, LoginFrom, Logins, ScopeKind, Secured,
+    TokenGrant, allows_everything, service_scopes,
 };
-pub use connection::account::report_refusal;
-pub use connection::admission::AddressRate;
-pub use connection::purpose::is_never_refused;
-pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
-pub use connection::response_memory::{ResponsePermit, range_bytes, read_with_memory};
+pub use connection::account::{Account, report_refusal};
+pub use connection::admission::{AddressRate, exceeds_call_limit};
+pub use connection::request_memory::{
+    ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
+};
+pub use connection::response_memory::{ResponsePermit, range_bytes, read_with_memory, txn_bytes};
 pub use draining::{Draining, end_of};
 pub use encoding_limiter::INLINE_BYTES_MAX;
-pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics};
+pub use metrics::{
+    ApiMetrics, ClientVersions, OTHER_ROUTE, OpenStream, RequestRecord, Requests, RouteMetrics,
+};
+pub use operation::{Callers, Effect, Holds};
 pub use options::{Options, SecretKey};
 pub use prometheus_client::metrics::counter::Counter;
 pub use refusals::Refusal;
+pub use rest_operations::{RestOperation, RestOperations};
 pub use served_apis::ServedApis;
-pub use server::{Port, RestRoutes, Server};
-pub use signing_keys::{ALGORITHM as FENCING_ALGORITHM, FencingKeyError, FencingKeys, PublicKey};
+pub use server::{Port, Server};
 pub use traces::{TraceOptions, Traces};
+pub use traffic::Traffic;
 pub use user_rates::UserRates;
 pub use version::SERVER as ETCD_VERSION;
 pub use wake_queue::WakeQueues;

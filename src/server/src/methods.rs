@@ -1,17 +1,21 @@
-//! The table of gRPC methods: the name of each, its callers, its paths in the JSON gateway, and its
-//! line in the audit log.
+//! The table of gRPC methods: the name of each, its callers, its effect, what it holds, its paths
+//! in the JSON gateway, and its line in the audit log.
 //!
-//! Metrics, gateway, permissions and audit log all read this table. CONTRIBUTING.md explains how to
-//! add a method.
+//! Memory accounts, rate limits, metrics, gateway, permissions and audit log all read this table.
+//! CONTRIBUTING.md explains how to add a method.
 
 use std::fmt;
 
+use percent_encoding::percent_decode_str;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 
 use crate::audit::Category::{Change, Read};
 use crate::audit::{AuditedRequest, AuditedResponse, Category, Objects, category_of};
-use crate::auth::callers::Callers;
+use crate::operation::{Callers, Effect, Holds};
+
+/// The prefixes of the JSON gateway: the present one, and that of etcd 3.3.
+pub const GATEWAY_PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
 /// A row of the table.
 struct Row {
@@ -20,6 +24,8 @@ struct Row {
     service: &'static str,
     name: &'static str,
     callers: Callers,
+    effect: Effect,
+    holds: Holds,
     json_paths: &'static [&'static str],
 }
 
@@ -27,7 +33,8 @@ struct Row {
 macro_rules! methods {
     (|$request:ident, $on:ident| $($service:literal {$(
         $kind:ident $method:ident $(($of:ty) -> $response:ty)?:
-            $callers:ident, [$($path:literal),*] $(, $category:expr $(, $describe:expr)*)?;
+            $callers:ident, $effect:ident, $holds:ident, [$($path:literal),*]
+            $(, $category:expr $(, $describe:expr)*)?;
     )*})*) => {
         /// The gRPC methods of the server.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +48,30 @@ macro_rules! methods {
             service: $service,
             name: stringify!($method),
             callers: Callers::$callers,
+            effect: Effect::$effect,
+            holds: Holds::$holds,
             json_paths: &[$($path),*],
         },)*)*];
 
         impl Method {
             /// All methods, in the order of their numbers.
             pub const ALL: [Self; ROWS.len()] = [$($(Self::$method,)*)*];
+
+            /// Returns the method at a gRPC path, such as `/etcdserverpb.KV/Put`.
+            #[must_use]
+            pub fn from_grpc_path(path: &str) -> Option<Self> {
+                match path {
+                    $($(concat!("/", $service, "/", stringify!($method)) => Some(Self::$method),)*)*
+                    _ => None,
+                }
+            }
+
+            fn from_json_path(path: &str) -> Option<Self> {
+                match path {
+                    $($($($path => Some(Self::$method),)*)*)*
+                    _ => None,
+                }
+            }
         }
 
         $($($(
@@ -71,140 +96,160 @@ macro_rules! methods {
     };
 }
 
-// First line of a row: kind of call, name, request and response. Second line: callers, paths below
-// `/v3/`, whether the audit log counts the call as a read or a change, and the objects that its
-// line names. A stream without a request shares it with another method, or is not in the log.
+// A row has: kind of call, name, request and response; then callers, effect, what it holds, paths
+// below `/v3/`, whether the audit log counts the call as a read or a change, and the objects that
+// its line names. A stream without a request shares it with another method, or is not in the log.
 methods! {
     |request, on|
     "etcdserverpb.KV" {
         unary Range(pb::RangeRequest) -> pb::RangeResponse:
-            Readers, ["kv/range"], Read, on.add_keys(&request.key, &request.range_end);
-        server_stream RangeStream: Readers, [];
+            Readers, Read, Nothing, ["kv/range"], Read,
+            on.add_keys(&request.key, &request.range_end);
+        server_stream RangeStream: Readers, Read, Nothing, [];
         unary Put(pb::PutRequest) -> pb::PutResponse:
-            Writers, ["kv/put"], Change, on.add("key", &request.key);
+            Writers, Write, Nothing, ["kv/put"], Change, on.add("key", &request.key);
         unary DeleteRange(pb::DeleteRangeRequest) -> pb::DeleteRangeResponse:
-            Writers, ["kv/deleterange"], Change, on.add_keys(&request.key, &request.range_end);
+            Writers, Write, Nothing, ["kv/deleterange"], Change,
+            on.add_keys(&request.key, &request.range_end);
         unary Txn(pb::TxnRequest) -> pb::TxnResponse:
-            Writers, ["kv/txn"], category_of(request), on.add_txn(request);
+            Writers, Write, Nothing, ["kv/txn"], category_of(request), on.add_txn(request);
         unary Compact(pb::CompactionRequest) -> pb::CompactionResponse:
-            Admins, ["kv/compaction"], Change, on.add("revision", &request.revision.to_string());
+            Admins, Write, Nothing, ["kv/compaction"], Change,
+            on.add("revision", &request.revision.to_string());
     }
     "etcdserverpb.Watch" {
         bidi_stream Watch(pb::WatchCreateRequest) -> pb::WatchResponse:
-            Readers, ["watch"], Read, on.add_keys(&request.key, &request.range_end);
+            Readers, Read, Stream, ["watch"], Read, on.add_keys(&request.key, &request.range_end);
     }
     "etcdserverpb.Lease" {
         unary LeaseGrant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse:
-            Users, ["lease/grant"], Change, on.add_id("lease", request.id.cast_unsigned());
-        unary LeaseRevoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse:
-            Owners, ["lease/revoke", "kv/lease/revoke"], Change,
+            Users, Write, Nothing, ["lease/grant"], Change,
             on.add_id("lease", request.id.cast_unsigned());
-        bidi_stream LeaseKeepAlive: Owners, ["lease/keepalive"];
+        unary LeaseRevoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse:
+            Owners, Free, Nothing, ["lease/revoke", "kv/lease/revoke"], Change,
+            on.add_id("lease", request.id.cast_unsigned());
+        bidi_stream LeaseKeepAlive: Owners, Keepalive, Stream, ["lease/keepalive"];
         // The response has the keys of the lease only for clients that may read them.
         unary LeaseTimeToLive(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse:
-            Users, ["lease/timetolive", "kv/lease/timetolive"], Read,
+            Users, Read, Nothing, ["lease/timetolive", "kv/lease/timetolive"], Read,
             on.add_id("lease", request.id.cast_unsigned());
         unary LeaseLeases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse:
-            Readers, ["lease/leases", "kv/lease/leases"], Read;
+            Readers, Read, Nothing, ["lease/leases", "kv/lease/leases"], Read;
     }
     "etcdserverpb.Cluster" {
         unary MemberList(pb::MemberListRequest) -> pb::MemberListResponse:
-            Users, ["cluster/member/list"], Read;
+            Users, Read, Nothing, ["cluster/member/list"], Read;
         unary MemberAdd(pb::MemberAddRequest) -> pb::MemberAddResponse:
-            Admins, ["cluster/member/add"], Change, on.add_urls(&request.peer_ur_ls);
+            Admins, Write, Nothing, ["cluster/member/add"], Change,
+            on.add_urls(&request.peer_ur_ls);
         unary MemberRemove(pb::MemberRemoveRequest) -> pb::MemberRemoveResponse:
-            Admins, ["cluster/member/remove"], Change, on.add_id("member", request.id);
+            Admins, Write, Nothing, ["cluster/member/remove"], Change,
+            on.add_id("member", request.id);
         unary MemberUpdate(pb::MemberUpdateRequest) -> pb::MemberUpdateResponse:
-            Admins, ["cluster/member/update"], Change,
+            Admins, Write, Nothing, ["cluster/member/update"], Change,
             on.add_id("member", request.id), on.add_urls(&request.peer_ur_ls);
         unary MemberPromote(pb::MemberPromoteRequest) -> pb::MemberPromoteResponse:
-            Admins, ["cluster/member/promote"], Change, on.add_id("member", request.id);
+            Admins, Write, Nothing, ["cluster/member/promote"], Change,
+            on.add_id("member", request.id);
     }
     "etcdserverpb.Maintenance" {
         unary MoveLeader(pb::MoveLeaderRequest) -> pb::MoveLeaderResponse:
-            Admins, ["maintenance/transfer-leadership"], Change,
+            Admins, Write, Nothing, ["maintenance/transfer-leadership"], Change,
             on.add_id("member", request.target_id);
         // Only administrators may raise or end an alarm.
         unary Alarm(pb::AlarmRequest) -> pb::AlarmResponse:
-            Users, ["maintenance/alarm"],
+            Users, Write, Nothing, ["maintenance/alarm"],
             if request.action == AlarmAction::Get as i32 { Read } else { Change },
             on.add_id("member", request.member_id);
         unary Status(pb::StatusRequest) -> pb::StatusResponse:
-            Users, ["maintenance/status"], Read;
+            Users, Read, Nothing, ["maintenance/status"], Read;
         unary Defragment(pb::DefragmentRequest) -> pb::DefragmentResponse:
-            Admins, ["maintenance/defragment"], Change;
+            Admins, Write, Nothing, ["maintenance/defragment"], Change;
         unary Hash(pb::HashRequest) -> pb::HashResponse:
-            Admins, ["maintenance/hash"], Read;
+            Admins, Read, Nothing, ["maintenance/hash"], Read;
         unary HashKV(pb::HashKvRequest) -> pb::HashKvResponse:
-            Admins, ["maintenance/hashkv"], Read;
+            Admins, Read, Nothing, ["maintenance/hashkv"], Read;
         server_stream Snapshot(pb::SnapshotRequest) -> pb::SnapshotResponse:
-            Admins, ["maintenance/snapshot"], Change;
+            Admins, Read, Nothing, ["maintenance/snapshot"], Change;
         unary Downgrade(pb::DowngradeRequest) -> pb::DowngradeResponse:
-            Admins, ["maintenance/downgrade"], Change, on.add("version", &request.version);
+            Admins, Write, Nothing, ["maintenance/downgrade"], Change,
+            on.add("version", &request.version);
     }
     "etcdserverpb.Auth" {
         unary AuthEnable(pb::AuthEnableRequest) -> pb::AuthEnableResponse:
-            Admins, ["auth/enable"], Change;
+            Admins, Write, Nothing, ["auth/enable"], Change;
         unary AuthDisable(pb::AuthDisableRequest) -> pb::AuthDisableResponse:
-            Admins, ["auth/disable"], Change;
+            Admins, Write, Nothing, ["auth/disable"], Change;
         unary AuthStatus(pb::AuthStatusRequest) -> pb::AuthStatusResponse:
-            Admins, ["auth/status"], Read;
+            Admins, Read, Nothing, ["auth/status"], Read;
         unary Authenticate(pb::AuthenticateRequest) -> pb::AuthenticateResponse:
-            Everybody, ["auth/authenticate"], Change, on.add("user", &request.name);
+            Everybody, Write, Nothing, ["auth/authenticate"], Change, on.add("user", &request.name);
         unary UserAdd(pb::AuthUserAddRequest) -> pb::AuthUserAddResponse:
-            Admins, ["auth/user/add"], Change, on.add("user", &request.name);
+            Admins, Write, Nothing, ["auth/user/add"], Change, on.add("user", &request.name);
         unary UserGet(pb::AuthUserGetRequest) -> pb::AuthUserGetResponse:
-            Owners, ["auth/user/get"], Read, on.add("user", &request.name);
+            Owners, Read, Nothing, ["auth/user/get"], Read, on.add("user", &request.name);
         unary UserList(pb::AuthUserListRequest) -> pb::AuthUserListResponse:
-            Admins, ["auth/user/list"], Read;
+            Admins, Read, Nothing, ["auth/user/list"], Read;
         unary UserDelete(pb::AuthUserDeleteRequest) -> pb::AuthUserDeleteResponse:
-            Admins, ["auth/user/delete"], Change, on.add("user", &request.name);
+            Admins, Write, Nothing, ["auth/user/delete"], Change, on.add("user", &request.name);
         unary UserChangePassword(pb::AuthUserChangePasswordRequest)
             -> pb::AuthUserChangePasswordResponse:
-            Admins, ["auth/user/changepw"], Change, on.add("user", &request.name);
+            Admins, Write, Nothing, ["auth/user/changepw"], Change, on.add("user", &request.name);
         unary UserGrantRole(pb::AuthUserGrantRoleRequest) -> pb::AuthUserGrantRoleResponse:
-            Admins, ["auth/user/grant"], Change,
+            Admins, Write, Nothing, ["auth/user/grant"], Change,
             on.add("user", &request.user), on.add("role", &request.role);
         unary UserRevokeRole(pb::AuthUserRevokeRoleRequest) -> pb::AuthUserRevokeRoleResponse:
-            Admins, ["auth/user/revoke"], Change,
+            Admins, Write, Nothing, ["auth/user/revoke"], Change,
             on.add("user", &request.name), on.add("role", &request.role);
         unary RoleAdd(pb::AuthRoleAddRequest) -> pb::AuthRoleAddResponse:
-            Admins, ["auth/role/add"], Change, on.add("role", &request.name);
+            Admins, Write, Nothing, ["auth/role/add"], Change, on.add("role", &request.name);
         unary RoleGet(pb::AuthRoleGetRequest) -> pb::AuthRoleGetResponse:
-            Owners, ["auth/role/get"], Read, on.add("role", &request.role);
+            Owners, Read, Nothing, ["auth/role/get"], Read, on.add("role", &request.role);
         unary RoleList(pb::AuthRoleListRequest) -> pb::AuthRoleListResponse:
-            Admins, ["auth/role/list"], Read;
+            Admins, Read, Nothing, ["auth/role/list"], Read;
         unary RoleDelete(pb::AuthRoleDeleteRequest) -> pb::AuthRoleDeleteResponse:
-            Admins, ["auth/role/delete"], Change, on.add("role", &request.role);
+            Admins, Write, Nothing, ["auth/role/delete"], Change, on.add("role", &request.role);
         unary RoleGrantPermission(pb::AuthRoleGrantPermissionRequest)
             -> pb::AuthRoleGrantPermissionResponse:
-            Admins, ["auth/role/grant"], Change, on.add("role", &request.name),
+            Admins, Write, Nothing, ["auth/role/grant"], Change, on.add("role", &request.name),
             request.perm.iter().for_each(|granted| on.add_keys(&granted.key, &granted.range_end));
         unary RoleRevokePermission(pb::AuthRoleRevokePermissionRequest)
             -> pb::AuthRoleRevokePermissionResponse:
-            Admins, ["auth/role/revoke"], Change,
+            Admins, Write, Nothing, ["auth/role/revoke"], Change,
             on.add("role", &request.role), on.add_keys(&request.key, &request.range_end);
     }
     "v3lockpb.Lock" {
         unary Lock(lock::LockRequest) -> lock::LockResponse:
-            Participants, ["lock/lock"], Change, on.add("lock", &request.name);
+            Participants, Write, Waiter, ["lock/lock"], Change, on.add("lock", &request.name);
         unary Unlock(lock::UnlockRequest) -> lock::UnlockResponse:
-            Owners, ["lock/unlock"], Change, on.add("key", &request.key);
+            Owners, Free, Nothing, ["lock/unlock"], Change, on.add("key", &request.key);
     }
     "v3electionpb.Election" {
         unary Campaign(election::CampaignRequest) -> election::CampaignResponse:
-            Participants, ["election/campaign"], Change, on.add("election", &request.name);
+            Participants, Write, Waiter, ["election/campaign"], Change,
+            on.add("election", &request.name);
         unary Proclaim(election::ProclaimRequest) -> election::ProclaimResponse:
-            Owners, ["election/proclaim"], Change, on.add_leader(request.leader.as_ref());
+            Owners, Write, Nothing, ["election/proclaim"], Change,
+            on.add_leader(request.leader.as_ref());
         unary Leader(election::LeaderRequest) -> election::LeaderResponse:
-            Readers, ["election/leader"], Read, on.add("election", &request.name);
-        server_stream Observe: Readers, ["election/observe"];
+            Readers, Read, Nothing, ["election/leader"], Read, on.add("election", &request.name);
+        server_stream Observe: Readers, Read, Stream, ["election/observe"];
         unary Resign(election::ResignRequest) -> election::ResignResponse:
-            Owners, ["election/resign"], Change, on.add_leader(request.leader.as_ref());
+            Owners, Free, Nothing, ["election/resign"], Change,
+            on.add_leader(request.leader.as_ref());
     }
 }
 
 impl Method {
+    /// Returns the method at a percent-encoded path of the JSON gateway, such as `/v3/kv/put`.
+    #[must_use]
+    pub fn from_gateway_path(path: &str) -> Option<Self> {
+        let path = GATEWAY_PREFIXES
+            .iter()
+            .find_map(|prefix| path.strip_prefix(prefix))?;
+        Self::from_json_path(&percent_decode_str(path).decode_utf8().ok()?)
+    }
+
     const fn row(self) -> &'static Row {
         &ROWS[self as usize]
     }
@@ -215,6 +260,20 @@ impl Method {
         self.row().callers
     }
 
+    /// Returns what the method does to the store. It is a write if any of its requests is one.
+    #[must_use]
+    pub const fn effect(self) -> Effect {
+        self.row().effect
+    }
+
+    pub(crate) const fn holds(self) -> Holds {
+        self.row().holds
+    }
+
+    pub(crate) fn has_request_stream(self) -> bool {
+        self.row().kind == "bidi_stream"
+    }
+
     /// Returns the paths of the method in the JSON gateway, below `/v3/`.
     #[must_use]
     pub const fn json_paths(self) -> &'static [&'static str] {
@@ -222,18 +281,18 @@ impl Method {
     }
 
     /// Whether a learner serves such a stream (etcd's rule). A backup can come from any member.
-    pub(crate) const fn is_allowed_on_learner(self) -> bool {
+    pub const fn is_allowed_on_learner(self) -> bool {
         matches!(self, Self::Snapshot)
     }
 
     /// Whether the duration of a call shows the speed of the member. It does not if the call waits
     /// for other clients.
     pub(crate) fn is_work(self) -> bool {
-        self.row().kind == "unary" && !matches!(self, Self::Lock | Self::Campaign)
+        self.row().kind == "unary" && self.holds() == Holds::Nothing
     }
 
     /// Returns the labels of the method in the metrics.
-    pub(crate) const fn labels(self) -> [(&'static str, &'static str); 3] {
+    pub const fn labels(self) -> [(&'static str, &'static str); 3] {
         let Row {
             kind,
             service,
@@ -248,7 +307,7 @@ impl Method {
     }
 
     /// Returns the service and the name of the method.
-    pub(crate) const fn names(self) -> (&'static str, &'static str) {
+    pub const fn names(self) -> (&'static str, &'static str) {
         (self.row().service, self.row().name)
     }
 }
@@ -258,5 +317,30 @@ impl fmt::Display for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (service, name) = self.names();
         write!(f, "{service}/{name}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_identified_by_their_whole_path() {
+        let login = Some(Method::Authenticate);
+        assert_eq!(
+            Method::from_grpc_path("/etcdserverpb.Auth/Authenticate"),
+            login
+        );
+        for path in [
+            "/v3/auth/authenticate",
+            "/v3beta/auth/authenticate",
+            "/v3/auth/%61uthenticate",
+            "/v3/auth%2Fauthenticate",
+        ] {
+            assert_eq!(Method::from_gateway_path(path), login, "{path}");
+        }
+        for path in ["/v1/kv/auth/authenticate", "/v3/kv/auth/authenticate"] {
+            assert_eq!(Method::from_gateway_path(path), None, "{path}");
+        }
     }
 }

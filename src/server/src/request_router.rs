@@ -25,7 +25,8 @@ use tonic::Status;
 use tower::Service as _;
 
 use crate::access::GuardedRouter;
-use crate::auth::caller::Caller;
+use crate::apis::{ApiContext, GrpcFuture, GrpcHandler};
+use crate::auth::client_info::ClientInfo;
 use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Accounts, ConnectionAccounts, report_refusal};
 use crate::connection::activity::{ActiveRequest, Activity};
@@ -38,11 +39,12 @@ use crate::connection::response_memory::Sending;
 use crate::connection::unread_body;
 use crate::encoding_limiter::share_of;
 use crate::error::status;
-use crate::frame::{Inbound, Outbound, STREAMS};
-use crate::grpc::{Inflater, Services, compress, settle_encoding, with_reason};
+use crate::frame::compression::{self, Inflater, compress};
+use crate::frame::{CallBody, Inbound, Outbound, STREAMS};
+use crate::methods;
 use crate::ops;
-use crate::options::Options;
 use crate::refusals::Refusal;
+use crate::rest_operations::RestOperations;
 use crate::served_apis::ServedApis;
 use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
@@ -61,14 +63,15 @@ pub(crate) type Routed =
 pub(crate) struct RequestRouter {
     routes: Arc<Routes>,
     apis: ServedApis,
-    caller: Caller,
+    client: ClientInfo,
 }
 
 struct Routes {
     accounts: Arc<Accounts>,
     handle: Handle,
-    grpc: Arc<Services>,
+    grpc: GrpcHandler,
     http: GuardedRouter,
+    rest_operations: &'static RestOperations,
     /// The part of `http` for sockets that only serve metrics and health.
     monitoring: axum::Router,
     traffic: Traffic,
@@ -77,35 +80,39 @@ struct Routes {
     message_bytes_max: usize,
 }
 
+/// Where a request goes.
+#[derive(Clone, Copy)]
+struct Destination {
+    speaks_grpc: bool,
+    /// The gRPC method that it calls, directly or through the gateway.
+    called: Option<methods::Method>,
+}
+
 impl RequestRouter {
-    /// Builds the routes. Adds the bytes of gRPC bodies to `traffic`.
     pub(crate) fn new(
-        handle: Handle,
-        grpc: Arc<Services>,
+        context: &ApiContext,
+        grpc: GrpcHandler,
         http: GuardedRouter,
+        rest_operations: &'static RestOperations,
         monitoring: axum::Router,
-        traffic: Traffic,
         accounts: Arc<Accounts>,
-        options: &Options,
     ) -> Self {
-        let traces = options.traces.clone();
-        let message_bytes_max = options.message_bytes_max;
-        let access_tokens = options.access_tokens.clone();
         let routes = Arc::new(Routes {
             accounts,
-            handle,
+            handle: context.coordinator.handle().clone(),
             grpc,
             http,
+            rest_operations,
             monitoring,
-            traffic,
-            traces,
-            access_tokens,
-            message_bytes_max,
+            traffic: context.metrics.traffic.clone(),
+            traces: context.options.traces.clone(),
+            access_tokens: context.options.access_tokens.clone(),
+            message_bytes_max: context.options.message_bytes_max,
         });
         Self {
             routes,
             apis: ServedApis::default(),
-            caller: Caller::default(),
+            client: ClientInfo::default(),
         }
     }
 
@@ -119,9 +126,9 @@ impl RequestRouter {
         self.routes.handle.auth().is_enabled()
     }
 
-    /// Sets the caller of the requests.
-    pub(crate) fn to(self, caller: Caller) -> Self {
-        Self { caller, ..self }
+    /// Sets the client of the requests.
+    pub(crate) fn to(self, client: ClientInfo) -> Self {
+        Self { client, ..self }
     }
 
     /// The accounts for a new connection.
@@ -143,7 +150,7 @@ impl RequestRouter {
         let identity = if needs_authentication {
             Credentials::cached_user(
                 request.headers(),
-                self.caller.certificate.as_ref(),
+                self.client.certificate.as_ref(),
                 &self.routes.handle,
                 &self.routes.access_tokens,
             )
@@ -152,7 +159,7 @@ impl RequestRouter {
         };
         if identity.is_none()
             && let Some(credentials) = Credentials::from_signed_token(request.headers())
-            && let Some(permit) = self.caller.activity.early_check()
+            && let Some(permit) = self.client.activity.early_check()
         {
             return future::Either::Right(Box::pin(self.clone().respond_after_check(
                 request,
@@ -172,7 +179,7 @@ impl RequestRouter {
         credentials: Credentials,
         permit: OwnedSemaphorePermit,
     ) -> <ResponseFuture as Future>::Output {
-        let checking = (permit, self.caller.activity.begin());
+        let checking = (permit, self.client.activity.begin());
         let identity = credentials
             .checked_user(&self.routes.handle, &self.routes.access_tokens)
             .await;
@@ -193,31 +200,61 @@ impl RequestRouter {
         needs_authentication: bool,
         identity: Option<&Identity>,
     ) -> Routed {
-        if !needs_authentication && !self.caller.activity.is_known() {
-            self.caller.activity.mark_trusted();
+        if !needs_authentication && !self.client.activity.is_known() {
+            self.client.activity.mark_trusted();
         }
-        let active_request = self.caller.activity.begin();
-        let account = self.caller.accounts.open(identity, purpose_of(&request));
+        let active_request = self.client.activity.begin();
+        let destination = self.resolve(&mut request);
+        let purpose = purpose_of(&request, destination.called, self.routes.rest_operations);
+        let account = self.client.accounts.open(identity, purpose);
         if account.is_admitted() || !account.may_wait() || ops::is_probe(request.uri().path()) {
-            return future::Either::Left(self.respond(request, account, active_request));
+            return future::Either::Left(self.respond(
+                request,
+                destination,
+                account,
+                active_request,
+            ));
         }
         let router = self.clone();
         future::Either::Right(Box::pin(async move {
             backpressure::admit(&account, &mut request).await;
-            router.respond(request, account, active_request).await
+            router
+                .respond(request, destination, account, active_request)
+                .await
         }))
+    }
+
+    /// Finds the destination of a request. Normalises the path of an HTTP request first, so that
+    /// all stages see the same operation.
+    fn resolve(&self, request: &mut Request<IncomingBody>) -> Destination {
+        let speaks_grpc =
+            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(request);
+        let called = if speaks_grpc {
+            methods::Method::from_grpc_path(request.uri().path())
+        } else {
+            if let Some(uri) = with_one_slash(request.uri()) {
+                *request.uri_mut() = uri;
+            }
+            methods::Method::from_gateway_path(request.uri().path())
+        };
+        Destination {
+            speaks_grpc,
+            called,
+        }
     }
 
     fn respond(
         &self,
         mut request: Request<IncomingBody>,
+        Destination {
+            speaks_grpc,
+            called,
+        }: Destination,
         account: Account,
         active_request: ActiveRequest,
     ) -> ResponseFuture {
         let routes = &*self.routes;
-        let speaks_grpc =
-            matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
-        self.caller.mark(&mut request, speaks_grpc);
+        self.client.mark(&mut request, called, speaks_grpc);
         let protocol = if speaks_grpc {
             Protocol::Grpc
         } else {
@@ -228,15 +265,16 @@ impl RequestRouter {
             .as_ref()
             .and_then(|traces| traces.begin(&request, protocol));
         let response = if !account.is_admitted() && !ops::is_probe(request.uri().path()) {
-            account.scope(|| routes.refuse(request.uri().path(), speaks_grpc))
+            account.scope(|| routes.refuse(speaks_grpc))
         } else if request.headers().len() > HEADERS_MAX {
             Pending::Http(Box::pin(std::future::ready(Ok(
                 StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response(),
             ))))
         } else if speaks_grpc {
-            routes.call_grpc(routes.with_body(request, Framing::GRPC, &account), &account)
+            let request = routes.with_body(request, called, Framing::GRPC, &account);
+            routes.call_grpc(request, called, &account)
         } else {
-            let request = routes.with_body(request, Framing::Http, &account);
+            let request = routes.with_body(request, called, Framing::Http, &account);
             routes.call_http(request, self.apis, &account)
         };
         ResponseFuture {
@@ -266,32 +304,34 @@ impl Service<Request<Incoming>> for RequestRouter {
 
 impl Routes {
     /// Responds to a gRPC call.
-    fn call_grpc(&self, mut request: Request<RequestBody>, account: &Account) -> Pending {
+    fn call_grpc(
+        &self,
+        request: Request<RequestBody>,
+        called: Option<methods::Method>,
+        account: &Account,
+    ) -> Pending {
         let Traffic { received, sent } = &self.traffic;
-        let path = request.uri().path().to_owned();
-        let admitted = if exceeds_call_limit(&path, request.extensions_mut()) {
+        let (mut head, body) = request.into_parts();
+        let admitted = if exceeds_call_limit(called, &head.extensions) {
             Err(account.refuse(Limit::AddressRate))
         } else {
-            settle_encoding(request.headers_mut())
+            compression::settle(&mut head.headers)
         };
-        let inbound = |body| {
-            Inbound::new(
-                Either::Left(body),
-                &path,
-                self.message_bytes_max,
-                received.clone(),
-                Some(account.share()),
-            )
-            .limited_by(share_of(&self.handle, account))
-        };
+        let body = Inbound::new(
+            Either::Left(body),
+            head.uri.path(),
+            self.message_bytes_max,
+            received.clone(),
+            Some(account.share()),
+        )
+        .limited_by(share_of(&self.handle, account));
+        let call = |body| (self.grpc)(Request::from_parts(head, CallBody(body)));
         let response = match admitted {
-            Ok(false) => self.grpc.call(request.map(inbound)),
+            Ok(false) => call(body),
             Ok(true) => {
                 let encoding = share_of(&self.handle, account);
-                let inflater = Inflater::new(account.share(), encoding.clone());
-                let response = self
-                    .grpc
-                    .call(request.map(|body| inbound(body).inflating(inflater)));
+                let response =
+                    call(body.inflating(Inflater::new(account.share(), encoding.clone())));
                 Box::pin(async move {
                     let Ok(response) = response.await;
                     Ok(compress(response, &encoding).await)
@@ -300,14 +340,13 @@ impl Routes {
             Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
         };
         Pending::Grpc {
-            path,
             response,
             sent: sent.clone(),
         }
     }
 
     /// Refuses a request, because its account is full.
-    fn refuse(&self, path: &str, speaks_grpc: bool) -> Pending {
+    fn refuse(&self, speaks_grpc: bool) -> Pending {
         if !speaks_grpc {
             return Pending::Http(Box::pin(std::future::ready(Ok(no_memory()))));
         }
@@ -315,7 +354,6 @@ impl Routes {
             status(Limit::ClientMemory).into_http()
         )));
         Pending::Grpc {
-            path: path.to_owned(),
             response,
             sent: self.traffic.sent.clone(),
         }
@@ -323,13 +361,10 @@ impl Routes {
 
     fn call_http(
         &self,
-        mut request: Request<RequestBody>,
+        request: Request<RequestBody>,
         apis: ServedApis,
         account: &Account,
     ) -> Pending {
-        if let Some(uri) = with_one_slash(request.uri()) {
-            *request.uri_mut() = uri;
-        }
         Pending::Http(match apis {
             ServedApis::Everything | ServedApis::Http => {
                 if http_body::Body::is_end_stream(request.body()) {
@@ -354,16 +389,16 @@ impl Routes {
     fn with_body(
         &self,
         request: Request<IncomingBody>,
+        called: Option<methods::Method>,
         framing: Framing,
         account: &Account,
     ) -> Request<RequestBody> {
-        let path = request.uri().path();
-        let of_gateway = || {
-            !path.starts_with("/v1/")
-                && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"))
-        };
-        let is_stream =
-            request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
+        // Reflection has streams too, but no row in the table of methods.
+        let is_stream = request.version() == Version::HTTP_2
+            && called.map_or_else(
+                || STREAMS.contains(&request.uri().path()),
+                methods::Method::has_request_stream,
+            );
         request.map(|body| {
             if is_stream {
                 Either::Right(ReadAhead::new(body, account.share()))
@@ -432,11 +467,7 @@ pub(crate) struct ResponseFuture {
 }
 
 enum Pending {
-    Grpc {
-        path: String,
-        response: BoxFuture<'static, Result<Response<tonic::body::Body>, Infallible>>,
-        sent: Counter,
-    },
+    Grpc { response: GrpcFuture, sent: Counter },
     Http(BoxFuture<'static, Result<Response<axum::body::Body>, Infallible>>),
 }
 
@@ -448,13 +479,10 @@ impl Future for ResponseFuture {
             response, account, ..
         } = &mut *self;
         let response = account.scope(|| match response {
-            Pending::Grpc {
-                path,
-                response,
-                sent,
-            } => response.as_mut().poll(cx).map_ok(|response| {
-                Outbound::wrap(with_reason(path, response), sent.clone()).map(Content::Left)
-            }),
+            Pending::Grpc { response, sent } => response
+                .as_mut()
+                .poll(cx)
+                .map_ok(|response| Outbound::wrap(response, sent.clone()).map(Content::Left)),
             Pending::Http(response) => response
                 .as_mut()
                 .poll(cx)

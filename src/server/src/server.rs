@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use coordination::Coordinator;
 use futures::future::BoxFuture;
 use net::socket::Socket;
 use node::Handle;
@@ -11,22 +12,19 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch as latest};
 
 use crate::access::{Access, GuardedRouter};
+use crate::apis::{ApiContext, EtcdApi, RestApi};
 use crate::connection::Connections;
 use crate::connection::account::Accounts;
 use crate::connection::admission::Admission;
 use crate::connection::listener;
 use crate::draining::Draining;
-use crate::gateway;
-use crate::grpc::{ServiceContext, Services};
-use crate::metrics::{Metrics, Requests};
+use crate::metrics::Metrics;
 use crate::ops;
 use crate::options::Options;
 use crate::process;
 use crate::refusals::Refusals;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
-use crate::user_rates::UserRates;
-use crate::wake_queue::WakeQueues;
 
 /// Open files that the store (256), the peer port (1,024), the log and their maintenance need
 /// beside the connections of clients. With a low limit of open files, they get half of it.
@@ -43,10 +41,6 @@ pub struct Port {
     pub apis: ServedApis,
 }
 
-/// Builds the routes of the REST API. They share the rate limits and wake queues, and the
-/// metrics with gRPC.
-pub type RestRoutes = fn(Handle, Draining, UserRates, WakeQueues, Requests, &Options) -> Router;
-
 /// Serves the clients of one member. Cheap to clone; all clones share the limits.
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -57,11 +51,18 @@ pub struct Server {
 }
 
 impl Server {
-    /// Builds the server without starting it. `rest` builds the routes of the REST API.
+    /// Builds the server without starting it. `etcd` and `rest` build the APIs that it serves.
     #[must_use]
-    pub fn new(handle: Handle, options: Options, rest: RestRoutes) -> Self {
+    pub fn new(
+        coordinator: Coordinator,
+        options: Options,
+        etcd: fn(&ApiContext) -> EtcdApi,
+        rest: fn(&ApiContext) -> RestApi,
+    ) -> Self {
         let (drain, draining) = latest::channel(false);
         let draining = Draining::new(draining);
+        let context = ApiContext::new(coordinator.clone(), options.clone(), draining.clone());
+        let handle = context.coordinator.handle();
         let accounts = Arc::new(Accounts {
             member: handle.memory().clone(),
             refusals: Refusals::new(
@@ -71,49 +72,24 @@ impl Server {
             ),
             stalled_readers: Arc::default(),
         });
-        let metrics = Arc::new(Metrics::new(
-            handle.clone(),
+        let metrics = Metrics::new(
+            coordinator,
+            &context.metrics,
             Arc::clone(&accounts),
             &options,
-        ));
-        let user_rates = UserRates::new(options.requests_per_second_per_user);
-        let rates = user_rates.clone();
-        let wake_queues = WakeQueues::default();
-        let calls = metrics.calls.clone();
-        let versions = metrics.client_versions.clone();
-        let context = ServiceContext::new(
-            handle.clone(),
-            calls,
-            versions,
-            draining.clone(),
-            rates,
-            wake_queues.clone(),
-            &options,
         );
-        let services = Arc::new(Services::new(context.clone()));
-        let traffic = metrics.traffic.clone();
-        let requests = metrics.requests.clone();
-        let monitoring = ops::router(handle.clone(), metrics);
-        let rest = rest(
-            handle.clone(),
-            draining.clone(),
-            user_rates,
-            wake_queues,
-            requests,
-            &options,
-        );
-        let mut http = monitoring.clone().merge(rest);
-        if options.serves_gateway {
-            http = http.merge(gateway::router(
-                context,
-                Arc::clone(&services),
-                traffic.clone(),
-                options.message_bytes_max,
-            ));
-        }
-        let http = guarded(http, &handle, &options);
+        let monitoring = ops::router(handle.clone(), Arc::new(metrics));
+        let etcd = etcd(&context);
+        let rest = rest(&context);
+        let http = monitoring.clone().merge(rest.router).merge(etcd.gateway);
+        let http = guarded(http, handle, &options);
         let router = RequestRouter::new(
-            handle, services, http, monitoring, traffic, accounts, &options,
+            &context,
+            etcd.grpc,
+            http,
+            rest.operations,
+            monitoring,
+            accounts,
         );
         Self {
             connections: Connections::new(router, &options, draining),

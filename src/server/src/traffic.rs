@@ -6,9 +6,11 @@ use prometheus_client::registry::Registry;
 
 /// Bytes in both directions since the start. Cheap to clone; all clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Traffic {
-    pub(crate) received: Counter,
-    pub(crate) sent: Counter,
+pub struct Traffic {
+    /// Bytes from clients.
+    pub received: Counter,
+    /// Bytes to clients.
+    pub sent: Counter,
 }
 
 impl Traffic {

@@ -8,7 +8,7 @@
 pub const SERVER: &str = "3.6.14";
 
 /// Version of the cluster: the features that all members have.
-pub(crate) const CLUSTER: &str = "3.6.0";
+pub const CLUSTER: &str = "3.6.0";
 
 /// Version of the stored data.
-pub(crate) const STORAGE: &str = "3.6.0";
+pub const STORAGE: &str = "3.6.0";

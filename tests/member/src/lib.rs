@@ -262,7 +262,9 @@ fn config(data: &TempDir, maintenance: MaintenanceConfig) -> Config {
     let data_dir = data.path().join("member");
     // Without this file, the member's id would be random.
     std::fs::create_dir_all(&data_dir).expect("a directory");
-    std::fs::write(data_dir.join("id"), format!("{MEMBER_ID:016x}\n")).expect("a file");
+    let mut id = MEMBER_ID.to_be_bytes().to_vec();
+    id.extend(crc32c::crc32c(&id).to_be_bytes());
+    std::fs::write(data_dir.join("id"), id).expect("a file");
     Config {
         name: "default".to_owned(),
         data_dir,

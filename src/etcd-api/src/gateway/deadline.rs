@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame};
-use net::grpc_timeout::{HEADER, parse};
+use net::grpc_timeout::{self, HEADER};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
@@ -20,7 +20,7 @@ pub(crate) fn parse(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(value) = headers.get(HEADER) else {
         return Ok(None);
     };
-    let duration = value.to_str().ok().and_then(parse);
+    let duration = value.to_str().ok().and_then(grpc_timeout::parse);
     let duration = duration.ok_or_else(|| {
         Status::invalid_argument(
             "invalid grpc-timeout: expected a number followed by H, M, S, m, u or n",

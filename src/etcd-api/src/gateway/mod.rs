@@ -6,7 +6,6 @@
 //! know. The size of bodies is limited, and so is the time for them to arrive.
 
 mod deadline;
-mod error;
 mod json;
 mod messages;
 mod requests;
@@ -16,10 +15,6 @@ mod routes;
 mod tests;
 mod text;
 
-pub(crate) use error::refusal;
-pub(crate) use requests::Messages;
-pub(crate) use text::JsonLines;
-
 use std::sync::Arc;
 
 use admission::Limit;
@@ -27,52 +22,44 @@ use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use http_body_util::Either;
+use node::Handle;
+use server::audit::SharedOrigin;
+use server::encoding_limiter::share_of;
+use server::error::status;
+use server::frame::{CallBody, Outbound, bytes_max_of};
+use server::methods::{GATEWAY_PREFIXES, Method};
+use server::{Account, ApiContext, ClientCertificate, Traffic, exceeds_call_limit, json_errors};
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use crate::audit::SharedOrigin;
-use crate::auth::caller::ClientCertificate;
-use crate::auth::logins::is_login;
-use crate::connection::account::Account;
-use crate::connection::admission::exceeds_call_limit;
-use crate::encoding_limiter::share_of;
-use crate::error::status;
-use crate::frame::{Inbound, Outbound, bytes_max_of};
 use crate::gateway::deadline::Until;
 use crate::gateway::routes::{Responses, Route, Routes};
-use crate::grpc::{ServiceContext, Services};
-use crate::traffic::Traffic;
+use crate::grpc::Services;
 
 /// State of the routes.
 struct Gateway {
-    context: ServiceContext,
+    handle: Handle,
     routes: Routes,
     services: Arc<Services>,
     traffic: Traffic,
     message_bytes_max: usize,
 }
 
-/// The routes, under the present prefix and that of etcd 3.3. `message_bytes_max` limits messages
-/// in their Protocol Buffers form. `traffic` counts the same bytes as for other clients.
-pub(crate) fn router(
-    context: ServiceContext,
-    services: Arc<Services>,
-    traffic: Traffic,
-    message_bytes_max: usize,
-) -> Router {
+/// The routes of the gateway. Its limits and metrics count messages in their Protocol Buffers form.
+pub(crate) fn router(context: &ApiContext, services: Arc<Services>) -> Router {
     let gateway = Gateway {
-        context,
+        handle: context.coordinator.handle().clone(),
         routes: Routes::new(),
         services,
-        traffic,
-        message_bytes_max,
+        traffic: context.metrics.traffic.clone(),
+        message_bytes_max: context.options.message_bytes_max,
     };
-    Router::new()
-        .route("/v3/{*method}", any(call))
-        .route("/v3beta/{*method}", any(call))
-        .with_state(Arc::new(gateway))
+    let mut router = Router::new();
+    for prefix in GATEWAY_PREFIXES {
+        router = router.route(&format!("{prefix}{{*method}}"), any(call));
+    }
+    router.with_state(Arc::new(gateway))
 }
 
 async fn call(
@@ -80,14 +67,16 @@ async fn call(
     Path(path): Path<String>,
     request: Request,
 ) -> Response {
-    if gateway.context.handle().auth().is_enabled() && has_only_certificate(&request) {
+    let route = gateway.routes.find(&path);
+    let is_login = route.is_some_and(|route| route.method == Method::Authenticate);
+    if gateway.handle.auth().is_enabled() && !is_login && has_only_certificate(&request) {
         return named_by_certificate();
     }
-    let Some(route) = gateway.routes.find(&path) else {
-        return error::no_route(http::StatusCode::NOT_FOUND, Code::NotFound);
+    let Some(route) = route else {
+        return json_errors::no_route(http::StatusCode::NOT_FOUND, Code::NotFound);
     };
     if request.method() != http::Method::POST {
-        return error::no_route(http::StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented);
+        return json_errors::no_route(http::StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented);
     }
     let response = match deadline::parse(request.headers()) {
         Ok(Some(deadline)) => {
@@ -98,14 +87,13 @@ async fn call(
         Ok(None) => gateway.forward(route, request, None).await,
         Err(status) => Err(status),
     };
-    response.unwrap_or_else(|status| error::refusal(&status))
+    response.unwrap_or_else(|status| json_errors::refusal(&status))
 }
 
 /// Whether the name in a client certificate is the request's only credential.
 fn has_only_certificate(request: &Request) -> bool {
     request.extensions().get::<ClientCertificate>().is_some()
         && !request.headers().contains_key(http::header::AUTHORIZATION)
-        && !is_login(request.uri().path())
 }
 
 /// etcd's response to a client certificate with a name. It does not identify the caller here,
@@ -124,36 +112,33 @@ impl Gateway {
         deadline: Option<Instant>,
     ) -> Result<Response, Status> {
         let Self {
-            context,
+            handle,
             services,
             traffic,
             message_bytes_max,
             ..
         } = self;
         let (mut parts, body) = request.into_parts();
-        if exceeds_call_limit(route.grpc_path.path(), &mut parts.extensions) {
+        if exceeds_call_limit(Some(route.method), &parts.extensions) {
             return Err(status(Limit::AddressRate));
         }
         SharedOrigin::translate(&mut parts.extensions);
         if route.responses == Responses::Stream {
-            parts.extensions.insert(JsonLines {
-                output: route.output.clone(),
-                sent: traffic.sent.clone(),
-            });
+            parts
+                .extensions
+                .insert(text::lines(route.output.clone(), traffic.sent.clone()));
         }
-        let share = Account::current().share();
+        let account = Account::current();
+        let share = account.share();
         let metadata = MetadataMap::from_headers(requests::metadata(&parts.headers));
-        let account = share.account().clone();
-        let encoding = || share_of(context.handle(), &account);
+        let encoding = || share_of(handle, &account);
         let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
-        let messages =
-            Either::Right(requests::translate(route, body, bytes_max, share, &encoding()).await?);
-        let mut request = http::Request::new(Inbound::new(
+        let messages = requests::translate(route, body, bytes_max, share, &encoding()).await?;
+        let mut request = http::Request::new(CallBody::translated(
             messages,
             route.grpc_path.path(),
             *message_bytes_max,
             traffic.received.clone(),
-            None,
         ));
         *request.method_mut() = http::Method::POST;
         *request.version_mut() = http::Version::HTTP_2;
@@ -161,9 +146,8 @@ impl Gateway {
         *request.headers_mut() = metadata.into_headers();
         *request.extensions_mut() = parts.extensions;
         let response = match services.call(request).await {
-            Ok(response) => {
-                Outbound::wrap(response, traffic.sent.clone()).map(|body| Until::new(body, deadline))
-            }
+            Ok(response) => Outbound::wrap(response, traffic.sent.clone())
+                .map(|body| Until::new(body, deadline)),
             Err(never) => match never {},
         };
         response::translate(route, response, &encoding()).await

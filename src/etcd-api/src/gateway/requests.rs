@@ -4,20 +4,19 @@ use admission::Limit;
 use admission::Share;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, Stream, StreamExt};
+use futures::stream::{self, Stream, StreamExt};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
 use http_body_util::{BodyExt, LengthLimitError, StreamBody};
 use prost_reflect::MessageDescriptor;
+use server::encoding_limiter::convert;
+use server::error::status;
+use server::frame::TranslatedBody;
+use server::{ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::connection::request_memory::{
-    ARRIVAL_DEADLINE, JSON_FACTOR, MemoryShare, RequestMemoryExceeded, whole_body,
-};
-use crate::encoding_limiter::convert;
-use crate::error::status;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};
 use crate::gateway::routes::{Requests, Route};
@@ -30,9 +29,6 @@ const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;
-
-/// The body of a gRPC request.
-pub(crate) type Messages = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>;
 
 /// Converts headers to metadata.
 pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
@@ -74,7 +70,7 @@ pub(super) async fn translate(
     message_bytes_max: usize,
     share: MemoryShare,
     encoding: &Share,
-) -> Result<Messages, Status> {
+) -> Result<TranslatedBody, Status> {
     let bytes_max = message_bytes_max.saturating_mul(JSON_FACTOR);
     let messages = match route.requests {
         Requests::One => {
@@ -193,16 +189,16 @@ impl Reading {
 
 #[cfg(test)]
 mod tests {
+    use admission::{FairLimiter, Tenant};
     use futures::FutureExt;
 
     use super::*;
-    use crate::encoding_limiter::single_permit;
     use crate::gateway::routes::Routes;
 
     #[tokio::test]
     async fn a_short_text_with_many_objects_waits_for_a_permit() {
         let routes = Routes::new();
-        let encoding = single_permit();
+        let encoding = FairLimiter::new(1, 1).share(Tenant::Trusted);
         let busy = encoding.acquire(1).await;
         let input = &routes.find("kv/txn").expect("a route").input;
         let text = |objects: usize| {

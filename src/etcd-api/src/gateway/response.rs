@@ -9,14 +9,14 @@ use bytes::{Buf, Bytes};
 use futures::stream::{self, Stream, StreamExt};
 use http::StatusCode;
 use http_body::Body as HttpBody;
+use server::encoding_limiter::convert;
+use server::json_errors;
+use server::large_messages::LargeMessages;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
-use crate::encoding_limiter::convert;
-use crate::gateway::error;
 use crate::gateway::routes::{Responses, Route};
 use crate::gateway::text::{line, text};
-use crate::large_messages::LargeMessages;
 
 /// The metadata that etcd's gateway returns.
 const METADATA: [(&str, &str); 2] = [
@@ -78,7 +78,7 @@ where
                     Part::Lines(lines) => Ok(lines),
                 });
                 Ok::<_, std::convert::Infallible>(
-                    line.unwrap_or_else(|status| error::last_line(&status)),
+                    line.unwrap_or_else(|status| json_errors::last_line(&status)),
                 )
             });
             Ok((METADATA, Body::from_stream(lines)).into_response())

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use http::Uri;
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
-
-use crate::methods::Method;
+use server::methods::Method;
 
 /// Path of the stream that continues after the end of its request body. Most HTTP clients cannot
 /// keep a body open.
@@ -36,6 +35,7 @@ pub(crate) enum Responses {
 /// A path of the gateway, and its gRPC method.
 #[derive(Debug)]
 pub(crate) struct Route {
+    pub(crate) method: Method,
     /// The path of the method in gRPC.
     pub(crate) grpc_path: Uri,
     pub(crate) requests: Requests,
@@ -71,6 +71,7 @@ impl Routes {
 impl Route {
     fn new(path: &str, method: Method, described: &MethodDescriptor) -> Self {
         Self {
+            method,
             grpc_path: Uri::try_from(format!("/{method}")).expect("names make a path"),
             requests: if described.is_client_streaming() {
                 Requests::Stream {

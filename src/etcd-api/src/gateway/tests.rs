@@ -9,9 +9,10 @@ use proto::etcdserverpb::{
     TxnRequest,
 };
 use proto::mvccpb::KeyValue;
+use server::frame::PREFIX_BYTES;
 use tonic::Code;
 
-use crate::gateway::json::{self, PREFIX_BYTES};
+use crate::gateway::json;
 use crate::gateway::routes::Routes;
 
 /// The request for `text` at `path`.

@@ -7,13 +7,13 @@ use node::LoginPriority;
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
+use server::Login;
+use server::audit::{AuditedRequest, AuditedResponse};
+use server::error::status;
+use server::methods::Method;
 use tonic::{Request, Status};
 
-use crate::audit::{AuditedRequest, AuditedResponse};
-use crate::auth::logins::Login;
-use crate::error::status;
-use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::methods::Method;
+use crate::grpc::service_context::{GrpcResult, ServiceContext, is_local_login};
 
 /// The Auth service.
 #[derive(Debug)]
@@ -170,16 +170,17 @@ impl pb::auth_server::Auth for Auth {
             self.context.admit(request.metadata())?;
             let login = self
                 .context
-                .begin_login(request.extensions(), &request.get_ref().name)
+                .begin_login(&request, &request.get_ref().name)
                 .await;
             let priority = login.as_ref().map_or(LoginPriority::High, Login::priority);
+            let is_local = is_local_login(request.metadata());
             let pb::AuthenticateRequest { name, password } = request.into_inner();
-            let authenticated = self
-                .context
-                .handle()
-                .auth()
-                .authenticate(name, password, priority)
-                .await;
+            let auth = self.context.handle().auth();
+            let authenticated = if is_local {
+                auth.authenticate_locally(name, password, priority).await
+            } else {
+                auth.authenticate(name, password, priority).await
+            };
             let (revision, token) = authenticated.map_err(status)?;
             login.into_iter().for_each(Login::succeed);
             Ok(pb::AuthenticateResponse {

@@ -3,12 +3,12 @@
 use model::{Identity, MemberId, Revision};
 use node::{Member, MemberChange};
 use proto::etcdserverpb as pb;
+use server::error::{members_status, status};
+use server::methods::Method;
 use tonic::{Request, Status};
 
-use crate::error::{members_status, status};
 use crate::grpc::peer_urls::check_peer_urls;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::methods::Method;
 
 /// The Cluster service.
 #[derive(Debug)]

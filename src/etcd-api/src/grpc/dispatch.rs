@@ -1,9 +1,7 @@
 //! Dispatches a request to its service by its path.
 
-use std::convert::Infallible;
-
-use futures::future::BoxFuture;
-use http::{Request, Response};
+use futures::TryFutureExt;
+use http::Request;
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -12,6 +10,9 @@ use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::v3electionpb::election_server::ElectionServer;
 use proto::v3lockpb::lock_server::LockServer;
+use server::GrpcFuture;
+use server::frame::CallBody;
+use server::methods::Method;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::Service;
@@ -19,7 +20,6 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 
-use crate::frame::CallBody;
 use crate::grpc::auth::Auth;
 use crate::grpc::cluster::Cluster;
 use crate::grpc::election::Election;
@@ -28,9 +28,8 @@ use crate::grpc::lease::Lease;
 use crate::grpc::lock::Lock;
 use crate::grpc::maintenance::Maintenance;
 use crate::grpc::service_context::ServiceContext;
+use crate::grpc::unserved::with_reason;
 use crate::grpc::watch::Watch;
-
-type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// Services in gRPC reflection.
 const SERVED: [&str; 8] = [
@@ -98,8 +97,18 @@ impl Services {
     }
 
     /// Responds to a gRPC request.
-    pub(crate) fn call(&self, request: Request<CallBody>) -> ResponseFuture {
-        match service_name(request.uri().path()) {
+    pub(crate) fn call(&self, request: Request<CallBody>) -> GrpcFuture {
+        if let Some(method) = Method::from_grpc_path(request.uri().path()) {
+            let (service, _) = method.names();
+            return self.call_service(service, request);
+        }
+        let path = request.uri().path().to_owned();
+        let response = self.call_service(service_name(&path), request);
+        Box::pin(response.map_ok(move |response| with_reason(&path, response)))
+    }
+
+    fn call_service(&self, service: &str, request: Request<CallBody>) -> GrpcFuture {
+        match service {
             KvServer::<()>::NAME => self.kv.clone().call(request),
             WatchServer::<()>::NAME => self.watch.clone().call(request),
             LeaseServer::<()>::NAME => self.lease.clone().call(request),

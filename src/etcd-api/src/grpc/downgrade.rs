@@ -4,11 +4,11 @@
 use model::Identity;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
+use server::error::status;
+use server::version;
 use tonic::{Code, Status};
 
-use crate::error::status;
 use crate::grpc::service_context::ServiceContext;
-use crate::version;
 
 /// Responds to a request.
 ///

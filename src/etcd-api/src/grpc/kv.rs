@@ -3,15 +3,15 @@
 
 use model::Revision;
 use proto::etcdserverpb as pb;
+use server::error::status;
+use server::methods::Method;
+use server::{range_bytes, read_with_memory, txn_bytes};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
-use crate::connection::response_memory::{range_bytes, read_with_memory, txn_bytes};
 use crate::convert;
-use crate::error::status;
 use crate::grpc::range_stream::{RangeResponses, streamable};
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
-use crate::methods::Method;
 
 /// The KV service.
 #[derive(Debug)]

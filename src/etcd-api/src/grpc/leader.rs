@@ -6,9 +6,8 @@
 //! would end all watches.
 
 use node::{Handle, Unavailable};
+use server::Draining;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
-
-use crate::draining::Draining;
 
 /// Number of election timeouts without a leader before a stream ends, as in etcd. With fewer, every
 /// election would end streams.

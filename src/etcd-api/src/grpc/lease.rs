@@ -3,15 +3,15 @@
 use futures::stream::BoxStream;
 use model::{Identity, LeaseId, Rejection, Right, Rights};
 use proto::etcdserverpb as pb;
+use server::Credentials;
+use server::error::status;
+use server::methods::Method;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status, Streaming};
 
-use crate::auth::Credentials;
-use crate::error::status;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
-use crate::methods::Method;
 
 /// The TTL in the response to `LeaseTimeToLive` for a lease that does not exist.
 const TTL_OF_NO_LEASE: i64 = -1;
@@ -44,7 +44,7 @@ impl KeepAlives {
     fn may_have_other_leases(&self, caller: &Identity, refused: LeaseId) -> bool {
         let handle = self.context.handle();
         let may_write = |rights: &Rights| {
-            [Right::Write, Right::TakePart]
+            [Right::Write, Right::Participate]
                 .into_iter()
                 .any(|right| rights.has_granted(right))
         };

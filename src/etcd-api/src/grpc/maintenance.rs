@@ -5,15 +5,15 @@ use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Identity, MemberId, Revis
 use node::Unavailable;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use server::error::{status, transfer_status};
+use server::methods::Method;
+use server::version;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
-use crate::error::{status, transfer_status};
 use crate::grpc::downgrade;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::snapshot::BackupResponses;
-use crate::methods::Method;
-use crate::version;
 
 /// etcd's number for a store without a quota.
 const NO_QUOTA: i64 = -1;
@@ -185,8 +185,10 @@ impl pb::maintenance_server::Maintenance for Maintenance {
     ) -> GrpcResult<pb::DefragmentResponse> {
         let result = self
             .context
-            .respond(Method::Defragment, request, async |_, _| {
-                self.context.handle().maintenance().defragment();
+            .respond(Method::Defragment, request, async |caller, _| {
+                let handle = self.context.handle();
+                handle.auth().permit_change(&caller).map_err(status)?;
+                handle.maintenance().defragment();
                 Ok(pb::DefragmentResponse { header: None })
             });
         result.await

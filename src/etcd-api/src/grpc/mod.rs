@@ -10,7 +10,6 @@ mod cluster;
 mod dispatch;
 mod downgrade;
 mod election;
-mod encoding;
 mod fragment;
 mod kv;
 mod leader;
@@ -28,6 +27,4 @@ mod unserved;
 mod watch;
 
 pub(crate) use dispatch::Services;
-pub(crate) use encoding::{Inflater, PREFIX_BYTES, compress, settle as settle_encoding};
 pub(crate) use service_context::ServiceContext;
-pub(crate) use unserved::with_reason;

@@ -7,10 +7,10 @@
 use model::{RangeRequest, Rejection, SortOrder, SortTarget};
 use node::{RangePart, RangeStream};
 use proto::etcdserverpb as pb;
+use server::error::status;
 use tonic::Status;
 
 use crate::convert;
-use crate::error::status;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::ServiceContext;
 use crate::grpc::stream_handler::{StreamCall, StreamHandler};

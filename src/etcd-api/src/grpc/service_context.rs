@@ -56,6 +56,8 @@ struct ServiceState {
     wake_queues: WakeQueues,
     access_tokens: AccessTokens,
     logins: Logins,
+    /// These have their own permits, because other logins keep theirs while they wait for a leader.
+    local_logins: Logins,
 }
 
 impl ServiceContext {
@@ -70,6 +72,7 @@ impl ServiceContext {
             wake_queues: context.wake_queues.clone(),
             access_tokens: context.options.access_tokens.clone(),
             logins: Logins::default(),
+            local_logins: Logins::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -118,9 +121,14 @@ impl ServiceContext {
 
     /// Begins a login of `user`. Waits until its address has a free permit. `None`: the request has
     /// no address.
-    pub(crate) async fn begin_login(&self, extensions: &Extensions, user: &str) -> Option<Login> {
-        let from = extensions.get::<LoginFrom>()?;
-        Some(self.shared.logins.begin(*from, user).await)
+    pub(crate) async fn begin_login<T>(&self, request: &Request<T>, user: &str) -> Option<Login> {
+        let from = request.extensions().get::<LoginFrom>()?;
+        let logins = if is_local_login(request.metadata()) {
+            &self.shared.local_logins
+        } else {
+            &self.shared.logins
+        };
+        Some(logins.begin(*from, user).await)
     }
 
     /// Waits for `response`, or until the server stops. Dropping the response has to cancel its
@@ -414,6 +422,13 @@ impl ServiceContext {
     fn has_leader(&self) -> bool {
         self.handle().status().leader.is_some()
     }
+}
+
+/// Whether a login asks this member to check the password without a leader.
+pub(crate) fn is_local_login(metadata: &MetadataMap) -> bool {
+    metadata
+        .get(proto::LOCAL_LOGIN)
+        .is_some_and(|value| value == "true")
 }
 
 /// The client's version, if it is in ASCII.

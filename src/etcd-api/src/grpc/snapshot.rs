@@ -5,12 +5,12 @@
 
 use node::{Backup, BackupPart};
 use proto::etcdserverpb as pb;
+use server::error::status;
+use server::version;
 use tonic::Status;
 
-use crate::error::status;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::stream_handler::{StreamCall, StreamHandler};
-use crate::version;
 
 /// The stream of a backup.
 pub(crate) struct BackupResponses {

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt, unfold};
 use prost::Message;
+use server::calls::{Call, MethodCalls};
+use server::large_messages::LargeMessages;
 use tokio::task::coop::consume_budget;
 use tonic::{Code, Response, Status};
-
-use crate::calls::{Call, MethodCalls};
-use crate::large_messages::LargeMessages;
 
 /// Units of tokio's budget of 128 that a compressed or translated message costs. So a stream lets
 /// other tasks run after a few of them.
@@ -83,14 +82,14 @@ fn stream<C: StreamHandler>(
 
 #[cfg(test)]
 mod tests {
+    use admission::{FairLimiter, Tenant};
     use futures::FutureExt;
+    use server::calls::Calls;
+    use server::methods::Method;
     use tonic::Extensions;
     use tonic::codec::CompressionEncoding::Gzip;
 
     use super::*;
-    use crate::calls::Calls;
-    use crate::encoding_limiter::single_permit;
-    use crate::methods::Method;
 
     struct Endless;
 
@@ -105,7 +104,11 @@ mod tests {
     #[tokio::test]
     async fn other_tasks_run_after_a_few_compressed_responses() {
         for compression in [None, Some(Gzip)] {
-            let large = LargeMessages::new(&Extensions::new(), compression, single_permit());
+            let large = LargeMessages::new(
+                &Extensions::new(),
+                compression,
+                FairLimiter::new(1, 1).share(Tenant::Trusted),
+            );
             let call = Calls::new(&Arc::default()).stream(Method::Watch);
             let in_a_row = stream(Endless, call, large).take(10).count().now_or_never();
             assert_eq!(in_a_row.is_some(), compression.is_none());
@@ -115,7 +118,11 @@ mod tests {
     #[test]
     fn a_response_of_a_few_kib_is_large_if_it_is_compressed() {
         for compression in [None, Some(Gzip)] {
-            let large = LargeMessages::new(&Extensions::new(), compression, single_permit());
+            let large = LargeMessages::new(
+                &Extensions::new(),
+                compression,
+                FairLimiter::new(1, 1).share(Tenant::Trusted),
+            );
             assert_eq!(large.is_large(&vec![7_u8; 4000]), compression.is_some());
         }
     }

@@ -1,11 +1,10 @@
 //! A call with one request and one response. It is counted, and added to the audit log if there is
 //! one.
 
+use server::audit::{AuditedResponse, Entry};
+use server::calls::{Call, MethodCalls};
+use server::large_messages::LargeResponse;
 use tonic::{Response, Status};
-
-use crate::audit::{AuditedResponse, Entry};
-use crate::calls::{Call, MethodCalls};
-use crate::large_messages::LargeResponse;
 
 /// A call in progress. If it is dropped before its response, the client has cancelled it.
 #[derive(Debug)]

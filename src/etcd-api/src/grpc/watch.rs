@@ -13,24 +13,22 @@ use node::{
 };
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
+use server::audit::{Entry, SharedOrigin};
+use server::calls::name_of_code;
+use server::error::status;
+use server::large_messages::{LargeMessages, message_bytes};
+use server::methods::Method;
+use server::{Account, Credentials, end_of, report_refusal};
 use tokio::sync::watch as latest;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
-use crate::audit::{Entry, SharedOrigin};
-use crate::auth::Credentials;
-use crate::calls::name_of_code;
-use crate::connection::account::{Account, report_refusal};
 use crate::convert;
-use crate::draining::end_of;
-use crate::error::status;
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::{GrpcResult, ServiceContext};
 use crate::grpc::stream_handler::{StreamCall, StreamHandler, responses};
-use crate::large_messages::{LargeMessages, message_bytes};
-use crate::methods::Method;
 
 /// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers
 /// read from history.
@@ -313,8 +311,7 @@ impl Session {
 
     /// Names the client to the hub.
     fn set_reader(&self) {
-        let reader =
-            ReaderId::from_user(self.identity.tenant()).at_address(self.account.connection().address);
+        let reader = ReaderId::from_user(self.identity.tenant()).at_address(self.account.address());
         self.watchers.set_reader(reader, self.account.memory());
     }
 

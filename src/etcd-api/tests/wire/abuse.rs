@@ -5,11 +5,11 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use admission::{MemoryReservation, Purpose};
-use server::Options;
 use proto::etcdserverpb::{
     AuthUserDeleteRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
     WatchCreateRequest,
 };
+use server::Options;
 use testkit::TIMEOUT;
 use testkit_member::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use server::{Audit, AuditScope, AuditTarget, Options};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -10,6 +9,7 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
+use server::{Audit, AuditScope, AuditTarget, Options};
 use testkit::TIMEOUT;
 use testkit_member::Member;
 use tonic::Code;

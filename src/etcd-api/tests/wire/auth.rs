@@ -2,7 +2,6 @@
 //! kind of user.
 
 use admission::Purpose;
-use server::Options;
 use futures::future::BoxFuture;
 use model::Identity;
 use proto::authpb::{Permission, UserAddOptions};
@@ -18,6 +17,7 @@ use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
+use server::Options;
 use testkit::{Poller, TIMEOUT};
 use testkit_member::Member;
 use tokio::time::timeout;

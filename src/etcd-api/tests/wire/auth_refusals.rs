@@ -1,7 +1,7 @@
 //! Every refusal of etcd's Auth service, with its code and text.
 
-use server::{AccessTokens, Options};
 use proto::etcdserverpb as pb;
+use server::{AccessTokens, Options};
 use testkit_member::Member;
 use tokio::task::JoinSet;
 use tonic::Code;

@@ -1,11 +1,11 @@
 //! Refusals name their limit, and full memory accounts leave small requests alone.
 
 use admission::{Purpose, Tenant};
-use server::Options;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::v3lockpb::LockRequest;
 use proto::v3lockpb::lock_client::LockClient;
+use server::Options;
 use testkit::Poller;
 use testkit_member::Member;
 use tonic::{Code, Status};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use server::{Audit, AuditScope, AuditTarget, Options};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
+use server::{Audit, AuditScope, AuditTarget, Options};
 use testkit_member::{MEMBER_ID, Member};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

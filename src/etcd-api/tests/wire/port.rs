@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use server::Options;
 use proto::etcdserverpb::{
     PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion,
 };
+use server::Options;
 use testkit::{Poller, TIMEOUT, with_frozen_clock};
 use testkit_member::{Member, read_to_end};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ::tls::{Acceptor, Callers, Client, Connector, Policy, Server, ServerName, Trust, self_signed};
-use server::{Names, Options, ServedApis};
 use hyper_util::rt::TokioIo;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::auth_client::AuthClient;
@@ -16,6 +15,7 @@ use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
 };
+use server::{Names, Options, ServedApis};
 use testkit::{Ca, TIMEOUT, Validity, with_frozen_clock};
 use testkit_member::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

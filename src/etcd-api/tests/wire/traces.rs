@@ -1,6 +1,5 @@
 //! Traces: the spans that a collector receives, and their parents.
 
-use server::{Options, TraceOptions, Traces};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -9,6 +8,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
+use server::{Options, TraceOptions, Traces};
 use testkit_member::Member;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;

@@ -2,13 +2,13 @@
 //! end of a stream.
 
 use admission::Purpose;
-use server::Options;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCancelRequest,
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse, request_op,
 };
+use server::Options;
 use testkit::TIMEOUT;
 use testkit_member::Member;
 use tokio::sync::mpsc;

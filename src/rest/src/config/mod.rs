@@ -1,75 +1,80 @@
-//! Configuration over REST: drafts, releases, labels and rollouts for operators; reads, streams and
+//! Configuration over REST: drafts, releases and rollouts for operators; reads, streams and
 //! reports for clients.
 //!
-//! Operators edit the draft of a set, and publish numbered releases. Clients read releases through
-//! labels. `recipes::config` decides each command. This module checks requests, composes commands
-//! and renders responses.
-//!
-//! Secrets are encrypted before they are proposed. They are decrypted only for a response that asks
-//! for them (`configuration::secret`).
+//! A handler parses its request, calls `coordination::config`, and renders the response. Secrets
+//! are decrypted only for a response that asks for them.
 
-pub(crate) mod cache;
-pub(crate) mod changes;
 pub(crate) mod clients;
-pub(crate) mod counts;
-pub(crate) mod counts_cache;
 pub(crate) mod document;
-pub(crate) mod draft;
 pub(crate) mod draft_items;
 pub(crate) mod edits;
 pub(crate) mod effective;
-pub(crate) mod feed;
-pub(crate) mod feed_task;
+mod error;
 pub(crate) mod flags;
 pub(crate) mod item;
-pub(crate) mod layers;
 pub(crate) mod releases;
 pub(crate) mod schema;
+pub(crate) mod selection;
 pub(crate) mod set;
 pub(crate) mod set_list;
-pub(crate) mod shared;
-pub(crate) mod state;
+pub(crate) mod stream;
 pub(crate) mod transfer;
 pub(crate) mod watch;
 
 use crate::deletion;
-use crate::routes::{Routes, routes};
+use crate::operation::Target;
+use crate::routes::{Route, routes};
 
 use flags::{events as flag_events, ofrep};
 use releases::{labels, publish, rollout};
 
-/// The routes that exist once in every namespace.
-pub(crate) fn routes() -> Routes {
-    Routes::default()
-        .routes(routes!(set_list::list => Readers))
-        .routes(routes!(effective::show => Readers, deletion::config => Writers))
-        .routes(routes!(watch::watch => Readers))
-        .routes(routes!(edits::show => Readers, edits::edit => Writers, edits::reset => Writers))
-        .routes(routes!(
-            draft_items::show => Readers,
-            draft_items::put => Writers,
-            draft_items::delete => Writers
-        ))
-        .routes(routes!(schema::show => Readers, schema::put => Writers, schema::delete => Writers))
-        .routes(routes!(releases::list => Readers, publish::publish => Publishers))
-        .routes(routes!(releases::show => Readers, deletion::release => Publishers))
-        .routes(routes!(releases::compare => Readers))
-        .routes(routes!(labels::list => Readers))
-        .routes(routes!(
-            labels::show => Readers,
-            labels::put => Publishers,
-            labels::delete => Publishers
-        ))
-        .routes(routes!(rollout::show => Readers))
-        .routes(routes!(rollout::pause => Publishers))
-        .routes(routes!(rollout::resume => Publishers))
-        .routes(routes!(rollout::promote => Publishers))
-        .routes(routes!(rollout::abort => Publishers))
-        .routes(routes!(clients::list => Readers))
-        .routes(routes!(clients::acknowledge => Owners))
-        .routes(routes!(transfer::export => Readers))
-        .routes(routes!(transfer::import => Writers))
-        .routes(routes!(ofrep::evaluate_all => Readers))
-        .routes(routes!(ofrep::evaluate_one => Readers))
-        .routes(routes!(flag_events::follow => Readers))
+/// The operations on configurations.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        routes! {
+            Target::AllConfigs;
+            set_list::list: Readers, Read, Nothing, scope "read", audit Read;
+        },
+        routes! {
+            Target::Config;
+            effective::show: Readers, Read, Waiter, scope "read", audit Read;
+            deletion::config: Writers, Write, Nothing, scope "admin", audit Change;
+            watch::watch: Readers, Read, Stream, scope "read", audit Read;
+            edits::show: Readers, Read, Nothing, scope "read", audit Read;
+            edits::edit: Writers, Write, Nothing, scope "write", audit Change;
+            edits::reset: Writers, Write, Nothing, scope "write", audit Change;
+            draft_items::show: Readers, Read, Nothing, scope "read", audit Read;
+            draft_items::put: Writers, Write, Nothing, scope "write", audit Change;
+            draft_items::delete: Writers, Write, Nothing, scope "write", audit Change;
+            schema::show: Readers, Read, Nothing, scope "read", audit Read;
+            schema::put: Writers, Write, Nothing, scope "write", audit Change;
+            schema::delete: Writers, Write, Nothing, scope "write", audit Change;
+            releases::list: Readers, Read, Nothing, scope "read", audit Read;
+            publish::publish: Publishers, Write, Nothing, scope "publish", audit Change;
+            releases::show: Readers, Read, Nothing, scope "read", audit Read;
+            deletion::release: Publishers, Write, Nothing, scope "publish", audit Change;
+            releases::compare: Readers, Read, Nothing, scope "read", audit Read;
+            labels::show: Readers, Read, Nothing, scope "read", audit Read;
+            labels::put: Publishers, Write, Nothing, scope "publish", audit Change;
+            rollout::show: Readers, Read, Nothing, scope "read", audit Read;
+            rollout::pause: Publishers, Write, Nothing, scope "publish", audit Change;
+            rollout::resume: Publishers, Write, Nothing, scope "publish", audit Change;
+            rollout::promote: Publishers, Write, Nothing, scope "publish", audit Change;
+            rollout::abort: Publishers, Write, Nothing, scope "publish", audit Change;
+            clients::list: Readers, Read, Nothing, scope "read", audit Read;
+            clients::acknowledge: Owners, Write, Nothing, scope "read", audit Change;
+        },
+        routes! {
+            Target::AllConfigs;
+            transfer::export: Readers, Read, Nothing, scope "read", audit Read;
+            transfer::import: Writers, Write, Nothing, scope "write", audit Change;
+        },
+        routes! {
+            Target::Config;
+            ofrep::evaluate_all: Readers, Read, Nothing, scope "read", audit Read;
+            ofrep::evaluate_one: Readers, Read, Nothing, scope "read", audit Read;
+            flag_events::follow: Readers, Read, Stream, scope "read", audit Read;
+        },
+    ]
+    .concat()
 }

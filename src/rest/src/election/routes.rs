@@ -4,22 +4,45 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use recipes::Resource;
+use recipes::ResourceKind;
 
 use crate::election::candidate::{Candidacy, Leader};
 use crate::election::events;
 use crate::election::{self, CandidateRequest, Election, ElectionState, NewCandidateRequest};
+use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::lists::list_of;
 use crate::lock::if_lock::{Guarded, IfLock};
+use crate::operation::Target;
 use crate::problem::Problem;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::idempotency::IdempotencyKey;
 use crate::request::path::MemberPath;
 use crate::request::query::Query;
-use crate::request::resource::Resource;
+use crate::request::wait::WaitParams;
+use crate::routes::{Route, routes};
 use crate::session::participation::{WithNewSession, WithOpenSession};
 use crate::state::Rest;
+
+/// The operations on elections and their candidacies.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        list(),
+        routes! {
+            Target::Resource(ResourceKind::Elections);
+            show: Readers, Read, Nothing, scope "read", audit Read;
+            create: Participants, Write, Waiter, scope "acquire", audit Change;
+            stand: Owners, Write, Waiter, scope "acquire", audit Change;
+            candidacy: Readers, Read, Waiter, scope "read", audit Read;
+            resign: Owners, Free, Nothing, scope "acquire", audit Change;
+            proclaim: Owners, Write, Nothing, scope "acquire", audit Change;
+            follow: Readers, Read, Stream, scope "read", audit Read;
+        },
+    ]
+    .concat()
+}
 
 list_of!(
     list,
@@ -154,7 +177,7 @@ pub(crate) async fn stand(
     params(
         ("name" = String, Path, description = "Its name", example = "shards"),
         ("session" = String, Path, description = "The session"),
-        ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
+        WaitParams,
     ),
     responses(
         (status = 200, description = "The candidate leads or waits", body = Candidacy),
@@ -165,9 +188,9 @@ pub(crate) async fn candidacy(
     State(rest): State<Rest>,
     caller: Caller,
     of: MemberPath,
-    query: Query,
+    Query(wait): Query<WaitParams>,
 ) -> Result<Response, Problem> {
-    election::show_candidacy(rest, caller, of, query).await
+    election::show_candidacy(rest, caller, of, wait.duration()?).await
 }
 
 /// Resigns from the leadership, or withdraws a waiting candidacy. With `If-Match` only
@@ -191,10 +214,10 @@ pub(crate) async fn resign(
     State(rest): State<Rest>,
     caller: Caller,
     of: MemberPath,
-    query: Query,
+    _: Query<()>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    election::resign(rest, caller, of, query, headers).await
+    election::resign(rest, caller, of, headers).await
 }
 
 /// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
@@ -246,7 +269,7 @@ pub(crate) async fn proclaim(
     tag = "elections",
     params(
         ("name" = String, Path, description = "Its name", example = "shards"),
-        ("cursor" = Option<String>, Query, description = "Id of the last received event"),
+        CursorParams,
     )
 )]
 pub(crate) async fn follow(

@@ -12,10 +12,8 @@
 //! [`Source::next`] may wait for permits that other clients need. A future that the source keeps
 //! between two frames must do so [in a separate task](node::in_own_task).
 
-use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use api::{Draining, ResponsePermit, end_of};
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -24,6 +22,7 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, Rejection, Right, Rights};
 use node::{Handle, PermissionWatch};
 use serde::Serialize;
+use server::{Draining, ResponsePermit, end_of};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use utoipa::ToSchema;
 
@@ -389,8 +388,8 @@ impl Heartbeat {
                 },
             );
         }
-        // A random delay: every `RandomState` has its own seed.
-        Frame::Goaway(RandomState::new().hash_one(()) % SPREAD_MS)
+        let [random, _] = node::secret();
+        Frame::Goaway(random % SPREAD_MS)
     }
 }
 

@@ -3,24 +3,21 @@
 
 use std::time::Duration;
 
-use api::{AddressRate, is_never_refused};
 use axum::extract::Request;
 use node::Limit;
+use server::AddressRate;
 
 use crate::problem::{Kind, Problem};
 
 /// Delay before the next try: limits are for one second.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Refuses a request above the rate of its address, unless the request is exempt.
+/// Refuses a request above the rate of its address.
 pub(crate) fn enforce(request: &Request) -> Result<(), Problem> {
-    let is_one_too_many = |address_rate: &AddressRate| {
-        !is_never_refused(request.method(), request.uri().path()) && !address_rate.try_acquire()
-    };
     if request
         .extensions()
         .get::<AddressRate>()
-        .is_some_and(is_one_too_many)
+        .is_some_and(|rate| !rate.try_acquire())
     {
         return Err(refusal(
             Limit::AddressRate,

@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderValue, Method, Uri};
+use axum::http::{HeaderValue, Uri};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::time::Instant;
 
-use crate::events::framing::EVENT_STREAM;
 use crate::problem::{Kind, Problem};
-use crate::request::conditions::accepts;
 
 /// Lifetime of a ticket.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
@@ -82,24 +80,11 @@ impl Tickets {
     ///
     /// # Errors
     ///
-    /// The ticket is invalid or for another stream, or the request does not ask for a stream. In
-    /// the last case the ticket stays valid.
+    /// The ticket is invalid or for another stream.
     pub(crate) fn redeem(&self, request: &mut Request) -> Result<(), Problem> {
         let Some((stream, name)) = ticketed(request.uri()) else {
             return Ok(());
         };
-        let is_of_event_source =
-            *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
-        if !is_of_event_source {
-            let detail = "a request with a ticket must use GET and send the header Accept: \
-                text/event-stream";
-            let is_ticket = self.0.lock().contains_key(name);
-            return if is_ticket {
-                Err(Problem::new(Kind::Unauthenticated, detail))
-            } else {
-                Ok(())
-            };
-        }
         let ticket = self
             .0
             .lock()
@@ -149,23 +134,14 @@ fn ticketed(uri: &Uri) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use axum::http::header::ACCEPT;
 
     use super::*;
 
     const TOKEN: HeaderValue = HeaderValue::from_static("Bearer t");
 
     /// URL and token of a request after this layer.
-    fn redeemed(
-        tickets: &Tickets,
-        uri: &str,
-        accept: &str,
-    ) -> Result<(String, Option<HeaderValue>), Kind> {
-        let mut request = Request::builder()
-            .uri(uri)
-            .header(ACCEPT, accept)
-            .body(Body::empty())
-            .unwrap();
+    fn redeemed(tickets: &Tickets, uri: &str) -> Result<(String, Option<HeaderValue>), Kind> {
+        let mut request = Request::builder().uri(uri).body(Body::empty()).unwrap();
         tickets
             .redeem(&mut request)
             .map_err(|problem| problem.kind())?;
@@ -183,7 +159,7 @@ mod tests {
                 .issue(("alice", "alice"), stream.to_owned(), Some(TOKEN))
                 .unwrap()
         };
-        let redeem = |uri: &str| redeemed(&tickets, uri, EVENT_STREAM);
+        let redeem = |uri: &str| redeemed(&tickets, uri);
         let refused = Err(Kind::Unauthenticated);
 
         let watch = format!("/v1/watch?prefix=a&ticket={}", issue("/v1/watch?prefix=a"));
@@ -217,17 +193,6 @@ mod tests {
         assert_eq!(
             redeem("/v1/watch?prefix=a"),
             Ok(("/v1/watch?prefix=a".to_owned(), None))
-        );
-        let key = format!("/v1/kv/a?ticket={}", issue("/v1/kv/a"));
-        assert_eq!(
-            redeemed(&tickets, &key, "application/json"),
-            refused,
-            "only streams have tickets"
-        );
-        let other = "/v1/kv/a?ticket=none";
-        assert_eq!(
-            redeemed(&tickets, other, "application/json"),
-            Ok((other.to_owned(), None))
         );
     }
 

@@ -39,7 +39,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::all_routes;
+    use crate::ROUTES;
     use crate::openapi::tests::check_file;
 
     #[test]
@@ -77,6 +77,11 @@ mod tests {
 
     #[test]
     fn the_search_finds_every_kind() {
-        assert!(all_routes().lists.into_keys().eq(ResourceKind::ALL));
+        let lists = ROUTES.iter().filter(|route| route.list_fields.is_some());
+        let mut kinds: Vec<_> = lists
+            .filter_map(|route| route.operation.facts.target.resource_kind())
+            .collect();
+        kinds.sort();
+        assert_eq!(kinds, ResourceKind::ALL);
     }
 }

@@ -8,13 +8,10 @@ mod examples;
 mod kinds;
 mod streams;
 
-use std::collections::BTreeSet;
-
-use api::Callers;
 use axum::http::Method;
-use recipes::names::Namespace;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
+use server::Callers;
 use utoipa::OpenApi as _;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
@@ -33,17 +30,10 @@ use crate::kv::changes::{Changes, KeyChange};
 use crate::kv::watch_stream::{Reset, Snapshot};
 use crate::lists::events::{ListChange, ListPart};
 use crate::lock::events::{LockFree, LockHeld, LockQueue};
-use crate::problem::documents::RequiredScope;
+use crate::operation::{BASE, BASE_OF_NAMESPACE, Facts, Target};
 use crate::problem::{self, ProblemDocument};
-use crate::routes::{Operations, Routes, operations};
+use crate::routes::{Route, operations};
 use crate::session::events::{LostClaim, RevokeRequested, SessionEnded};
-
-/// The default server. Only the pages about problems and the public keys of fencing tokens have
-/// another one.
-const BASE: &str = "/v1";
-
-/// The server of operations that exist once in every namespace.
-const BASE_OF_NAMESPACE: &str = "/v1/ns/{ns}";
 
 /// Name of the security scheme.
 const BEARER: &str = "bearer";
@@ -73,7 +63,7 @@ const INTRODUCTION: &str = include_str!("introduction.md");
         (
             name = "configuration",
             description = "Settings and feature flags of applications: drafts, immutable \
-                releases, labels, staged rollouts, and streams of changes."
+                releases, staged rollouts, and streams of changes."
         ),
         (
             name = "namespaces",
@@ -112,18 +102,22 @@ struct OrderedDocument {
 }
 
 /// The document of `routes` as JSON, with the operations in the order of their declaration.
-pub(crate) fn render(routes: Routes) -> String {
-    let document = document(routes.description, &routes.operations);
-    let mut head = fields(serde_json::to_value(document).expect("the document is JSON"));
-    let paths = in_order(head.remove("paths").unwrap_or_default(), &routes.operations);
+pub(crate) fn render(routes: &[Route]) -> String {
+    let mut head = fields(serde_json::to_value(document(routes)).expect("the document is JSON"));
+    let paths = in_order(head.remove("paths").unwrap_or_default(), routes);
     serde_json::to_string_pretty(&OrderedDocument { head, paths }).expect("the document is JSON")
         + "\n"
 }
 
 /// The complete document.
-fn document(description: OpenApi, operations: &Operations) -> OpenApi {
-    let mut api = head().merge_from(description);
-    finish(&mut api, operations);
+fn document(routes: &[Route]) -> OpenApi {
+    let mut api = head();
+    for route in routes {
+        api.merge(describe(route));
+    }
+    kinds::add_tags(&mut api);
+    bound_numbers(&mut api);
+    examples::add(&mut api);
     api
 }
 
@@ -161,38 +155,27 @@ fn head() -> OpenApi {
     api
 }
 
-/// Completes the document with the common parts of all operations, and with the data of the
-/// route table. Each operation appears once, with its servers.
-fn finish(document: &mut OpenApi, known: &Operations) {
-    let routes = std::mem::take(&mut document.paths.paths);
-    let in_namespaces = routes
-        .keys()
-        .filter_map(|route| route.strip_prefix(BASE_OF_NAMESPACE));
-    let in_namespaces: BTreeSet<String> = in_namespaces.map(str::to_owned).collect();
-    let routes = routes
-        .into_iter()
-        .filter(|(route, _)| !route.starts_with(BASE_OF_NAMESPACE));
-    let paths = routes.map(|(route, mut item)| {
-        for (method, operation) in operations(&mut item) {
+/// The description of an operation, with the common parts and with the facts of its row.
+fn describe(route: &Route) -> OpenApi {
+    let facts = route.operation.facts;
+    let mut api = (route.describe)();
+    for item in api.paths.paths.values_mut() {
+        for (_, operation) in operations(item) {
             finish_operation(operation);
-            if let Some(callers) = known.callers(&method, &route) {
-                operation.security = security(callers, &route);
-                let extensions = operation.extensions.get_or_insert_default();
-                extensions.insert(CALLERS.to_owned(), format!("{callers:?}").into());
-            }
+            operation.security = security(facts);
+            let extensions = operation.extensions.get_or_insert_default();
+            extensions.insert(CALLERS.to_owned(), format!("{:?}", facts.callers).into());
         }
-        let (server, path) = route
-            .strip_prefix(BASE)
-            .map_or(("/", route.as_str()), |path| (BASE, path));
-        if !in_namespaces.contains(path) {
-            item.servers = Some(vec![Server::new(server)]);
+        if !facts.target.is_in_namespace() {
+            let url = if facts.target == Target::Page {
+                "/"
+            } else {
+                BASE
+            };
+            item.servers = Some(vec![Server::new(url)]);
         }
-        (path.to_owned(), item)
-    });
-    document.paths.paths = paths.collect();
-    kinds::add_tags(document);
-    bound_numbers(document);
-    examples::add(document);
+    }
+    api
 }
 
 /// Adds the bounds of unsigned 32-bit numbers, which the format `int32` does not express.
@@ -224,13 +207,11 @@ fn bound_numbers(document: &mut OpenApi) {
 
 /// The alternatives for authentication: a token, with the scope that an access token needs, or none
 /// while authentication is off. Swagger UI sends its token only to operations that have this.
-fn security(callers: Callers, route: &str) -> Option<Vec<SecurityRequirement>> {
-    if callers == Callers::Everybody {
+fn security(facts: Facts) -> Option<Vec<SecurityRequirement>> {
+    if facts.callers == Callers::Everybody {
         return None;
     }
-    let uri = route.replace(['{', '}', '*'], "").parse().ok()?;
-    let scope =
-        RequiredScope::of(callers, &uri, &Namespace::default()).map(|required| required.scope);
+    let scope = facts.scope_verb.and_then(|verb| facts.target.scope(verb));
     Some(vec![
         SecurityRequirement::new(BEARER, scope),
         SecurityRequirement::default(),
@@ -294,19 +275,20 @@ impl<T: Serialize> Serialize for OrderedObject<T> {
 }
 
 /// Sorts paths and their operations in the order of the routes.
-fn in_order(paths: Value, known: &Operations) -> OrderedObject<OrderedObject<Value>> {
+fn in_order(paths: Value, routes: &[Route]) -> OrderedObject<OrderedObject<Value>> {
     let mut sorted = Vec::new();
     for (path, item) in fields(paths) {
-        let route = format!("{}{path}", server_of(&item));
         let position = |(method, _): &(String, Value)| {
             let method: Method = method.to_ascii_uppercase().parse().ok()?;
-            known.position(&method, &route)
+            routes.iter().position(|Route { operation, .. }| {
+                operation.method == method && operation.path == path
+            })
         };
         let mut item: Vec<_> = fields(item).into_iter().collect();
         item.sort_by_key(position);
         // OpenAPI has no syntax for a path parameter with slashes.
-        let path = path.replace("{*", "{");
-        sorted.push((item.iter().find_map(position), (path, OrderedObject(item))));
+        let shown = path.replace("{*", "{");
+        sorted.push((item.iter().find_map(position), (shown, OrderedObject(item))));
     }
     sorted.sort_by_key(|(position, _)| *position);
     OrderedObject(sorted.into_iter().map(|(_, path)| path).collect())
@@ -320,26 +302,18 @@ fn fields(object: Value) -> Map<String, Value> {
     }
 }
 
-/// The first server of a path, without the slash at its end.
-fn server_of(item: &Value) -> &str {
-    item["servers"][0]["url"]
-        .as_str()
-        .unwrap_or(BASE)
-        .trim_end_matches('/')
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::path::Path;
 
     use utoipa::openapi::path::ParameterIn;
 
     use super::*;
-    use crate::all_routes;
+    use crate::ROUTES;
 
     pub(super) fn document() -> OpenApi {
-        let routes = all_routes();
-        super::document(routes.description, &routes.operations)
+        super::document(&ROUTES)
     }
 
     /// Compares a file of the repository with its generated text. `make openapi` writes the text
@@ -369,7 +343,7 @@ mod tests {
 
     #[test]
     fn the_golden_file_matches_the_router() {
-        check_file("openapi/openapi.json", &render(all_routes()));
+        check_file("openapi/openapi.json", &render(&ROUTES));
     }
 
     #[test]
@@ -396,7 +370,7 @@ mod tests {
 
     #[test]
     fn every_path_has_the_servers_that_serve_it() {
-        let api: Value = serde_json::from_str(&render(all_routes())).unwrap();
+        let api: Value = serde_json::from_str(&render(&ROUTES)).unwrap();
         assert_eq!(
             [&api["servers"][0]["url"], &api["servers"][1]["url"]],
             [BASE, BASE_OF_NAMESPACE]

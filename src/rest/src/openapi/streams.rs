@@ -10,7 +10,6 @@ use utoipa::openapi::{Content, ObjectBuilder, RefOr, Required, ResponseBuilder, 
 
 use crate::events::framing::{EVENT_STREAM, NDJSON};
 use crate::openapi::examples::TypeExamples;
-use crate::routes::has_parameter;
 
 /// The name of an event, and the type of its data.
 type Event = (&'static str, &'static str);
@@ -179,6 +178,12 @@ fn table(events: &[Event]) -> String {
         table += &format!("\n| `{name}` | `{schema}` |");
     }
     table
+}
+
+/// Whether an operation declares the parameter `name`.
+fn has_parameter(operation: &Operation, name: &str) -> bool {
+    let mut parameters = operation.parameters.iter().flatten();
+    parameters.any(|parameter| matches!(parameter, RefOr::T(parameter) if parameter.name == name))
 }
 
 #[cfg(test)]

@@ -4,24 +4,23 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use api::TokenGrant;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use model::{KEY_BYTES_MAX, Revision};
 use percent_encoding::percent_decode_str;
-use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
+use recipes::{Resource, ResourceKind};
+use server::TokenGrant;
 
+use crate::operation::Operation;
 use crate::problem::{Kind, Problem};
-use crate::request::resource::Resource;
-use crate::routes::Rules;
 
 /// A namespace: `/v1/ns/{ns}/…`, or the namespace of paths without one.
 pub(crate) struct NamespacePath(pub(crate) Namespace);
 
 /// `/v1/namespaces/{namespace}`: a namespace that is itself the resource.
-pub(crate) struct TenantPath(pub(crate) Namespace);
+pub(crate) struct NamedNamespace(pub(crate) Namespace);
 
 /// `…/sessions/{id}`.
 pub(crate) struct SessionPath {
@@ -57,14 +56,18 @@ pub(crate) struct Params {
 
 impl Params {
     /// Parses the path of a request.
-    pub(crate) async fn of<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+    pub(crate) async fn extract<S: Send + Sync>(
+        parts: &mut Parts,
+        state: &S,
+    ) -> Result<Self, Problem> {
         let params = RawPathParams::from_request_parts(parts, state).await;
         let params = params.map_err(|_| Problem::invalid("the path is not UTF-8"))?;
         let token_grant = parts.extensions.get::<Arc<TokenGrant>>();
         let home = token_grant
             .map(|token_grant| token_grant.home.clone())
             .unwrap_or_default();
-        let kind = parts.extensions.get::<Rules>().and_then(|rules| rules.kind);
+        let kind = Operation::from_extensions(&parts.extensions)
+            .and_then(|operation| operation.facts.target.resource_kind());
         Ok(Self {
             parts: params,
             home,
@@ -94,7 +97,7 @@ impl Params {
         let kind = self
             .kind
             .expect("a route with a name has a kind of resource");
-        Resource::new(self.namespace()?, kind, self.part("name"))
+        Ok(Resource::new(self.namespace()?, kind, self.part("name"))?)
     }
 
     /// The session in a path that ends with one.
@@ -113,15 +116,15 @@ impl<S: Send + Sync> FromRequestParts<S> for NamespacePath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        Params::of(parts, state).await?.namespace().map(Self)
+        Params::extract(parts, state).await?.namespace().map(Self)
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for TenantPath {
+impl<S: Send + Sync> FromRequestParts<S> for NamedNamespace {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let namespace = Namespace::parse(Params::of(parts, state).await?.part("namespace"))?;
+        let namespace = Namespace::parse(Params::extract(parts, state).await?.part("namespace"))?;
         Ok(Self(namespace))
     }
 }
@@ -130,7 +133,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         Ok(Self {
             namespace: params.namespace()?,
             session: SessionId::parse(params.part("id"))?,
@@ -138,19 +141,11 @@ impl<S: Send + Sync> FromRequestParts<S> for SessionPath {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Resource {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        Params::of(parts, state).await?.resource()
-    }
-}
-
 impl<S: Send + Sync> FromRequestParts<S> for MemberPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         Ok(Self {
             resource: params.resource()?,
             session: params.session()?,
@@ -162,7 +157,7 @@ impl<S: Send + Sync> FromRequestParts<S> for DeliveryPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         let delivery = params
             .part("claim")
             .rsplit_once('.')

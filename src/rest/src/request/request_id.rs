@@ -1,7 +1,6 @@
 //! Ids of requests, for `Request-Id` and for the log.
 
 use std::fmt;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Source of request ids. An id is a random number of the process and a counter.
@@ -15,7 +14,7 @@ impl RequestIds {
     /// Chooses the random number of this process. Its 32 bits make a collision with another process
     /// unlikely.
     pub(crate) fn new() -> Self {
-        let random = RandomState::new().hash_one(std::process::id());
+        let [random, _] = node::secret();
         let start = u32::try_from(random >> 32).expect("half of it");
         Self {
             start,

@@ -11,6 +11,7 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_SECURITY_POLICY};
 use axum::http::{Extensions, HeaderMap, StatusCode, Version};
 use axum::middleware::map_response;
 use axum::response::Response;
+use axum::routing::MethodRouter;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use tokio::sync::OnceCell;
@@ -18,14 +19,13 @@ use tokio::task::yield_now;
 use tower_http::compression::CompressionLayer;
 
 use crate::problem::{Kind, Problem};
-use crate::routes::Router;
 
 /// The compressed form of a file. A response whose body never changes has it as an extension.
 #[derive(Clone, Default)]
 pub(super) struct Cache(Arc<OnceCell<Bytes>>);
 
 /// Compresses the pages of `router` for clients that accept gzip.
-pub(super) fn compress(router: Router) -> Router {
+pub(crate) fn compress(router: MethodRouter) -> MethodRouter {
     // The cache holds one encoding, whichever features other crates turn on.
     let gzip = CompressionLayer::new().no_br().no_deflate().no_zstd();
     router

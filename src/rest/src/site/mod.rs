@@ -4,11 +4,10 @@
 //! All files are part of the binary, and a page contacts only the member. Links are relative, so
 //! that the pages also work behind a proxy that adds a path.
 
-mod compression;
+pub(crate) mod compression;
 
 use std::sync::Arc;
 
-use api::{Secured, authority};
 use axum::Extension;
 use axum::extract::Request;
 use axum::http::header::{
@@ -20,13 +19,14 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
 use node::block_in_place;
+use server::{Secured, authority};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 use utoipa_swagger_ui::Config;
 
+use crate::operation::Target;
 use crate::problem::pages as problem_pages;
-use crate::routes::{Router, Routes, routes};
-use crate::state::Rest;
+use crate::routes::{Route, routes};
 
 const LANDING: &str = include_str!("landing.html");
 
@@ -79,43 +79,43 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'";
 
-/// The routes of all pages. `openapi` renders the OpenAPI document, at the first request for it.
-pub(crate) fn routes(openapi: fn() -> String) -> Routes {
-    let document = file("application/json", move || openapi().into());
-    Routes::default()
-        .routes(routes!(problem_pages::list => Everybody))
-        .routes(routes!(problem_pages::show => Everybody))
-        .with(|router| {
-            router
-                .route("/", get(landing))
-                .route("/openapi.json", document)
-                .merge(console())
-                .merge(docs())
-        })
-        .with(compression::compress)
-}
-
-fn console() -> Router {
-    let page = include_str!("../../console/index.html");
-    let mut router = Router::default()
-        .route("/console", file(HTML, move || page.into()))
-        // Relative links of the page would not work with the slash.
-        .route("/console/", get(|| redirect_to("../console")));
-    for &(path, text) in CONSOLE_FILES {
-        router = router.route(path, file(media_type_of(path), move || text.into()));
+/// The operations that explain problems.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Page;
+        problem_pages::list: Everybody, Read, Nothing, scope None, audit Read;
+        problem_pages::show: Everybody, Read, Nothing, scope None, audit Read;
     }
-    router
 }
 
-fn docs() -> Router {
-    let mut router = Router::default()
-        .route("/docs", file(HTML, || include_str!("docs.html").into()))
-        .route("/docs/", get(|| redirect_to("../docs")));
+/// The pages and files that are no operations, with their paths. `openapi` renders the OpenAPI
+/// document, at the first request for it.
+pub(crate) fn files(openapi: fn() -> String) -> Vec<(String, MethodRouter)> {
+    let console = include_str!("../../console/index.html");
+    let pages = [
+        ("/", get(landing)),
+        (
+            "/openapi.json",
+            file("application/json", move || openapi().into()),
+        ),
+        ("/console", file(HTML, move || console.into())),
+        ("/docs", file(HTML, || include_str!("docs.html").into())),
+        // Relative links of these pages would not work with the slash.
+        ("/console/", get(|| redirect_to("../console"))),
+        ("/docs/", get(|| redirect_to("../docs"))),
+    ];
+    let mut files = Vec::from(pages.map(|(path, page)| (path.to_owned(), page)));
+    for &(path, text) in CONSOLE_FILES {
+        files.push((
+            path.to_owned(),
+            file(media_type_of(path), move || text.into()),
+        ));
+    }
     for name in SWAGGER_UI_FILES {
         let route = file(media_type_of(name), move || swagger_ui_file(name));
-        router = router.route(&format!("/docs/{name}"), route);
+        files.push((format!("/docs/{name}"), route));
     }
-    router
+    files
 }
 
 fn swagger_ui_file(name: &str) -> Bytes {
@@ -148,7 +148,7 @@ pub(crate) const fn headers(media_type: &'static str) -> [(HeaderName, &'static 
 fn file(
     media_type: &'static str,
     load: impl Fn() -> Bytes + Clone + Send + Sync + 'static,
-) -> MethodRouter<Rest> {
+) -> MethodRouter {
     let loaded = Arc::new(OnceCell::new());
     let cache = compression::Cache::default();
     let load_with_tag = move || {

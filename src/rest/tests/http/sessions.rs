@@ -387,7 +387,10 @@ async fn batches_of_keepalives_and_signed_fencing_tokens_are_refused() {
     let ids = json!({"ids": [client.session().await]}).to_string();
     let batch = client.post("/v1/sessions:keepalive", &ids).await;
     assert_eq!(batch.status, 404, "{batch:?}");
-    assert_eq!(client.get("/.well-known/jwks.json").await.status, 404);
+    let keys = client
+        .send_request(http::Method::GET, "/.well-known/jwks.json", &[], "")
+        .await;
+    assert_eq!(keys.status, 404);
     let refusal = client
         .post("/v1/locks/a/claims", r#"{"ttl":"60s","token_jws":true}"#)
         .await

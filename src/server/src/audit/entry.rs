@@ -72,7 +72,7 @@ fn is_zero(number: &usize) -> bool {
 
 impl Entry {
     /// The line of a call of `method`.
-    pub(crate) fn from_call(
+    pub fn from_call(
         trail: Option<SharedOrigin>,
         method: Method,
         request: &impl AuditedRequest,
@@ -108,12 +108,12 @@ impl Entry {
     }
 
     /// Writes the line of a call with one response, which is `result`.
-    pub(crate) fn end_call<T: AuditedResponse>(self, result: &Result<T, Status>) {
+    pub fn end_call<T: AuditedResponse>(self, result: &Result<T, Status>) {
         self.end_with(result.as_ref().map(AuditedResponse::revision));
     }
 
     /// Writes the line of a stream that was begun or refused.
-    pub(crate) fn log_stream_start<T>(self, begun: &Result<T, Status>) {
+    pub fn log_stream_start<T>(self, begun: &Result<T, Status>) {
         self.end_with(begun.as_ref().map(|_| None));
     }
 

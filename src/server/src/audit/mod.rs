@@ -16,6 +16,6 @@ mod request_origin;
 
 pub use entry::{Entry, Outcome};
 pub use log::{Audit, AuditScope, AuditTarget};
-pub use objects::Category;
-pub(crate) use objects::{AuditedRequest, AuditedResponse, Objects, category_of};
+pub(crate) use objects::category_of;
+pub use objects::{AuditedRequest, AuditedResponse, Category, Objects};
 pub use request_origin::SharedOrigin;

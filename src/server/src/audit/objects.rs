@@ -28,13 +28,13 @@ pub enum Category {
 }
 
 /// A gRPC request that can describe itself to the audit log.
-pub(crate) trait AuditedRequest {
+pub trait AuditedRequest {
     /// Adds the objects that the request names, and returns its category.
     fn describe(&self, on: &mut Objects) -> Category;
 }
 
 /// The response to such a request.
-pub(crate) trait AuditedResponse: Message {
+pub trait AuditedResponse: Message {
     /// Returns the store's revision in the header, which identifies a change in the history of a
     /// key.
     fn revision(&self) -> Option<i64>;
@@ -42,7 +42,7 @@ pub(crate) trait AuditedResponse: Message {
 
 /// The objects of one request.
 #[derive(Debug, Default)]
-pub(crate) struct Objects {
+pub struct Objects {
     pub(super) named: Vec<Object>,
     /// Number of further objects above [`OBJECTS_MAX`].
     pub(super) more: usize,

@@ -46,7 +46,7 @@ impl SharedOrigin {
     }
 
     /// Records the user of the request, if it has one.
-    pub(crate) fn is_of(&self, user: &str) {
+    pub fn is_of(&self, user: &str) {
         if !user.is_empty() {
             self.origin.user.get_or_init(|| user.to_owned());
         }
@@ -60,7 +60,7 @@ impl SharedOrigin {
     }
 
     /// Records that the request continues as a gRPC call.
-    pub(crate) fn translate(extensions: &mut Extensions) {
+    pub fn translate(extensions: &mut Extensions) {
         if let Some(trail) = extensions.get_mut::<Self>() {
             trail.is_translated = true;
         }

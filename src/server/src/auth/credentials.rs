@@ -17,7 +17,7 @@ use tonic::metadata::MetadataMap;
 
 use super::access_tokens::AccessTokens;
 use super::token_grant::TokenGrant;
-use crate::auth::caller::ClientCertificate;
+use crate::auth::client_info::ClientCertificate;
 use crate::connection::account::Account;
 use crate::connection::activity::Activity;
 
@@ -44,7 +44,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Reads the credentials of a gRPC call.
-    pub(crate) fn from_call(metadata: &MetadataMap, extensions: &Extensions) -> Self {
+    pub fn from_call(metadata: &MetadataMap, extensions: &Extensions) -> Self {
         let headers: &HeaderMap = metadata.as_ref();
         let certificate = extensions
             .get::<ClientCertificate>()
@@ -282,6 +282,9 @@ mod tests {
 
     #[test]
     fn a_certificate_does_not_count_through_the_gateway() {
-        assert_eq!(from_call(&[("grpcgateway-accept", "*/*")]), Found::default());
+        assert_eq!(
+            from_call(&[("grpcgateway-accept", "*/*")]),
+            Found::default()
+        );
     }
 }

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use node::{KeyedSemaphore, LoginPriority};
 use parking_lot::Mutex;
-use percent_encoding::percent_decode_str;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -38,16 +37,16 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 /// Maximum number of users, addresses and pairs in memory. Beyond that, all are dropped.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// The address of a login. It is in the extensions of requests that may be logins.
+/// The address of a login. It is in the extensions of each login.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LoginFrom(pub(crate) IpAddr);
+pub struct LoginFrom(pub(crate) IpAddr);
 
 /// Logins in progress, and recent failures. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Logins(Arc<Shared>);
+pub struct Logins(Arc<LoginQueues>);
 
 #[derive(Debug)]
-struct Shared {
+struct LoginQueues {
     /// The permits of each address.
     slots: KeyedSemaphore,
     /// The permits for users who have logged in from that address. Behind a proxy, guesses come
@@ -80,7 +79,7 @@ struct Failures(HashMap<u64, (u32, Instant)>);
 /// A login in progress. When it is dropped, it counts as failed unless [`Self::succeed`] was
 /// called.
 #[derive(Debug)]
-pub(crate) struct Login {
+pub struct Login {
     all: Logins,
     _slot: OwnedSemaphorePermit,
     /// The permit of its address if it is a probable guess, or else the permit of its user.
@@ -92,24 +91,11 @@ pub(crate) struct Login {
     has_succeeded: bool,
 }
 
-/// Whether a request to `path` may be a login, over gRPC or JSON. The gateway decodes paths before
-/// it matches them.
-pub(crate) fn is_login(path: &str) -> bool {
-    let is_encoded = || {
-        percent_decode_str(path)
-            .decode_utf8()
-            .is_ok_and(|path| path.ends_with("/authenticate"))
-    };
-    path.ends_with("/Authenticate")
-        || path.ends_with("/authenticate")
-        || (path.contains('%') && is_encoded())
-}
-
 impl Default for Logins {
     fn default() -> Self {
         let slots = KeyedSemaphore::new(LOGINS_MAX);
         let permits = KeyedSemaphore::new(1);
-        Self(Arc::new(Shared {
+        Self(Arc::new(LoginQueues {
             slots,
             known_slots: KeyedSemaphore::new(LOGINS_MAX),
             permits,
@@ -123,7 +109,7 @@ impl Logins {
     /// Begins a login of `user`. Waits until its address has a free permit. If its address has
     /// failed, a probable guess also waits for the earlier guesses of that address. Other logins
     /// wait until their user has a free permit.
-    pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
+    pub async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into_bytes();
         let slots = if self.has_succeeded(address, user) {
             &self.0.known_slots
@@ -193,12 +179,13 @@ impl Logins {
 }
 
 impl Login {
-    pub(crate) const fn priority(&self) -> LoginPriority {
+    /// The queue in which its password waits.
+    pub const fn priority(&self) -> LoginPriority {
         self.priority
     }
 
     /// Records that the password was correct.
-    pub(crate) fn succeed(mut self) {
+    pub fn succeed(mut self) {
         self.has_succeeded = true;
     }
 }
@@ -393,19 +380,5 @@ mod tests {
         assert!((&mut guesses).now_or_never().is_none());
         let login = begin("alice").now_or_never().expect("no wait");
         assert_eq!(login.priority(), LoginPriority::High);
-    }
-
-    #[test]
-    fn logins_are_identified_by_their_path() {
-        for path in [
-            "/etcdserverpb.Auth/Authenticate",
-            "/v3/auth/authenticate",
-            "/v3beta/auth/authenticate",
-            "/v3/auth/%61uthenticate",
-            "/v3/auth%2Fauthenticate",
-        ] {
-            assert!(is_login(path), "{path}");
-        }
-        assert!(!is_login("/etcdserverpb.KV/Range") && !is_login("/v3/auth/enable"));
     }
 }

@@ -1,9 +1,8 @@
 //! Authentication of clients for all APIs: certificates, tokens of users, access tokens, and
-//! logins; and the permissions of operations.
+//! logins.
 
 mod access_tokens;
-pub(crate) mod caller;
-pub(crate) mod callers;
+pub(crate) mod client_info;
 mod credentials;
 pub(crate) mod logins;
 mod scope;
@@ -11,8 +10,8 @@ mod service_tokens;
 mod token_grant;
 
 pub use access_tokens::AccessTokens;
-pub use caller::{ClientCertificate, Secured};
-pub use callers::Callers;
+pub use client_info::{ClientCertificate, Secured};
 pub use credentials::Credentials;
+pub use logins::{Login, LoginFrom, Logins};
 pub use scope::{ScopeKind, allows_everything, service_scopes};
 pub use token_grant::TokenGrant;

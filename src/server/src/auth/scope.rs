@@ -19,8 +19,6 @@ use model::{Right, RightSet};
 use recipes::ResourceKind;
 use recipes::names::{Namespace, escape};
 
-use crate::auth::callers::Callers;
-
 /// The kind of resource in a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScopeKind {
@@ -37,8 +35,9 @@ pub enum ScopeKind {
 }
 
 const READ: RightSet = RightSet::from_rights(&[Right::Read]);
-const TAKE_PART: RightSet = RightSet::from_rights(&[Right::Read, Right::TakePart]);
-const ADMINISTER: RightSet = RightSet::from_rights(&[Right::Read, Right::TakePart, Right::Write]);
+const PARTICIPATE: RightSet = RightSet::from_rights(&[Right::Read, Right::Participate]);
+const ADMINISTER: RightSet =
+    RightSet::from_rights(&[Right::Read, Right::Participate, Right::Write]);
 const FOLLOW: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge]);
 const REVEAL: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Reveal]);
 const EDIT: RightSet = RightSet::from_rights(&[Right::Read, Right::Acknowledge, Right::Edit]);
@@ -126,26 +125,11 @@ impl ScopeKind {
         }
     }
 
-    /// The verb of the scope that an operation for `callers` needs; `None` if it needs no scope of
-    /// a kind.
-    #[must_use]
-    pub const fn verb(self, callers: Callers) -> Option<&'static str> {
-        Some(match (callers, self) {
-            (Callers::Everybody | Callers::Users | Callers::Admins, _) => return None,
-            // A client that may read a configuration may also report whether it has applied it.
-            (Callers::Readers, _) | (Callers::Owners, Self::Config) => "read",
-            (Callers::Participants | Callers::Owners, _) => "acquire",
-            (Callers::Writers, Self::Config | Self::Kv) => "write",
-            (Callers::Writers, _) => "admin",
-            (Callers::Publishers, _) => "publish",
-        })
-    }
-
     /// The rights of a verb; `None` if this kind does not have the verb.
     pub(crate) fn rights(self, verb: &str) -> Option<RightSet> {
         match (self, verb) {
             (Self::Locks | Self::Elections | Self::Sync | Self::Kv, "read") => Some(READ),
-            (Self::Locks | Self::Elections | Self::Sync, "acquire") => Some(TAKE_PART),
+            (Self::Locks | Self::Elections | Self::Sync, "acquire") => Some(PARTICIPATE),
             (Self::Locks | Self::Elections | Self::Sync, "admin") => Some(ADMINISTER),
             (Self::Config, "read") => Some(FOLLOW),
             (Self::Config, "secrets") => Some(REVEAL),

@@ -57,7 +57,7 @@ impl ServiceTokens {
         if let Some(grant) = self.grants.read().get(&record.digest) {
             return Ok(Arc::clone(grant));
         }
-        let grant = Arc::new(TokenGrant::from_service(revision, record, now_ms)?);
+        let grant = Arc::new(TokenGrant::from_service(revision, record)?);
         let mut grants = self.grants.write();
         if grants.len() >= GRANTS_MAX {
             grants.clear();

@@ -12,11 +12,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings};
 use model::{Grant, Identity, Right, RightSet, ServiceToken};
+use node::Handle;
 use recipes::names::Namespace;
 use tokio::time::Instant;
 
@@ -31,8 +32,8 @@ pub struct TokenGrant {
     pub home: Namespace,
     /// The scopes in the token.
     pub scopes: Vec<String>,
-    /// Expiry of the token. `None`: it never expires.
-    pub expires_at: Option<Instant>,
+    /// Expiry of the token, in milliseconds since 1970. `None`: it never expires.
+    expires_at_ms: Option<u64>,
 }
 
 impl TokenGrant {
@@ -54,30 +55,26 @@ impl TokenGrant {
             raw_keys: settings.raw_keys,
         };
         let (grant, home) = compile(issuer, &token.scopes, token.key_scopes.as_deref())?;
-        let since = |start| token.expires_at.duration_since(start).unwrap_or_default();
-        let expires_at_ms = u64::try_from(since(UNIX_EPOCH).as_millis()).unwrap_or(u64::MAX);
+        let since_epoch = token
+            .expires_at
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let expires_at_ms = u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX);
         let grant = grant.until(expires_at_ms, token.withdrawal.flag());
         Ok(Self {
             identity: issuer.identity(&token.subject, grant),
             home,
             scopes: token.scopes,
-            expires_at: Some(Instant::now() + since(SystemTime::now())),
+            expires_at_ms: Some(expires_at_ms),
         })
     }
 
     /// Converts the record of a service token that was created at `auth_revision`.
-    pub(crate) fn from_service(
-        auth_revision: u64,
-        record: &ServiceToken,
-        now_ms: u64,
-    ) -> Result<Self, Refusal> {
+    pub(crate) fn from_service(auth_revision: u64, record: &ServiceToken) -> Result<Self, Refusal> {
         let key_scopes = record.namespace.as_deref().map(|name| vec![all_of(name)]);
         let (mut grant, home) = compile(CLUSTER, &record.scopes, key_scopes.as_deref())?;
-        let mut expires_at = None;
         if let Some(end) = record.expires_at_ms {
             grant = grant.until(end, Arc::default());
-            let left = Duration::from_millis(end.saturating_sub(now_ms));
-            expires_at = Instant::now().checked_add(left);
         }
         Ok(Self {
             identity: Identity {
@@ -86,8 +83,15 @@ impl TokenGrant {
             },
             home,
             scopes: record.scopes.clone(),
-            expires_at,
+            expires_at_ms: record.expires_at_ms,
         })
+    }
+
+    /// The time at which the token expires, by the wall clock of the member. `None`: never.
+    #[must_use]
+    pub fn expires_at(&self, handle: &Handle) -> Option<Instant> {
+        let left_ms = self.expires_at_ms?.saturating_sub(handle.wall_clock_ms());
+        Instant::now().checked_add(Duration::from_millis(left_ms))
     }
 }
 
@@ -225,7 +229,7 @@ fn in_namespace(
         let prefixes = kind.keys(namespace, name);
         parts.extend(prefixes.into_iter().map(|prefix| (rights, prefix)));
         all = all.and(rights);
-        is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
+        is_admin |= rights.has(Right::Participate) && rights.has(Right::Write);
     }
     if parts.is_empty() {
         return parts;
@@ -235,7 +239,7 @@ fn in_namespace(
     // the streams of sessions read them.
     let mut for_sessions = RightSet::from_rights(&[Right::Read]);
     if all != for_sessions {
-        for_sessions = for_sessions.and(RightSet::from_rights(&[Right::TakePart]));
+        for_sessions = for_sessions.and(RightSet::from_rights(&[Right::Participate]));
     }
     if is_admin && name.is_empty() {
         for_sessions = for_sessions.and(RightSet::from_rights(&[Right::Write]));

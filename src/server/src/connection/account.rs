@@ -66,7 +66,7 @@ struct Client {
 
 /// The memory of one request. It counts until all clones are dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Account(pub(super) Arc<RequestState>);
+pub struct Account(pub(super) Arc<RequestState>);
 
 #[derive(Debug)]
 pub(super) struct RequestState {
@@ -198,7 +198,7 @@ impl Default for Account {
 
 impl Account {
     /// The request that this task is polling. Outside of a request, it has no limits.
-    pub(crate) fn current() -> Self {
+    pub fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
@@ -303,6 +303,11 @@ impl Account {
         }
     }
 
+    /// The address of the request's client.
+    pub fn address(&self) -> IpAddr {
+        self.connection().address
+    }
+
     pub(crate) fn connection(&self) -> &ConnectionAccounts {
         &self.0.connection
     }
@@ -330,7 +335,7 @@ impl Account {
     }
 
     /// The account of the request's client.
-    pub(crate) fn memory(&self) -> MemoryAccount {
+    pub fn memory(&self) -> MemoryAccount {
         match self.0.client.get() {
             Some(client) => client.memory.clone(),
             None => self.connection().anonymous(),

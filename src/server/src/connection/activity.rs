@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
 
-use crate::connection::shares::{Owner, Shares};
+use crate::connection::shares::{ConnectionUser, Shares};
 
 /// Number of passes of a connection (`account.rs`). A client can send its next request just before
 /// the last one has freed its pass.
@@ -39,7 +39,7 @@ struct Inner {
     used_at: AtomicU64,
     is_known: AtomicBool,
     /// Its lock comes before that of the shares.
-    owner: Mutex<Option<Owner>>,
+    owner: Mutex<Option<ConnectionUser>>,
     /// The rights of the owner's access token. `None` without such a token.
     grant: Mutex<Option<Arc<Grant>>>,
     /// The list of the connections by owner, and the number of this connection.
@@ -192,7 +192,7 @@ impl Activity {
         {
             return;
         }
-        let new = Owner {
+        let new = ConnectionUser {
             tenant: tenant.into(),
             user: user.into(),
         };

@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::activity::Activity;
-use crate::connection::purpose::NEVER_REFUSED;
 use crate::connection::shares::{Connections, Shares, WARNINGS};
+use crate::methods::Method;
 
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
@@ -281,14 +281,10 @@ impl AddressRate {
     }
 }
 
-/// Marks a call that is exempt from the rate limit, in its extensions.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NeverRefused;
-
-/// Counts a gRPC call to `path`. Returns whether to refuse it. Marks the call if it is exempt.
-pub(crate) fn exceeds_call_limit(path: &str, extensions: &mut http::Extensions) -> bool {
-    if NEVER_REFUSED.contains(&path) {
-        extensions.insert(NeverRefused);
+/// Counts a gRPC call for the rate of its address, unless its method is exempt. Returns whether to
+/// refuse it. `called` is `None` for a method without a row in the table.
+pub fn exceeds_call_limit(called: Option<Method>, extensions: &http::Extensions) -> bool {
+    if called.is_some_and(|method| method.effect().is_exempt()) {
         return false;
     }
     extensions
@@ -697,17 +693,27 @@ mod tests {
             .expect("a free slot");
         let mut extensions = http::Extensions::new();
         extensions.insert(admitted.address_rate().expect("there is a bound"));
-        let mut refused = |path| exceeds_call_limit(path, &mut extensions);
-        let range = "/etcdserverpb.KV/Range";
+        let refused = |method| exceeds_call_limit(Some(method), &extensions);
+        let range = Method::Range;
         assert_eq!(
             [refused(range), refused(range), refused(range)],
             [false, false, true]
         );
-        for path in NEVER_REFUSED {
-            assert!(!refused(path), "{path}");
-        }
+        let served: Vec<_> = Method::ALL
+            .into_iter()
+            .filter(|method| !refused(*method))
+            .collect();
+        assert_eq!(
+            served,
+            [
+                Method::LeaseRevoke,
+                Method::LeaseKeepAlive,
+                Method::Unlock,
+                Method::Resign
+            ]
+        );
         assert!(
-            !exceeds_call_limit(range, &mut http::Extensions::new()),
+            !exceeds_call_limit(Some(range), &http::Extensions::new()),
             "without a limit there is no refusal"
         );
         let other = admission

@@ -40,7 +40,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 use crate::audit::Audit;
-use crate::auth::caller::Caller;
+use crate::auth::client_info::ClientInfo;
 use crate::connection::admission::Admitted;
 use crate::connection::http2::Http2;
 use crate::draining::Draining;
@@ -136,7 +136,7 @@ impl Connections {
         {
             admitted.activity.set_addresses(local, address);
         }
-        let caller = Caller {
+        let client = ClientInfo {
             address: Some(address.ip()),
             secured: None,
             certificate: None,
@@ -148,17 +148,17 @@ impl Connections {
             audit: self.audit.clone().map(|audit| (audit, address)),
         };
         match (stream, &self.tls) {
-            (Stream::Left(stream), None) => self.open_http(stream, caller).await,
-            (Stream::Right(stream), None) => self.open_http(stream, caller).await,
+            (Stream::Left(stream), None) => self.open_http(stream, client).await,
+            (Stream::Right(stream), None) => self.open_http(stream, client).await,
             (Stream::Left(mut stream), Some(tls)) => {
                 let handshake = async {
                     protocol_sniff::refuse_plain(&mut stream).await?;
                     tls.accept(stream).await
                 };
-                self.open_secured(tls, handshake, address, caller).await
+                self.open_secured(tls, handshake, address, client).await
             }
             (Stream::Right(stream), Some(tls)) => {
-                self.open_secured(tls, tls.accept(stream), address, caller)
+                self.open_secured(tls, tls.accept(stream), address, client)
                     .await
             }
         }
@@ -171,7 +171,7 @@ impl Connections {
         tls: &Acceptor,
         handshake: impl Future<Output = io::Result<ServerStream<S>>>,
         address: SocketAddr,
-        caller: Caller,
+        client: ClientInfo,
     ) -> Option<(Connection<'_>, Cork)>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -182,21 +182,21 @@ impl Connections {
             .ok()?
             .inspect_err(|error| self.handshake_warnings.warn("client", Some(address), error))
             .ok()?;
-        let caller = caller.over_tls(tls.user_of(&stream));
-        self.open_http(stream, caller).await
+        let client = client.over_tls(tls.user_of(&stream));
+        self.open_http(stream, client).await
     }
 
     /// Chooses the version of HTTP by the first bytes.
     async fn open_http(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        caller: Caller,
+        client: ClientInfo,
     ) -> Option<(Connection<'_>, Cork)> {
-        let opened = protocol_sniff::open(stream, self.head_deadline, caller.activity.clone())
+        let opened = protocol_sniff::open(stream, self.head_deadline, client.activity.clone())
             .await
             .inspect_err(|error| log_early_end(error))
             .ok()?;
-        let router = self.router.clone().to(caller);
+        let router = self.router.clone().to(client);
         let mut draining = self.draining.clone();
         if opened.is_http2() {
             let (stream, cork) = cork(opened, HTTP2_RESTING_BYTES);

@@ -1,177 +1,76 @@
-//! Tells from the head of a request whether it keeps or releases something, or opens a stream of
-//! events.
+//! The part of its client's memory in which a request counts, by the facts of its operation.
 
 use admission::Purpose;
-use http::header::ACCEPT;
-use http::{Method, Request};
-use recipes::ResourceKind;
+use http::Request;
 
-/// Methods that are exempt from rate limits. They keep or release resources for which other clients
-/// wait.
-pub(super) const NEVER_REFUSED: [&str; 4] = [
-    "/etcdserverpb.Lease/LeaseKeepAlive",
-    "/etcdserverpb.Lease/LeaseRevoke",
-    "/v3lockpb.Lock/Unlock",
-    "/v3electionpb.Election/Resign",
-];
+use crate::methods::Method;
+use crate::operation::{Effect, Holds};
+use crate::rest_operations::RestOperations;
 
-/// The ends of their paths in the JSON gateway.
-const NEVER_REFUSED_IN_JSON: [&str; 4] = [
-    "/lease/keepalive",
-    "/lease/revoke",
-    "/lock/unlock",
-    "/election/resign",
-];
-
-/// The part of its client's memory in which a request counts.
-pub(crate) fn purpose_of<B>(request: &Request<B>) -> Purpose {
-    let path = request.uri().path();
-    let ends_with = |ends: &[&str]| ends.iter().any(|end| path.ends_with(end));
-    let (is_keepalive, is_stream) = if path.starts_with("/v1/") {
-        let is_stream = request.method() == Method::GET
-            && (accepts_events(request) || ends_with(&["/watch", "/events"]));
-        (is_never_refused(request.method(), path), is_stream)
-    } else if path.starts_with("/v3") && !path.contains('.') {
-        (
-            ends_with(&NEVER_REFUSED_IN_JSON),
-            ends_with(&["/watch", "/observe"]),
-        )
-    } else {
-        (
-            NEVER_REFUSED.contains(&path),
-            ends_with(&["/Watch", "/Observe"]),
-        )
-    };
-    if is_keepalive {
-        Purpose::Keepalives
-    } else if is_stream {
-        Purpose::Streams
-    } else {
-        Purpose::Requests
+/// The purpose of a request that calls the gRPC method `called`, or else an operation of `rest`.
+pub(crate) fn purpose_of<B>(
+    request: &Request<B>,
+    called: Option<Method>,
+    rest: &RestOperations,
+) -> Purpose {
+    if let Some(called) = called {
+        return purpose(called.effect(), called.holds());
     }
+    rest.find(request.method(), request.uri().path())
+        .map_or(Purpose::Requests, |operation| {
+            purpose(operation.effect, operation.holds)
+        })
 }
 
-fn accepts_events<B>(request: &Request<B>) -> bool {
-    let accepted = request
-        .headers()
-        .get(ACCEPT)
-        .and_then(|value| value.to_str().ok());
-    accepted.is_some_and(|types| {
-        types.contains("text/event-stream") || types.contains("application/x-ndjson")
-    })
-}
-
-/// Whether a REST request is exempt from rate limits, because it keeps a session alive or releases
-/// something. The prefix `/v1` of `path` is optional.
-#[must_use]
-pub fn is_never_refused(method: &Method, path: &str) -> bool {
-    let path = path.strip_prefix("/v1/").or_else(|| path.strip_prefix('/'));
-    let path = path.unwrap_or_default();
-    let namespace_segments = if path.starts_with("ns/") { 2 } else { 0 };
-    // One more than the longest pattern has, so that no longer path matches.
-    let mut segments = [""; 6];
-    let mut count = 0;
-    for (slot, segment) in segments
-        .iter_mut()
-        .zip(path.split('/').skip(namespace_segments))
-    {
-        *slot = segment;
-        count += 1;
+const fn purpose(effect: Effect, holds: Holds) -> Purpose {
+    if effect.is_exempt() {
+        return Purpose::Keepalives;
     }
-    match &segments[..count] {
-        ["sessions:keepalive"]
-        | ["sessions", _, "keepalive" | "events"]
-        | ["queues", _, "claims", _, "nack"] => true,
-        ["sessions", _] => *method == Method::DELETE,
-        [
-            folder,
-            _,
-            "claims" | "candidates" | "members" | "parties",
-            _,
-        ] => *method == Method::DELETE && ResourceKind::from_folder(folder).is_some(),
-        _ => false,
+    match holds {
+        Holds::Stream => Purpose::Streams,
+        Holds::Nothing | Holds::Waiter => Purpose::Requests,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rest_operations::RestOperation;
 
     #[test]
-    fn all_apis_have_the_same_purposes() {
-        for (purpose, paths) in [
-            (
-                Purpose::Keepalives,
-                [
-                    "/v3lockpb.Lock/Unlock",
-                    "/v3/lock/unlock",
-                    "/v1/sessions/1f/events",
-                ],
-            ),
-            (
-                Purpose::Streams,
-                ["/etcdserverpb.Watch/Watch", "/v3/watch", "/v1/watch"],
-            ),
-            (
-                Purpose::Requests,
-                ["/v3lockpb.Lock/Lock", "/v3/kv/range", "/v1/kv/lease/revoke"],
-            ),
+    fn the_operation_decides_whatever_the_request_names_or_accepts() {
+        let rows = [
+            ("/v1/sessions/{id}/events", Effect::Keepalive, Holds::Stream),
+            ("/v1/watch", Effect::Read, Holds::Stream),
+            ("/v1/kv/{*key}", Effect::Read, Holds::Waiter),
+        ];
+        let rest = RestOperations::new(rows.map(|(route, effect, holds)| RestOperation {
+            method: http::Method::GET,
+            route: route.to_owned(),
+            effect,
+            holds,
+        }));
+        for (path, expected) in [
+            ("/v3lockpb.Lock/Unlock", Purpose::Keepalives),
+            ("/v3/lock/unlock", Purpose::Keepalives),
+            ("/v3beta/lease/%6beepalive", Purpose::Keepalives),
+            ("/v1/sessions/1f/events", Purpose::Keepalives),
+            ("/etcdserverpb.Watch/Watch", Purpose::Streams),
+            ("/v3/watch", Purpose::Streams),
+            ("/v1/watch", Purpose::Streams),
+            ("/v3lockpb.Lock/Lock", Purpose::Requests),
+            ("/v3/kv/range", Purpose::Requests),
+            ("/v3/unknown/lease/revoke", Purpose::Requests),
+            ("/v1/kv/lease/revoke", Purpose::Requests),
+            ("/v1/kv/events", Purpose::Requests),
+            ("/v1/kv/watch", Purpose::Requests),
         ] {
-            for path in paths {
-                assert_eq!(
-                    purpose_of(&Request::get(path).body(()).unwrap()),
-                    purpose,
-                    "{path}"
-                );
-            }
-        }
-    }
-
-    /// A throttled keepalive loses locks.
-    #[test]
-    fn keepalives_and_releases_are_never_refused() {
-        for (method, path) in [
-            (Method::POST, "/sessions/1f/keepalive"),
-            (Method::POST, "/sessions:keepalive"),
-            (Method::GET, "/sessions/1f/events"),
-            (Method::DELETE, "/sessions/1f"),
-            (Method::DELETE, "/locks/a/claims/1f"),
-            (Method::DELETE, "/rw-locks/a/claims/1f"),
-            (Method::DELETE, "/semaphores/a/claims/1f"),
-            (Method::DELETE, "/lock-sets/a/claims/1f"),
-            (Method::DELETE, "/elections/a/candidates/1f"),
-            (Method::DELETE, "/elections/a/candidates/1f"),
-            (Method::DELETE, "/double-barriers/a/parties/1f"),
-            (Method::DELETE, "/groups/a/members/1f"),
-            (Method::DELETE, "/cyclic-barriers/a/parties/1f"),
-            (Method::DELETE, "/queues/a/claims/7.8"),
-            (Method::POST, "/queues/a/claims/7.8/nack"),
-        ] {
-            for prefix in ["", "/v1", "/v1/ns/payments", "/ns/payments"] {
-                assert!(
-                    is_never_refused(&method, &format!("{prefix}{path}")),
-                    "{method} {prefix}{path}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn other_requests_are_refused_whatever_their_names() {
-        for (method, path) in [
-            (Method::PUT, "/v1/locks/a/claims/1f"),
-            (Method::POST, "/v1/sessions"),
-            (Method::POST, "/v1/queues/a/claims"),
-            (Method::DELETE, "/v1/kv/locks/a/claims/1f"),
-            (Method::DELETE, "/v1/kv/a/claims/1f"),
-            (Method::DELETE, "/v1/configs/shop/claims/schema"),
-            (Method::PUT, "/v1/kv/sessions/1f/keepalive"),
-            (Method::DELETE, "/v1/kv/a"),
-            (Method::POST, "/v1/queues/a/claims/7.8/nack/a/b"),
-            (Method::GET, "/v1"),
-            (Method::GET, ""),
-        ] {
-            assert!(!is_never_refused(&method, path), "{method} {path}");
+            let request = Request::get(path)
+                .header("accept", "text/event-stream")
+                .body(())
+                .unwrap();
+            let called = Method::from_grpc_path(path).or(Method::from_gateway_path(path));
+            assert_eq!(purpose_of(&request, called, &rest), expected, "{path}");
         }
     }
 }

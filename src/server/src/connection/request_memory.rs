@@ -22,7 +22,7 @@ pub(super) const SMALL_BYTES_MAX: usize = 8 * 1024;
 
 /// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on
 /// top.
-pub(crate) const JSON_FACTOR: usize = 2;
+pub const JSON_FACTOR: usize = 2;
 
 /// Longest time for a complete body to arrive. A longer one is a stream, whose parts are not kept.
 pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
 /// The bytes in one buffer of a request. Dropping it passes them to the request, which can still
 /// wait for permits or for a lock.
 #[derive(Debug)]
-pub(crate) struct MemoryShare {
+pub struct MemoryShare {
     account: Account,
     bytes: usize,
     reserved: Option<MemoryReservation>,
@@ -90,7 +90,7 @@ pub async fn whole_body(
 
 impl Account {
     /// An empty share.
-    pub(crate) fn share(&self) -> MemoryShare {
+    pub fn share(&self) -> MemoryShare {
         MemoryShare {
             account: self.clone(),
             bytes: 0,
@@ -116,7 +116,7 @@ impl MemoryShare {
     }
 
     /// Records the size of a buffer that never shrinks. Returns whether it has the memory.
-    pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
+    pub fn grow_to(&mut self, bytes: usize) -> bool {
         self.resize(self.bytes.max(bytes))
     }
 

@@ -76,7 +76,7 @@ pub fn range_bytes(response: &RangeResponse) -> usize {
 }
 
 /// Bytes of the ranges in the response of a transaction.
-pub(crate) fn txn_bytes(response: &TxnResponse) -> usize {
+pub fn txn_bytes(response: &TxnResponse) -> usize {
     let bytes = |response: &OpResponse| match response {
         OpResponse::Range(range) => range_bytes(range),
         OpResponse::Txn(txn) => txn_bytes(txn),

@@ -35,7 +35,7 @@ pub(crate) static WARNINGS: LogThrottle = LogThrottle::new(Duration::from_secs(1
 
 /// The client to which a connection belongs.
 #[derive(Clone, Debug)]
-pub(crate) struct Owner {
+pub(crate) struct ConnectionUser {
     pub(crate) tenant: Arc<str>,
     pub(crate) user: Arc<str>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Shares {
     /// The connections that are not authenticated yet, or that got no slot in a share.
     pub(crate) anonymous: BTreeMap<u64, Activity>,
     /// The owners of those that got no slot.
-    waiting: BTreeMap<u64, Owner>,
+    waiting: BTreeMap<u64, ConnectionUser>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
     /// Time of the last search for expired connections.
@@ -125,7 +125,7 @@ impl Shares {
     /// Assigns an anonymous connection to its owner. Does nothing if the connection was removed. At
     /// the limit, it closes a connection, which can be this one. If it may close none, this
     /// connection stays among the anonymous ones.
-    pub(crate) fn assign(&mut self, number: u64, owner: &Owner) {
+    pub(crate) fn assign(&mut self, number: u64, owner: &ConnectionUser) {
         let Some(activity) = self.anonymous.remove(&number) else {
             return;
         };
@@ -138,7 +138,7 @@ impl Shares {
         if self.tenants.size <= self.authenticated_max {
             return;
         }
-        let Some(Owner { user, .. }) = self.close_one_for(owner) else {
+        let Some(ConnectionUser { user, .. }) = self.close_one_for(owner) else {
             let activity = self.change(owner, |connections| connections.by_number.remove(&number));
             self.anonymous
                 .extend(activity.map(|activity| (number, activity)));
@@ -154,7 +154,7 @@ impl Shares {
     }
 
     /// Moves a connection to another owner. Does nothing if the connection was removed.
-    pub(crate) fn pass_on(&mut self, number: u64, old: &Owner, new: &Owner) {
+    pub(crate) fn pass_on(&mut self, number: u64, old: &ConnectionUser, new: &ConnectionUser) {
         if let Some(activity) =
             self.change(old, |connections| connections.by_number.remove(&number))
         {
@@ -187,7 +187,7 @@ impl Shares {
                     .by_number
                     .iter()
                     .filter(|(_, activity)| u128::from(activity.expires_at_ms()) <= now_ms);
-                let owner = || Owner {
+                let owner = || ConnectionUser {
                     tenant: Arc::clone(tenant),
                     user: Arc::clone(user),
                 };
@@ -207,10 +207,10 @@ impl Shares {
     /// Closes an idle connection of the largest share. If it has none and exceeds its guaranteed
     /// part, closes its newest one. So the old streams of a user stay, also if its clients connect
     /// again and again. Returns the owner of the closed connection.
-    fn close_one_for(&mut self, newcomer: &Owner) -> Option<Owner> {
+    fn close_one_for(&mut self, newcomer: &ConnectionUser) -> Option<ConnectionUser> {
         let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
         let is_large = users.size > self.authenticated_max / GUARANTEED_PARTS;
-        let largest = Owner {
+        let largest = ConnectionUser {
             tenant,
             user: users.largest(&newcomer.user)?.0,
         };
@@ -231,7 +231,7 @@ impl Shares {
     }
 
     /// Removes a connection. The oldest connection without a slot gets its slot.
-    pub(crate) fn remove(&mut self, number: u64, owner: Option<&Owner>) {
+    pub(crate) fn remove(&mut self, number: u64, owner: Option<&ConnectionUser>) {
         self.anonymous.remove(&number);
         self.waiting.remove(&number);
         if let Some(owner) = owner {
@@ -244,7 +244,11 @@ impl Shares {
         }
     }
 
-    fn change<T>(&mut self, owner: &Owner, change: impl FnOnce(&mut Connections) -> T) -> T {
+    fn change<T>(
+        &mut self,
+        owner: &ConnectionUser,
+        change: impl FnOnce(&mut Connections) -> T,
+    ) -> T {
         self.tenants
             .change(&owner.tenant, |users| users.change(&owner.user, change))
     }

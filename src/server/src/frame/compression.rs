@@ -24,7 +24,7 @@ use crate::connection::request_memory::MemoryShare;
 use crate::large_messages::LargeResponse;
 
 /// Length of a message's prefix: one byte for compression, four for the length.
-pub(crate) const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 
 /// The encoding of the client's messages.
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -151,8 +151,8 @@ pub(crate) fn settle(headers: &mut HeaderMap) -> Result<bool, Status> {
     }
 }
 
-/// The encoding that [`settle`] has set in a request.
-pub(crate) fn response_encoding(metadata: &MetadataMap) -> Option<CompressionEncoding> {
+/// The encoding that the server has chosen for the responses to a request.
+pub fn response_encoding(metadata: &MetadataMap) -> Option<CompressionEncoding> {
     AsRef::<HeaderMap>::as_ref(metadata)
         .contains_key(ACCEPTED)
         .then_some(CompressionEncoding::Gzip)

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::encoding_limiter::INLINE_BYTES_MAX;
-use crate::grpc::Inflater;
+use crate::frame::compression::Inflater;
 
 /// Delivers bytes when tonic may decode their message. Dropping it releases the permit.
 pub(super) type DecodePermit = mpsc::Receiver<Result<Bytes, Status>>;

@@ -8,8 +8,9 @@ use std::task::{Context, Poll, ready};
 use admission::Limit;
 use admission::Share;
 use bytes::{Bytes, BytesMut};
+use futures::stream::BoxStream;
 use http_body::{Body, Frame};
-use http_body_util::Either;
+use http_body_util::{Either, StreamBody};
 use prometheus_client::metrics::counter::Counter;
 use tokio::task::coop::poll_proceed;
 use tonic::Status;
@@ -19,10 +20,9 @@ use crate::connection::read_ahead::RequestBody;
 use crate::connection::request_memory::MemoryShare;
 use crate::encoding_limiter::INLINE_BYTES_MAX;
 use crate::error::status;
+use crate::frame::compression::Inflater;
 use crate::frame::decoding::{DecodePermit, acquire_permit, inflate};
 use crate::frame::limits::{Messages, bytes_max_of, too_large};
-use crate::gateway;
-use crate::grpc::Inflater;
 
 /// The methods with a stream of requests.
 pub(crate) const STREAMS: [&str; 4] = [
@@ -36,9 +36,47 @@ pub(crate) const STREAMS: [&str; 4] = [
 const SECOND_REQUEST: &str =
     "cardinality violation: received multiple request messages for non-client-streaming RPC";
 
+/// The gRPC frames to which the JSON gateway has translated a request.
+pub type TranslatedBody = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>;
+
 /// The body of a call from a connection or from the JSON gateway. Both have the same type, so that
 /// the services are compiled once.
-pub(crate) type CallBody = Inbound<Either<RequestBody, gateway::Messages>>;
+pub struct CallBody(pub(crate) Inbound<Either<RequestBody, TranslatedBody>>);
+
+impl CallBody {
+    /// The body of the gateway's call of the gRPC path `path`. Refuses messages above
+    /// `message_bytes_max` or the limit of the method, and adds the bytes to `received`.
+    pub fn translated(
+        body: TranslatedBody,
+        path: &str,
+        message_bytes_max: usize,
+        received: Counter,
+    ) -> Self {
+        Self(Inbound::new(
+            Either::Right(body),
+            path,
+            message_bytes_max,
+            received,
+            None,
+        ))
+    }
+}
+
+impl Body for CallBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        Pin::new(&mut self.0).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+}
 
 /// A request's body.
 #[derive(Debug)]

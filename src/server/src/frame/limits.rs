@@ -5,7 +5,7 @@
 use model::{AUTH_NAME_BYTES_MAX, KEY_BYTES_MAX};
 use tonic::Status;
 
-use crate::grpc::PREFIX_BYTES;
+use crate::frame::compression::PREFIX_BYTES;
 
 /// Largest message in bytes of a method that needs no large ones, without its keys and its user
 /// name.
@@ -13,7 +13,7 @@ const SMALL_BYTES_MAX: usize = 4096;
 
 /// The largest message of the method at `path`. It is below `bytes_max` for methods that keep their
 /// messages before a login.
-pub(crate) fn bytes_max_of(path: &str, bytes_max: usize) -> usize {
+pub fn bytes_max_of(path: &str, bytes_max: usize) -> usize {
     bytes_max.min(match path {
         "/etcdserverpb.Watch/Watch" => 2 * KEY_BYTES_MAX + SMALL_BYTES_MAX,
         "/etcdserverpb.Auth/Authenticate" => AUTH_NAME_BYTES_MAX + SMALL_BYTES_MAX,

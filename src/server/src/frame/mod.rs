@@ -1,5 +1,6 @@
 //! The bodies of gRPC calls, between the connection and tonic.
 
+pub(crate) mod compression;
 mod decoding;
 mod inbound;
 mod limits;
@@ -7,6 +8,8 @@ mod outbound;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use inbound::{CallBody, Inbound, STREAMS};
-pub(crate) use limits::bytes_max_of;
-pub(crate) use outbound::Outbound;
+pub use compression::{PREFIX_BYTES, response_encoding};
+pub use inbound::{CallBody, TranslatedBody};
+pub(crate) use inbound::{Inbound, STREAMS};
+pub use limits::bytes_max_of;
+pub use outbound::Outbound;

@@ -14,7 +14,7 @@ use crate::large_messages::{LargeMessages, LargeResponse};
 
 /// A response's body.
 #[derive(Debug)]
-pub(crate) struct Outbound<B> {
+pub struct Outbound<B> {
     body: B,
     sent: Counter,
     /// Whether the next frame is that of a [`LargeResponse`].
@@ -24,7 +24,7 @@ pub(crate) struct Outbound<B> {
 
 impl<B> Outbound<B> {
     /// Adds the bytes of the response to `sent`.
-    pub(crate) fn wrap(response: Response<B>, sent: Counter) -> Response<Self> {
+    pub fn wrap(response: Response<B>, sent: Counter) -> Response<Self> {
         let is_large = response
             .extensions()
             .get::<LargeResponse>()

@@ -13,9 +13,9 @@ use tonic::{Code, Status};
 
 use crate::connection::account::Account;
 use crate::encoding_limiter::{INLINE_BYTES_MAX, single_permit};
+use crate::frame::compression::{Inflater, PREFIX_BYTES};
 use crate::frame::inbound::STREAMS;
 use crate::frame::{Inbound, Outbound, bytes_max_of};
-use crate::grpc::{Inflater, PREFIX_BYTES};
 use crate::methods::Method;
 
 const PUT: &str = "/etcdserverpb.KV/Put";

@@ -16,7 +16,7 @@ const SLOTS: usize = 32;
 
 /// Counts calls by version. Cheap to clone; all clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClientVersions(Arc<Counts>);
+pub struct ClientVersions(Arc<Counts>);
 
 /// Counts by minor version. Unknown versions come first.
 #[derive(Debug, Default)]
@@ -27,12 +27,12 @@ struct Counts {
 
 impl ClientVersions {
     /// Counts a call with one request and one response.
-    pub(crate) fn unary(&self, version: Option<&str>) {
+    pub fn unary(&self, version: Option<&str>) {
         self.0.unary[slot_of(version)].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a stream.
-    pub(crate) fn stream(&self, version: Option<&str>) {
+    pub fn stream(&self, version: Option<&str>) {
         self.0.streams[slot_of(version)].fetch_add(1, Ordering::Relaxed);
     }
 }

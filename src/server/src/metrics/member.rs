@@ -193,7 +193,7 @@ impl MemberCollector {
     }
 }
 
-/// All are zero on a member that makes no backups.
+/// All are zero on a member without a target.
 fn encode_backups(encoder: &mut DescriptorEncoder<'_>, handle: &Handle) -> Result<(), fmt::Error> {
     let backups = handle.metrics().backups();
     let gauges = [

@@ -182,7 +182,9 @@ fn encode_traffic(
         ),
     ];
     for (name, help, label, pick) in counters {
-        let rows = peers.iter().map(|peer| (peer_label(label, peer), pick(peer)));
+        let rows = peers
+            .iter()
+            .map(|peer| (peer_label(label, peer), pick(peer)));
         family(
             encoder,
             (name, help, MetricType::Counter),
@@ -190,7 +192,9 @@ fn encode_traffic(
             counter_sample,
         )?;
     }
-    let rows = peers.iter().map(|peer| (peer_label("To", peer), &peer.round_trips));
+    let rows = peers
+        .iter()
+        .map(|peer| (peer_label("To", peer), &peer.round_trips));
     let described = (
         "etcd_network_peer_round_trip_time_seconds",
         "Round-trip time of heartbeats.",
@@ -238,7 +242,9 @@ fn encode_snapshots(
             gauge_sample,
         )?;
     }
-    let rows = peers.iter().map(|peer| (peer_label(label, peer), &pick(peer).took));
+    let rows = peers
+        .iter()
+        .map(|peer| (peer_label(label, peer), &pick(peer).took));
     let name = format!("etcd_network_snapshot_{direction}_total_duration_seconds");
     family(
         encoder,

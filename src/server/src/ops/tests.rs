@@ -10,7 +10,7 @@ use node::{Error, Stage, Stall, Unavailable};
 use tower::ServiceExt;
 
 use super::{Consistency, Member, router};
-use crate::metrics::Metrics;
+use crate::metrics::{ApiMetrics, Metrics};
 
 /// A member in the condition that a test needs.
 #[derive(Clone, Copy)]
@@ -106,7 +106,10 @@ async fn send_request(
         .uri(uri)
         .body(Body::empty())
         .expect("a request");
-    let router = router(member, Arc::new(Metrics::without_member(&Arc::default())));
+    let router = router(
+        member,
+        Arc::new(Metrics::without_member(&ApiMetrics::new(&Arc::default()))),
+    );
     let response = router.oneshot(request).await.expect("routes do not fail");
     let header = |name| {
         response
@@ -268,7 +271,7 @@ async fn version_names_the_etcd_that_is_offered() {
 
 #[tokio::test]
 async fn metrics_count_what_was_asked() {
-    let metrics = Arc::new(Metrics::without_member(&Arc::default()));
+    let metrics = Arc::new(Metrics::without_member(&ApiMetrics::new(&Arc::default())));
     let router = router(WELL, metrics);
     for _ in 0..2 {
         let request = Request::get("/health")

@@ -1,5 +1,7 @@
 //! The rights of scopes and key scopes.
 
+use std::time::SystemTime;
+
 use jwt::issuers::Withdrawal;
 use model::Rejection;
 
@@ -65,7 +67,7 @@ fn scopes_say_what_and_prefixes_where() {
         "/pay/_sessions/1f",
     ] {
         assert!(
-            may(&token_grant, Right::TakePart, key) && may(&token_grant, Right::Read, key),
+            may(&token_grant, Right::Participate, key) && may(&token_grant, Right::Read, key),
             "{key}"
         );
         assert!(!may(&token_grant, Right::Write, key), "{key}");
@@ -76,7 +78,7 @@ fn scopes_say_what_and_prefixes_where() {
         "/shop/_sessions/1f",
     ] {
         assert!(
-            may(&token_grant, Right::Read, key) && !may(&token_grant, Right::TakePart, key),
+            may(&token_grant, Right::Read, key) && !may(&token_grant, Right::Participate, key),
             "{key}"
         );
     }
@@ -97,7 +99,7 @@ fn each_verb_has_its_rights() {
     let all = [
         Right::Read,
         Right::Write,
-        Right::TakePart,
+        Right::Participate,
         Right::Acknowledge,
         Right::Edit,
         Right::Publish,
@@ -106,27 +108,27 @@ fn each_verb_has_its_rights() {
         (
             "sync:acquire",
             "/a/queues/x/1",
-            &[Right::Read, Right::TakePart][..],
+            &[Right::Read, Right::Participate][..],
         ),
         (
             "sync:acquire",
             "/a/_meta/queues/x/holds/1",
-            &[Right::Read, Right::TakePart],
+            &[Right::Read, Right::Participate],
         ),
         (
             "sync:acquire",
             "/a/semaphores/x/claims/1f",
-            &[Right::Read, Right::TakePart],
+            &[Right::Read, Right::Participate],
         ),
         (
             "locks:admin",
             "/a/locks/x/1f",
-            &[Right::Read, Right::Write, Right::TakePart],
+            &[Right::Read, Right::Write, Right::Participate],
         ),
         (
             "locks:admin",
             "/a/_sessions/1f",
-            &[Right::Read, Right::Write, Right::TakePart],
+            &[Right::Read, Right::Write, Right::Participate],
         ),
         (
             "config:read",
@@ -136,7 +138,7 @@ fn each_verb_has_its_rights() {
         (
             "config:read",
             "/a/_sessions/1f",
-            &[Right::Read, Right::TakePart],
+            &[Right::Read, Right::Participate],
         ),
         (
             "config:write",
@@ -151,14 +153,14 @@ fn each_verb_has_its_rights() {
         (
             "config:admin",
             "/a/_sessions/1f",
-            &[Right::Read, Right::TakePart],
+            &[Right::Read, Right::Participate],
         ),
         ("locks:admin", "/a/_notices/1f", &[]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
         (
             "kv:write",
             "/a/_sessions/1f",
-            &[Right::Read, Right::TakePart],
+            &[Right::Read, Right::Participate],
         ),
         ("kv:write", "/a/_notices/1f", &[]),
         ("kv:read", "/a/kv/x", &[Right::Read]),
@@ -185,7 +187,12 @@ fn the_scope_for_everything_ends_where_the_prefixes_end() {
         "cluster:admin",
         r#"[{"ns": "pay"}, {"ns": "shop", "kinds": ["locks", "kv"]}]"#,
     );
-    for right in [Right::Read, Right::Write, Right::TakePart, Right::Publish] {
+    for right in [
+        Right::Read,
+        Right::Write,
+        Right::Participate,
+        Right::Publish,
+    ] {
         assert!(
             may(&token_grant, right, "/pay/anything")
                 && may(&token_grant, right, "/pay/_sessions/1f")
@@ -216,12 +223,13 @@ fn an_issuer_gives_away_what_is_its_own() {
     };
     let plain = of("locks:acquire", None, &[]);
     assert!(
-        plain.home == Namespace::default() && may(&plain, Right::TakePart, "/default/locks/a/1f")
+        plain.home == Namespace::default()
+            && may(&plain, Right::Participate, "/default/locks/a/1f")
     );
     let bounded = of("locks:acquire cluster:admin", None, &["pay", "shop"]);
     assert_eq!(bounded.home.as_str(), "pay");
     assert!(
-        may(&bounded, Right::TakePart, "/pay/locks/a/1f")
+        may(&bounded, Right::Participate, "/pay/locks/a/1f")
             && !may(&bounded, Right::Read, "/shop/locks/a/1f")
     );
     let other = of(
@@ -239,7 +247,9 @@ fn an_issuer_gives_away_what_is_its_own() {
 #[test]
 fn a_raw_prefix_allows_its_keys_unless_it_is_empty() {
     let raw = token_grant("locks:acquire kv:write", r#"[{"keys": "/my/app/"}]"#);
-    assert!(may(&raw, Right::TakePart, "/my/app/lock/1f") && may(&raw, Right::Write, "/my/app/x"));
+    assert!(
+        may(&raw, Right::Participate, "/my/app/lock/1f") && may(&raw, Right::Write, "/my/app/x")
+    );
     assert!(!may(&raw, Right::Read, "/my/"));
     assert!(!may(
         &token_grant("kv:write", r#"[{"keys": ""}]"#),
@@ -280,7 +290,7 @@ fn scopes_kinds_and_verbs_narrow_a_raw_prefix() {
     ] {
         let grant = token_grant(scope, coord);
         assert!(may(&grant, Right::Read, "a/1"), "{coord}");
-        for right in [Right::Write, Right::TakePart, Right::Edit] {
+        for right in [Right::Write, Right::Participate, Right::Edit] {
             assert!(!may(&grant, right, "a/1"), "{coord} {right:?}");
         }
     }
@@ -298,7 +308,7 @@ fn a_dash_is_no_namespace() {
 #[test]
 fn a_raw_prefix_gives_no_right_to_sessions_and_notices() {
     let raw = token_grant("locks:admin", r#"[{"keys": "/my/app/"}]"#);
-    for right in [Right::Read, Right::Write, Right::TakePart] {
+    for right in [Right::Read, Right::Write, Right::Participate] {
         assert!(
             !may(&raw, right, "/default/_sessions/1f") && !may(&raw, right, "/default/_notices/1f"),
             "{right:?}"

@@ -4,10 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use crate::audit::{Audit, SharedOrigin};
-use crate::auth::logins::{LoginFrom, is_login};
+use crate::auth::logins::LoginFrom;
 use crate::connection::account::ConnectionAccounts;
 use crate::connection::activity::Activity;
 use crate::connection::admission::AddressRate;
+use crate::methods::Method;
 
 /// The verified certificate of a client. It is in the extensions of each of its requests, for gRPC
 /// and HTTP.
@@ -23,7 +24,7 @@ pub struct Secured;
 
 /// Properties of a connection that all its requests carry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Caller {
+pub(crate) struct ClientInfo {
     pub(crate) address: Option<IpAddr>,
     pub(crate) secured: Option<Secured>,
     pub(crate) certificate: Option<ClientCertificate>,
@@ -34,7 +35,7 @@ pub(crate) struct Caller {
     pub(crate) audit: Option<(Audit, SocketAddr)>,
 }
 
-impl Caller {
+impl ClientInfo {
     /// Marks the client as connected by TLS. Its certificate can name a `user`.
     pub(crate) fn over_tls(self, user: Option<String>) -> Self {
         Self {
@@ -45,8 +46,16 @@ impl Caller {
     }
 
     /// Adds the properties to a request. Each costs an allocation, and most gRPC calls need none.
-    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, speaks_grpc: bool) {
-        if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
+    pub(crate) fn mark<B>(
+        &self,
+        request: &mut http::Request<B>,
+        called: Option<Method>,
+        speaks_grpc: bool,
+    ) {
+        if let Some(address) = self
+            .address
+            .filter(|_| called == Some(Method::Authenticate))
+        {
             request.extensions_mut().insert(LoginFrom(address));
         }
         let extensions = request.extensions_mut();

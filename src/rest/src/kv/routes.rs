@@ -1,0 +1,17 @@
+//! The route table of plain keys.
+
+use crate::kv::{self, list, watch, write};
+use crate::operation::Target;
+use crate::routes::{Route, routes};
+
+/// The operations on keys.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Keys;
+        list::list: Readers, Read, Nothing, scope "read", audit Read;
+        kv::show: Readers, Read, Waiter, scope "read", audit Read;
+        write::put: Writers, Write, Nothing, scope "write", audit Change;
+        write::delete: Writers, Write, Nothing, scope "write", audit Change;
+        watch::watch: Readers, Read, Stream, scope "read", audit Read;
+    }
+}

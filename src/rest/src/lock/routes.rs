@@ -1,0 +1,59 @@
+//! The route table of locks of all kinds.
+
+use recipes::ResourceKind;
+
+use crate::deletion;
+use crate::lock::claim::routes::{lock_claims, lock_set_claims, rw_lock_claims, semaphore_claims};
+use crate::lock::{self, events, sets, shared};
+use crate::operation::Target;
+use crate::routes::{Route, routes};
+
+/// The operations on the claims of one kind of lock.
+macro_rules! claims {
+    ($kind:ident, $claims:ident) => {
+        routes! {
+            Target::Resource(ResourceKind::$kind);
+            $claims::create: Participants, Write, Waiter, scope "acquire", audit Change;
+            $claims::claim: Owners, Write, Waiter, scope "acquire", audit Change;
+            $claims::show: Readers, Read, Waiter, scope "read", audit Read;
+            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Change;
+            $claims::release: Owners, Free, Nothing, scope "acquire", audit Change;
+            $claims::request_revocation:
+                Participants, Write, Nothing, scope "acquire", audit Change;
+        }
+    };
+}
+
+/// The operations on locks and their claims.
+pub(crate) fn table() -> Vec<Route> {
+    [
+        lock::list(),
+        routes! {
+            Target::Resource(ResourceKind::Locks);
+            lock::show: Readers, Read, Nothing, scope "read", audit Read;
+            events::follow: Readers, Read, Stream, scope "read", audit Read;
+        },
+        claims!(Locks, lock_claims),
+        shared::list_rw_locks(),
+        routes! {
+            Target::Resource(ResourceKind::RwLocks);
+            shared::show_rw_lock: Readers, Read, Nothing, scope "read", audit Read;
+        },
+        claims!(RwLocks, rw_lock_claims),
+        shared::list_semaphores(),
+        routes! {
+            Target::Resource(ResourceKind::Semaphores);
+            shared::show_semaphore: Readers, Read, Nothing, scope "read", audit Read;
+            shared::set_limit: Participants, Write, Nothing, scope "acquire", audit Change;
+            deletion::semaphore: Participants, Write, Nothing, scope "acquire", audit Change;
+        },
+        claims!(Semaphores, semaphore_claims),
+        sets::list(),
+        routes! {
+            Target::Resource(ResourceKind::LockSets);
+            sets::show: Readers, Read, Nothing, scope "read", audit Read;
+        },
+        claims!(LockSets, lock_set_claims),
+    ]
+    .concat()
+}

@@ -1,0 +1,160 @@
+//! The route tables: their rows fit the descriptions, and no name changes an operation.
+
+use std::collections::BTreeSet;
+
+use server::service_scopes;
+
+use super::*;
+use crate::openapi::render;
+use crate::problem::documents::RequiredScope;
+use crate::routes::Route;
+use crate::{OPERATIONS, ROUTES};
+
+/// The operation and the URI of a request such as `GET /v1/locks/a`, as the server finds them.
+pub(crate) fn operation_at(request: &str) -> (&'static Operation, Uri) {
+    let (method, uri) = request.split_once(' ').unwrap();
+    let uri: Uri = uri.parse().unwrap();
+    let found = OPERATIONS
+        .find(&method.parse().unwrap(), uri.path())
+        .expect(request);
+    let is_found = |operation: &&Operation| {
+        operation.method == found.method && operation.routes().contains(&found.route)
+    };
+    let mut all = ROUTES.iter().map(|route| &route.operation);
+    (all.find(is_found).unwrap(), uri)
+}
+
+/// A path of `route` with `name` for each parameter.
+fn path_with(route: &str, name: &str) -> String {
+    let segments: Vec<_> = route
+        .split('/')
+        .map(|segment| {
+            if segment.starts_with('{') {
+                name
+            } else {
+                segment
+            }
+        })
+        .collect();
+    segments.join("/")
+}
+
+/// Each namespace, resource and key is named like each fixed segment of a route.
+#[test]
+fn names_change_neither_the_operation_nor_its_scope() {
+    let all = || ROUTES.iter().map(|route| &route.operation);
+    let words: BTreeSet<&str> = all()
+        .flat_map(|operation| operation.path.split('/'))
+        .filter(|word| Namespace::parse(word).is_ok())
+        .chain(["ns"])
+        .collect();
+    assert!(words.is_superset(&["events", "members", "claims", "keepalive"].into()));
+    for operation in all() {
+        for route in operation.routes() {
+            let required = |name| {
+                let uri = path_with(&route, name).parse().unwrap();
+                RequiredScope::for_request(operation, &uri, &Namespace::default())
+                    .map(|required| format!("{required:?}"))
+            };
+            let plain = required("xyz");
+            for word in &words {
+                let path = path_with(&route, word);
+                let found = OPERATIONS.find(&operation.method, &path).expect(&path);
+                assert_eq!(found.route, route, "{path}");
+                assert_eq!(
+                    required(word),
+                    plain.as_ref().map(|plain| plain.replace("xyz", word)),
+                    "{path}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn each_row_fits_its_description() {
+    let document: serde_json::Value = serde_json::from_str(&render(&ROUTES)).unwrap();
+    for Route { operation, .. } in ROUTES.iter() {
+        let facts = operation.facts;
+        let method = operation.method.as_str().to_ascii_lowercase();
+        let described = &document["paths"][operation.path.replace("{*", "{")][method];
+        let body = described["requestBody"]["content"]["application/json"]["schema"]["$ref"]
+            .as_str()
+            .and_then(|reference| document.pointer(reference.strip_prefix('#')?));
+        let has_wait = body.is_some_and(|body| body.to_string().contains(r#""wait":"#));
+        let holds = if described["responses"]
+            .to_string()
+            .contains("text/event-stream")
+        {
+            Holds::Stream
+        } else if has_wait || operation.takes("wait") {
+            Holds::Waiter
+        } else {
+            Holds::Nothing
+        };
+        assert_eq!(facts.holds, holds, "{operation:?}");
+
+        let changes = matches!(facts.effect, Effect::Write | Effect::Free);
+        if operation.method != Method::POST {
+            assert_eq!(changes, operation.method != Method::GET, "{operation:?}");
+        }
+        assert!(!changes || facts.audit == Category::Change, "{operation:?}");
+        if let Some(scope) = facts.target.scope(facts.scope_verb.unwrap_or_default()) {
+            assert!(service_scopes(Some(&[scope])).is_ok(), "{operation:?}");
+        }
+        if let Target::Resource(kind) = facts.target {
+            assert_eq!(operation.path.split('/').nth(1), Some(kind.folder()));
+        }
+    }
+}
+
+/// A throttled keepalive loses locks.
+#[test]
+fn keepalives_and_releases_are_exempt_from_rates() {
+    for request in [
+        "POST /v1/sessions/1f/keepalive",
+        "GET /v1/sessions/1f/events",
+        "DELETE /v1/ns/payments/sessions/1f",
+        "DELETE /v1/locks/a/claims/1f",
+        "DELETE /v1/rw-locks/a/claims/1f",
+        "DELETE /v1/semaphores/a/claims/1f",
+        "DELETE /v1/lock-sets/a/claims/1f",
+        "DELETE /v1/elections/a/candidates/1f",
+        "DELETE /v1/double-barriers/a/parties/1f",
+        "DELETE /v1/cyclic-barriers/a/parties/1f",
+        "DELETE /v1/groups/a/members/1f",
+        "DELETE /v1/queues/a/claims/7.8",
+        "POST /v1/queues/a/claims/7.8/nack",
+    ] {
+        assert!(
+            operation_at(request).0.facts.effect.is_exempt(),
+            "{request}"
+        );
+    }
+    for request in [
+        "PUT /v1/locks/a/claims/1f",
+        "POST /v1/sessions",
+        "POST /v1/queues/a/claims",
+        "DELETE /v1/kv/locks/a/claims/1f",
+        "DELETE /v1/configs/shop/claims/schema",
+        "PUT /v1/kv/sessions/1f/keepalive",
+    ] {
+        assert!(
+            !operation_at(request).0.facts.effect.is_exempt(),
+            "{request}"
+        );
+    }
+}
+
+#[test]
+fn a_read_waits_only_if_it_asks_to() {
+    for (request, holds) in [
+        ("GET /v1/barriers/a?wait=30s", Holds::Waiter),
+        ("HEAD /v1/barriers/a?w%61it=30s", Holds::Waiter),
+        ("GET /v1/barriers/a", Holds::Nothing),
+        ("PUT /v1/locks/a/claims/1f", Holds::Waiter),
+    ] {
+        let (operation, uri) = operation_at(request);
+        assert_eq!(operation.facts_for(&uri).holds, holds, "{request}");
+    }
+}

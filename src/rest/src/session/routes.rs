@@ -1,0 +1,19 @@
+//! The route table of sessions.
+
+use crate::operation::Target;
+use crate::routes::{Route, routes};
+use crate::session::{self, events, list};
+
+/// The operations on sessions. The first one opens the session that all examples name.
+pub(crate) fn table() -> Vec<Route> {
+    routes! {
+        Target::Sessions;
+        session::open: Participants, Write, Nothing, scope "acquire", audit Change;
+        session::show: Readers, Read, Nothing, scope "read", audit Read;
+        session::close: Owners, Free, Nothing, scope "acquire", audit Change;
+        session::create: Participants, Write, Nothing, scope "acquire", audit Change;
+        list::list: Readers, Read, Nothing, scope "read", audit Read;
+        session::keep_alive: Owners, Keepalive, Nothing, scope "acquire", audit Read;
+        events::follow: Owners, Keepalive, Stream, scope "acquire", audit Read;
+    }
+}

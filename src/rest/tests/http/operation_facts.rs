@@ -1,0 +1,133 @@
+//! Quotas, tickets and the audit log follow the operation, whatever a request names or accepts.
+
+use http::Method;
+use serde_json::{Value, json};
+use server::{Audit, AuditScope, AuditTarget, Options};
+
+use crate::support::RestMember;
+
+/// Names that are also fixed segments of routes.
+const NAMES: [&str; 7] = [
+    "events",
+    "watch",
+    "members",
+    "claims",
+    "candidates",
+    "parties",
+    "keepalive",
+];
+
+const ACCEPT_EVENTS: (&str, &str) = ("accept", "text/event-stream");
+
+#[tokio::test]
+async fn requests_that_hold_nothing_need_no_stream_and_no_waiter() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client
+        .put("/v1/namespaces/a/quota", r#"{"streams":0,"waiters":0}"#)
+        .await
+        .expect(200);
+    client.get("/v1/ns/a/queues/jobs").await.expect(200);
+    for name in NAMES {
+        client
+            .get(&format!("/v1/ns/a/queues/{name}"))
+            .await
+            .expect(200);
+        for key in [
+            format!("/v1/kv//a/kv/{name}/ann"),
+            format!("/v1/kv//a/kv/{name}"),
+        ] {
+            client.call(Method::PUT, &key, &[], "x").await.expect(201);
+        }
+        client
+            .get(&format!("/v1/ns/a/locks/{name}/events"))
+            .await
+            .problem(429, "quota-exceeded");
+    }
+    client
+        .call(Method::GET, "/v1/ns/a/queues/jobs", &[ACCEPT_EVENTS], "")
+        .await
+        .expect(200);
+    client
+        .post("/v1/ns/a/groups/web/members", r#"{"ttl":"5m"}"#)
+        .await
+        .expect(201);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiter_counts_whatever_it_accepts() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    client
+        .put("/v1/namespaces/a/quota", r#"{"waiters":0}"#)
+        .await
+        .expect(200);
+    let headers = [ACCEPT_EVENTS, ("content-type", "application/json")];
+    for (method, path, body) in [
+        (Method::POST, "/v1/ns/a/locks/x/claims", r#"{"ttl":"5m"}"#),
+        (Method::GET, "/v1/ns/a/barriers/x?wait=1s", ""),
+    ] {
+        let refused = client
+            .call(method, path, &headers, body)
+            .await
+            .problem(429, "quota-exceeded");
+        assert_eq!(refused["violated-policies"], json!(["waiters"]));
+    }
+    client
+        .get("/v1/ns/a/barriers/events?wait=1s")
+        .await
+        .problem(429, "quota-exceeded");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_streams_get_tickets() {
+    let member = RestMember::start().await;
+    for (stream, status) in [
+        ("/v1/ns/a/locks/x/events", 201),
+        ("/v1/watch?prefix=a", 201),
+        ("/v1/kv/events", 400),
+        ("/v1/queues/events", 400),
+        ("/v1/tokens", 400),
+        ("http://other/v1/watch", 400),
+    ] {
+        let request = json!({"stream": stream}).to_string();
+        let response = member.client.post("/v1/stream-tickets", &request).await;
+        assert_eq!(response.status, status, "{stream}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_audit_log_has_exactly_the_changes() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("audit.log");
+    let audit = Audit::open(AuditTarget::File(file.clone()), AuditScope::Changes).expect("a file");
+    let member = RestMember::start_with(Options {
+        audit: Some(audit.clone()),
+        ..Options::default()
+    })
+    .await;
+    let client = member.client;
+    let session = client.session().await;
+    client
+        .post(&format!("/v1/sessions/{session}/keepalive"), "")
+        .await
+        .expect(200);
+    let mut changes = vec!["/v1/sessions".to_owned()];
+    for name in NAMES {
+        let key = format!("/v1/kv/sessions/{session}/{name}");
+        client.call(Method::PUT, &key, &[], "x").await.expect(201);
+        client.get(&format!("/v1/queues/{name}")).await.expect(200);
+        changes.push(key);
+    }
+    member.stop().await;
+    audit.close();
+    let path_in = |line| {
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        line["on"][0]["path"].clone()
+    };
+    let text = std::fs::read_to_string(file).expect("a log");
+    assert_eq!(text.lines().map(path_in).collect::<Vec<_>>(), changes);
+}
