@@ -74,7 +74,9 @@ async fn every_write_succeeds_with_the_values_that_the_page_fills_in() {
             .client
             .call(method.clone(), &path, &headers, body.unwrap_or_default())
             .await;
-        if response.status >= 400 {
+        if spec["operationId"] == "confirmRecovery" {
+            assert_eq!(response.status, 404, "this cluster was never recovered");
+        } else if response.status >= 400 {
             refused.push(format!("{method} {path}: {response:?}"));
         }
         if !response.header("etag").is_empty() {
