@@ -1,7 +1,7 @@
 //! Keys of a configuration, and the limits on a command's writes.
 
 use bytes::Bytes;
-use model::KeyRange;
+use model::{KeyRange, namespace_of};
 
 use super::part;
 use crate::Ledger;
@@ -49,6 +49,18 @@ pub fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
     let (app, rest) = rest.split_once('/')?;
     let (env, part) = rest.split_once('/')?;
     Some((app, env, part))
+}
+
+/// The prefix of the set in whose folder of clients `key` lies, if it does.
+#[must_use]
+pub fn set_of_client_key(key: &[u8]) -> Option<&[u8]> {
+    let (_, rest) = namespace_of(key)?;
+    let part = rest
+        .strip_prefix(b"config/")?
+        .splitn(3, |byte| *byte == b'/')
+        .nth(2)?;
+    key.strip_suffix(part)
+        .filter(|_| part.starts_with(part::CLIENTS.as_bytes()))
 }
 
 /// The keys of `set` that its followers read: the label, the releases and the rollout.

@@ -50,7 +50,8 @@ pub use item::{Content, Item, ItemMeta, TakenBack};
 pub(crate) use keys::timer_key;
 pub use keys::{
     BYTES_MAX, ITEMS_MAX, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, all_sets, app_prefix,
-    followed_range, number, parts_of, release_key, set_prefix, version_of_release,
+    followed_range, number, parts_of, release_key, set_of_client_key, set_prefix,
+    version_of_release,
 };
 pub use label::{LabelOutcome, MoveLabel};
 pub use publish::{Publish, PublishOutcome, ReleaseLimit};

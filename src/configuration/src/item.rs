@@ -1,7 +1,7 @@
 //! The values of items: their form in plain JSON, their media types, and their size.
 //!
 //! In plain JSON, an item with a JSON media type is that value. Other text is a string, and other
-//! bytes are a string in base64. The draft keeps the original bytes, for etcd's clients to read.
+//! bytes are a string in base64. The draft keeps the original bytes.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub enum ItemValue<'a> {
 
 impl<'a> ItemValue<'a> {
     /// Interprets an item. The caller decrypts a secret first.
-    pub fn of(item: &'a Item) -> Self {
+    pub fn new(item: &'a Item) -> Self {
         if is_json(item)
             && let Ok(value) = serde_json::from_slice(&item.value)
         {
@@ -70,13 +70,13 @@ impl<'a> ItemValue<'a> {
 
 /// The value in plain JSON. A text remains a string, even if it is valid JSON.
 pub fn plain(item: &Item) -> Value {
-    ItemValue::of(item).into_plain()
+    ItemValue::new(item).into_plain()
 }
 
 /// Whether plain JSON expresses an item completely. `null` does not, because it means that there is
 /// no item.
 pub(crate) fn is_plain(item: &Item) -> bool {
-    let is_complete = match ItemValue::of(item) {
+    let is_complete = match ItemValue::new(item) {
         ItemValue::Json(value) => essence(item) == JSON && !value.is_null(),
         ItemValue::Text(_) => matches!(essence(item).as_str(), "text/plain" | ""),
         ItemValue::Binary(_) => false,
@@ -85,7 +85,7 @@ pub(crate) fn is_plain(item: &Item) -> bool {
 }
 
 /// The item for a value in plain JSON: `text/plain` for a string, else `application/json`.
-pub fn of_plain(value: &Value) -> Item {
+pub fn plain_item(value: &Value) -> Item {
     let (value, content_type) = match value {
         Value::String(text) => (text.clone(), TEXT),
         value => (value.to_string(), JSON),
@@ -136,7 +136,7 @@ pub fn check_memory<'i>(
     check_parsed_bytes(items.into_iter().map(|(key, item)| memory(key, item)).sum())
 }
 
-/// As [`check_memory`], for a sum of [estimates](crate::release::Release::parsed_bytes).
+/// As [`check_memory`], for the [estimate of a release](crate::release::Release::parsed_bytes).
 ///
 /// # Errors
 ///
@@ -194,7 +194,7 @@ mod tests {
             (json!({"a": [1]}), r#"{"a":[1]}"#, JSON),
             (json!(""), "", TEXT),
         ] {
-            let item = of_plain(&value);
+            let item = plain_item(&value);
             assert_eq!(
                 (&*item.value, item.content_type.as_deref()),
                 (bytes.as_bytes(), Some(content_type))

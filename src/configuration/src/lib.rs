@@ -2,20 +2,21 @@
 //!
 //! A [set] is the configuration of one application in one environment. Operators edit the
 //! [items](item) of its draft, and publish releases, which must satisfy its [schema]. A client
-//! reads the merged releases of several sets, its [layers].
+//! gets exactly one release, by its [selection].
 //!
 //! The member that receives a request runs this code. `recipes::config` has the replicated commands
-//! and the stored formats. `rest` reads the store, and maps each [`Error`] to a response.
+//! and the stored formats. `coordination::config` reads the store, and proposes the commands.
 
 pub mod diff;
 mod error;
 pub mod flags;
 pub mod item;
-pub mod layers;
 pub mod release;
+pub mod report;
 pub mod rollout;
 pub mod schema;
 pub mod secret;
+pub mod selection;
 pub mod set;
 pub mod transfer;
 pub mod yaml;

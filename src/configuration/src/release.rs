@@ -124,7 +124,7 @@ mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::item::of_plain;
+    use crate::item::plain_item;
 
     #[test]
     fn compiled_flags_are_bounded_and_all_flags_have_values() {
@@ -134,7 +134,7 @@ mod tests {
         let items = [("a", &flag), ("b", &flag), ("c", &json!(7))];
         let release = Release::new(Content {
             items: items
-                .map(|(key, value)| (key.to_owned(), of_plain(value)))
+                .map(|(key, value)| (key.to_owned(), plain_item(value)))
                 .into(),
             schema: None,
         });

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use recipes::config::Item;
+use recipes::config::{Item, part};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -138,7 +138,7 @@ impl Vault {
 
 /// The associated data that binds a secret to its item.
 fn bound_to(set: &ConfigSet, key: &str) -> Bytes {
-    set.key(&format!("items/{key}"))
+    set.key(&part::item(key))
 }
 
 fn cipher(key: &[u8; KEY_BYTES]) -> LessSafeKey {

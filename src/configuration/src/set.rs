@@ -1,16 +1,13 @@
-//! Configuration sets: their keys, and the rules for the names in them.
-//!
-//! ```text
-//! /<namespace>/config/<app>/<env>/…        see `recipes::config` for the rest
-//! ```
+//! Configuration sets, and the rules for the names in them. `recipes::config` has their keys.
 
 use bytes::Bytes;
 use model::KeyRange;
+use recipes::config::set_prefix;
 use recipes::names::Namespace;
 
 use crate::error::Error;
 
-/// Longest name of an application, an environment or a label, in bytes.
+/// Longest name of an application or an environment, in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
 /// Longest name of an item or a client, in bytes.
@@ -43,45 +40,24 @@ impl ConfigSet {
         })
     }
 
-    /// The set of another environment of the application.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Invalid`] if `env` fails [`check_name`]. The client must correct it.
-    pub fn of_env(&self, env: &str) -> Result<Self, Error> {
-        Self::parse(self.namespace.clone(), &self.app, env)
-    }
-
     /// The prefix of all its keys.
     pub fn prefix(&self) -> Bytes {
-        format!("{}{}/{}/", all_sets(&self.namespace), self.app, self.env).into()
+        set_prefix(&self.namespace, &self.app, &self.env)
     }
 
-    /// The key of one of its parts, such as `schema` or `items/colour`.
+    /// The key of one of its [parts](recipes::config::part).
     pub fn key(&self, part: &str) -> Bytes {
         [self.prefix().as_ref(), part.as_bytes()].concat().into()
     }
 
-    /// All keys of one of its folders, such as `items/`.
+    /// All keys of a part that is a folder.
     pub fn folder(&self, folder: &str) -> KeyRange {
         KeyRange::prefix(self.key(folder))
     }
 }
 
-/// The prefix of all sets of a namespace.
-pub fn all_sets(namespace: &Namespace) -> String {
-    format!("/{}/config/", namespace.as_str())
-}
-
-/// Splits a key below [`all_sets`] into application, environment and part.
-pub fn parts_of(rest: &str) -> Option<(&str, &str, &str)> {
-    let (app, rest) = rest.split_once('/')?;
-    let (env, part) = rest.split_once('/')?;
-    Some((app, env, part))
-}
-
 /// Checks a name: 1 to 63 letters, digits, `.`, `_` and `-`, beginning with a letter or a digit.
-/// `what` is the subject of the error message, such as "a label".
+/// `what` is the subject of the error message, such as "an application".
 ///
 /// # Errors
 ///
@@ -148,6 +124,8 @@ pub fn parse_version(text: &str) -> Result<u64, Error> {
 
 #[cfg(test)]
 mod tests {
+    use recipes::config::parts_of;
+
     use super::*;
 
     fn set(app: &str, env: &str) -> Result<ConfigSet, Error> {

@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use crate::error::Error;
-use crate::item::{Items, check_content_type, is_plain, memory, of_plain, plain};
+use crate::item::{Items, check_content_type, is_plain, memory, plain, plain_item};
 use crate::schema;
 use crate::secret::{Vault, is_sealed};
 use crate::set::{ConfigSet, check_item};
@@ -78,7 +78,8 @@ pub struct TransferredItem {
 }
 
 /// Treatment of items that the import does not have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Mode {
     /// Keeps them.
     Merge,
@@ -100,7 +101,7 @@ impl TransferredSet {
     ///
     /// [`Error::Syntax`] if another program has stored a schema that is not JSON. The client must
     /// replace the schema.
-    pub fn of(set: ConfigSet, content: &Content) -> Result<Self, Error> {
+    pub fn new(set: ConfigSet, content: &Content) -> Result<Self, Error> {
         let (plain_items, others): (Vec<_>, Vec<_>) =
             content.items.iter().partition(|(_, item)| is_plain(item));
         Ok(Self {
@@ -147,7 +148,7 @@ impl TransferredSet {
                 let detail = format!("{key} is null; leave it out to have no such item");
                 return Err(Error::invalid(detail));
             }
-            items.insert(key.clone(), of_plain(value));
+            items.insert(key.clone(), plain_item(value));
         }
         for (key, item) in &self.items {
             if items.insert(key.clone(), item.item(key)?).is_some() {

@@ -13,7 +13,7 @@ use super::release::Release;
 #[derive(Clone)]
 pub(super) struct Cache {
     pub(super) file: PathBuf,
-    /// Identifies the namespace, the configuration and the selection.
+    /// Identifies the namespace and the configuration.
     pub(super) source: String,
 }
 

@@ -25,7 +25,6 @@ type Accept = Box<dyn FnMut(&Release) -> Result<(), String> + Send>;
 #[derive(Default)]
 pub(super) struct Selection {
     pub(super) name: String,
-    pub(super) query: BTreeMap<&'static str, String>,
     pub(super) client_labels: BTreeMap<String, String>,
     pub(super) has_secrets: bool,
     pub(super) cache: Option<PathBuf>,
@@ -64,9 +63,6 @@ impl Follower {
     fn new(context: Arc<Context>, selection: Selection, accept: Accept) -> Result<Self> {
         let path = path_of(&selection.name)?;
         let mut request = Request::new(Method::GET, &path);
-        for (name, value) in &selection.query {
-            request = request.query(name, value);
-        }
         let source = request.absolute_path(context.options().namespace.as_deref());
         let labels: Vec<_> = selection
             .client_labels

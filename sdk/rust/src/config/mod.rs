@@ -73,26 +73,6 @@ impl<T> Follow<T> {
         self
     }
 
-    /// Follows the release with this label, instead of `live`.
-    pub fn label(mut self, label: &str) -> Self {
-        self.selection.query.insert("label", label.to_owned());
-        self
-    }
-
-    /// Puts the environment `ENV.CLUSTER` on top.
-    pub fn cluster(mut self, name: &str) -> Self {
-        self.selection.query.insert("cluster", name.to_owned());
-        self
-    }
-
-    /// Names the environments to merge, lowest first. The default is `base` and `ENV`.
-    pub fn layers(mut self, environments: &[&str]) -> Self {
-        self.selection
-            .query
-            .insert("layers", environments.join(","));
-        self
-    }
-
     /// Describes this client, so that a step of a rollout can select it.
     pub fn client_labels(
         mut self,

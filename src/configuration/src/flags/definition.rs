@@ -177,13 +177,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::item::of_plain;
+    use crate::item::plain_item;
 
     /// Where the mistake is, after `member` of a valid flag was set to `value`.
     fn pointer(member: &str, value: &Value) -> Option<String> {
         let mut flag = json!({"state": "DISABLED", "variants": {"on": 1}, "defaultVariant": "on"});
         flag[member] = value.clone();
-        Some(check("a/b~", &of_plain(&flag)).err()?.pointer)
+        Some(check("a/b~", &plain_item(&flag)).err()?.pointer)
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
             json!({"variants": ["red", "blue"], "defaultVariant": "red"}),
             json!({"state": "ENABLED", "targeting": {"country": "DE"}}),
         ] {
-            let item = of_plain(&value);
+            let item = plain_item(&value);
             assert!(Flag::compile("key", &item).is_none(), "{value}");
             assert_eq!(check("key", &item), Ok(()), "{value}");
         }

@@ -109,7 +109,7 @@ pub(crate) fn evaluate(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::item::of_plain;
+    use crate::item::plain_item;
 
     /// Evaluates a flag with `member` set to `value`, for a client in zone a.
     fn resolve(member: &str, value: &Value) -> Result<Resolution, EvaluationError> {
@@ -117,7 +117,7 @@ mod tests {
         let mut flag = json!({"state": "ENABLED", "variants": variants, "defaultVariant": "off"});
         flag[member] = value.clone();
         let mut context = Context::new(Map::from_iter([("zone".to_owned(), json!("a"))]), 77);
-        let flag = Flag::compile("f", &of_plain(&flag)).unwrap();
+        let flag = Flag::compile("f", &plain_item(&flag)).unwrap();
         evaluate("f", &flag, &mut context)
     }
 

@@ -1,19 +1,18 @@
-//! The document of a configuration. The member renders it once for each combination of releases.
+//! The document of a configuration. The member renders it once for each release.
 //! A response copies that text, and adds its own revision.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use configuration::layers::Selection;
+use configuration::Error;
+use configuration::selection::Selection;
+use coordination::config;
+use coordination::config::HeldRelease;
 use model::{Identity, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::config::cache::Key;
-use crate::config::item::{ItemDocument, Plain, View};
-use crate::config::layers::name_of;
-use crate::config::releases::layered::Effective;
-use crate::config::set::set_url;
+use crate::config::item::{ItemDocument, Plain, View, shown};
+use crate::config::set::{LIVE, set_url};
 use crate::problem::Problem;
 use crate::state::Rest;
 
@@ -39,55 +38,32 @@ pub(crate) struct ConfigDocument {
     pub(crate) namespace: String,
     /// Its path.
     pub(crate) resource: String,
-    /// The release of the environment's own layer.
+    /// The release; absent in a stream before the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<u64>,
-    /// The requested label; absent for a pinned version.
+    /// `live`; absent for a pinned version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) label: Option<String>,
-    /// The items of all layers as plain JSON.
+    pub(crate) label: Option<&'static str>,
+    /// The items as plain JSON.
     #[serde(flatten)]
     pub(crate) plain: Plain,
-    /// With `view=full`: the layers, lowest first, and the release of each.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) layers: Option<Vec<LayerDocument>>,
     /// With `view=full`: the items with their metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) items: Option<BTreeMap<String, LayeredItem>>,
+    pub(crate) items: Option<BTreeMap<String, ItemDocument>>,
     /// Position in the history of the configuration. `…/events?cursor=…` sends all later changes.
     pub(crate) cursor: String,
     /// Store revision of this response.
     pub(crate) revision: i64,
 }
 
-/// A layer.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
-pub(crate) struct LayerDocument {
-    /// Its environment.
-    pub(crate) env: String,
-    /// Its release; absent if the layer has none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<u64>,
-}
-
-/// An item of a configuration.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-pub(crate) struct LayeredItem {
-    /// The item.
-    #[serde(flatten)]
-    pub(crate) item: ItemDocument,
-    /// The environment of the layer that has the item.
-    pub(crate) layer: String,
-}
-
-/// The JSON of `effective` at `revision`: a [`ConfigDocument`], or its values alone. `reveals`:
+/// The JSON of `release` at `revision`: a [`ConfigDocument`], or its values alone. `reveals`:
 /// secrets appear in the clear.
 pub(crate) async fn document_json(
     rest: &Rest,
     caller: &Identity,
     selection: &Selection,
     (view, reveals): (View, bool),
-    effective: &Effective,
+    release: &HeldRelease,
     revision: Revision,
 ) -> Result<String, Problem> {
     // The last fields of the document, which differ between responses.
@@ -99,76 +75,51 @@ pub(crate) async fn document_json(
         }
     };
     let render = || {
-        let document = ConfigDocument::of(rest, selection, (view, reveals), effective, revision)?;
+        let document = ConfigDocument::new(rest, selection, (view, reveals), release, revision)?;
         let json = match view {
             View::Values => serde_json::to_string(&document.plain.values),
             View::Document | View::Full => serde_json::to_string(&document),
         };
         let json = json.expect("the keys of all documents are strings");
         let start = json.strip_suffix(&ending).expect("these fields come last");
-        Ok((start.to_owned(), start.len()))
+        Ok(start.to_owned())
     };
-    let variant = (selection.version, view, reveals, &effective.ids);
-    let key = Key::Document(format!("{} {variant:?}", name_of(selection)));
-    let make = || rest.render(caller, effective.size(), render);
-    let start: Arc<String> = rest
-        .configs
-        .cache
-        .get_or_make(caller.tenant(), key, make)
-        .await?;
+    let variant = format!("{:?}", (selection.version, view, reveals));
+    let set = &selection.set;
+    let start = config::document(&rest.coordinator, caller, set, release, &variant, render).await?;
     Ok([start.as_str(), &ending].concat())
 }
 
 impl ConfigDocument {
-    fn of(
+    fn new(
         rest: &Rest,
         selection: &Selection,
         (view, reveals): (View, bool),
-        effective: &Effective,
+        release: &HeldRelease,
         revision: Revision,
-    ) -> Result<Self, Problem> {
-        effective.check_memory()?;
+    ) -> Result<Self, Error> {
+        let set = &selection.set;
+        let vault = reveals.then_some(&rest.config_settings.vault);
         let mut plain = Plain::default();
-        let mut items = BTreeMap::new();
-        for (key, (layer, item)) in effective.items() {
-            let set = &selection.layers[layer];
-            let item = rest.shown(set, key, item, reveals)?;
+        let mut items = (view == View::Full).then(BTreeMap::new);
+        for (key, item) in release.items()? {
+            let item = shown(vault, set, key, item)?;
             plain.add(key, &item);
-            if view == View::Full {
-                items.insert(
-                    key.to_owned(),
-                    LayeredItem {
-                        item,
-                        layer: set.env.clone(),
-                    },
-                );
+            if let Some(items) = &mut items {
+                items.insert(key.clone(), item);
             }
         }
-        let set = selection.set();
-        let is_full = view == View::Full;
         Ok(Self {
             app: set.app.clone(),
             env: set.env.clone(),
             namespace: set.namespace.as_str().to_owned(),
             resource: set_url(set),
-            version: effective.ids[selection.own].version,
-            label: selection.version.is_none().then(|| selection.label.clone()),
+            version: release.id.version,
+            label: selection.version.is_none().then_some(LIVE),
             plain,
-            layers: is_full.then(|| layers(selection, &effective.versions())),
-            items: is_full.then_some(items),
+            items,
             cursor: rest.cursor(revision).to_string(),
             revision: revision.get(),
         })
     }
-}
-
-/// The layers of a configuration at these versions.
-pub(crate) fn layers(selection: &Selection, versions: &[Option<u64>]) -> Vec<LayerDocument> {
-    let layers = selection.layers.iter().zip(versions);
-    layers
-        .map(|(set, version)| LayerDocument {
-            env: set.env.clone(),
-            version: *version,
-        })
-        .collect()
 }

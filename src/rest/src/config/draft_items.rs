@@ -9,25 +9,22 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use configuration::item::check_content_type;
 use configuration::secret::is_sealed;
-use configuration::set::ConfigSet;
-use model::{KeyRange, Revision, Right};
-use recipes::config::{Condition, EditDraft, EditOutcome, Item, ItemMeta, Write};
-use serde::Serialize;
+use coordination::config::draft;
+use coordination::config::draft::PutItem;
+use recipes::config::Item;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::config::draft::read_together;
-use crate::config::flags::check::check_flags;
-use crate::config::item::document;
+use crate::config::item::{SecretsParams, document};
 use crate::config::set::{ItemPath, SetParams, item_url};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::middleware::envelope::REVISION;
-use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
 use crate::request::body;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::conditions::{Tags, conflict, etag, expectations};
+use crate::request::conditions::{Tags, etag, expectations};
 use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::state::Rest;
@@ -53,32 +50,12 @@ pub(crate) struct WrittenItem {
     pub(crate) created: bool,
 }
 
-/// Whether parameter `secrets` asks for secrets in the clear. Refuses an access token that may not
-/// get the secrets of all `sets`. A user needs only the right to read them.
-pub(crate) fn reveals_secrets(
-    query: &mut Query,
-    caller: &Caller,
-    sets: &[ConfigSet],
-) -> Result<bool, Problem> {
-    let reveals = query
-        .choice("secrets", &[("hide", false), ("reveal", true)])?
-        .unwrap_or(false);
-    let Some(grant) = caller.grant.as_ref().filter(|_| reveals) else {
-        return Ok(reveals);
-    };
-    for set in sets {
-        if let Err(denied) = grant
-            .rights()
-            .may(Right::Reveal, &KeyRange::prefix(set.prefix()))
-        {
-            let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
-            let mut problem = Problem::of_read(denied);
-            problem.extensions_mut().missing =
-                Some(RequiredScope::new("config:secrets".to_owned(), keys));
-            return Err(problem);
-        }
-    }
-    Ok(true)
+/// The parameter of a put.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PutParams {
+    /// `true`: encrypts the item at rest; by default a secret remains a secret
+    secret: Option<bool>,
 }
 
 /// Shows an item of a draft in its original bytes.
@@ -95,11 +72,7 @@ pub(crate) fn reveals_secrets(
             description = "The item's key: the rest of the path, slashes included",
             example = "colour"
         ),
-        (
-            "secrets" = Option<String>,
-            Query,
-            description = "`reveal` to get a secret in the clear, `hide` is the default"
-        ),
+        SecretsParams,
         (
             "If-None-Match" = Option<String>,
             Header,
@@ -122,22 +95,17 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     ItemPath { set, key }: ItemPath,
-    mut query: Query,
+    Query(secrets): Query<SecretsParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let reveals = reveals_secrets(&mut query, &caller, std::slice::from_ref(&set))?;
-    query.finish()?;
+    let reveals = secrets.reveals(&caller, &set)?;
     let unless = Tags::parse(&headers, &IF_NONE_MATCH)?;
-    let keys =
-        ["items/", "meta/"].map(|folder| KeyRange::Single(set.key(&format!("{folder}{key}"))));
-    let (revision, [mut item, meta]) = read_together(&rest, &caller, keys, Revision::ZERO).await?;
-    let Some(item) = item.pop() else {
+    let (revision, item) = draft::read_item(&rest.coordinator, &caller, &set, &key).await?;
+    let Some((item, mod_revision)) = item else {
         return Err(
             Problem::new(Kind::ConfigNotFound, format!("there is no item {key}")).seen_at(revision),
         );
     };
-    let mod_revision = item.mod_revision;
-    let item = Item::of(&item, meta.first());
     let is_secret = is_sealed(&item.value);
     if is_secret && !reveals {
         return Err(Problem::new(
@@ -149,7 +117,7 @@ pub(crate) async fn show(
     let mut response = if is_known {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
-        raw(rest.vault.open(&set, &key, &item)?)
+        raw(rest.config_settings.vault.open(&set, &key, &item)?)
     };
     let headers = response.headers_mut();
     headers.insert(REVISION, revision.get().into());
@@ -196,11 +164,7 @@ fn raw(item: Item) -> Response {
             description = "The item's key: the rest of the path, slashes included",
             example = "colour"
         ),
-        (
-            "secret" = Option<bool>,
-            Query,
-            description = "`true`: encrypts the item at rest; by default a secret remains a secret"
-        ),
+        PutParams,
         (
             "If-Match" = Option<String>,
             Header,
@@ -230,40 +194,23 @@ pub(crate) async fn put(
     Guarded(rest): Guarded,
     caller: Caller,
     ItemPath { set, key }: ItemPath,
-    mut query: Query,
+    Query(params): Query<PutParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let is_secret = query.choice("secret", &[("true", true), ("false", false)])?;
-    query.finish()?;
-    let conditions = conditions_on(&headers, &format!("items/{key}"))?;
-    let content_type = content_type(&headers)?;
-    let value = body::read_value(&rest, body).await?;
-    let is_secret = match is_secret {
-        Some(is_secret) => is_secret,
-        None => !rest.secrets_among(&caller, &set, &[&key]).await?.is_empty(),
-    };
-    let item = rest.vault.stored_form(
-        &set,
-        &key,
-        Item {
-            value,
-            content_type,
+    let put = PutItem {
+        key: &key,
+        is_secret: params.secret,
+        expected: expectations(&headers)?,
+        item: Item {
+            content_type: content_type(&headers)?,
+            value: body::read_value(&rest, body).await?,
         },
-        is_secret,
-    )?;
-    check_flags(&rest, &caller, &set, vec![(&key, &item)]).await?;
-    let writes = Write::item(&key, &item, &rest.written_by(&caller)).into();
-    let edit = EditDraft {
-        set: set.prefix(),
-        writes,
-        conditions,
-        draft: None,
     };
-    let (revision, before) = edit_draft(&rest, &caller, edit).await?;
-    let created = before
-        .first()
-        .is_none_or(|before| *before == Revision::ZERO);
+    let vault = &rest.config_settings.vault;
+    let (edited, item) = draft::put_item(&rest.coordinator, &caller, &set, vault, put).await?;
+    let revision = edited.revision;
+    let created = edited.created > 0;
     let status = if created {
         StatusCode::CREATED
     } else {
@@ -284,7 +231,10 @@ pub(crate) async fn put(
             &written,
         )
     };
-    Ok(rest.render(&caller, item.value.len(), response).await)
+    Ok(rest
+        .coordinator
+        .render(&caller, item.value.len(), response)
+        .await)
 }
 
 /// Deletes an item of the draft. Repeating it is safe.
@@ -318,27 +268,9 @@ pub(crate) async fn delete(
     Call(caller, ItemPath { set, key }): Call<ItemPath>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let conditions = conditions_on(&headers, &format!("items/{key}"))?;
-    let writes = Write::no_item(&key).into();
-    let edit = EditDraft {
-        set: set.prefix(),
-        writes,
-        conditions,
-        draft: None,
-    };
-    let (revision, _) = edit_draft(&rest, &caller, edit).await?;
-    Ok(no_content(revision))
-}
-
-impl Rest {
-    /// Metadata of a write that `caller` makes now.
-    pub(crate) fn written_by(&self, caller: &Caller) -> ItemMeta {
-        ItemMeta {
-            content_type: None,
-            author: caller.user.clone(),
-            at_ms: self.handle.wall_clock_ms(),
-        }
-    }
+    let expected = expectations(&headers)?;
+    let edited = draft::delete_item(&rest.coordinator, &caller, &set, &key, expected).await?;
+    Ok(no_content(edited.revision))
 }
 
 fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
@@ -350,44 +282,4 @@ fn content_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         .map_err(|_| Problem::invalid("Content-Type is not text"))?;
     check_content_type(text)?;
     Ok(Some(text.to_owned()))
-}
-
-/// The conditions of the headers for a key that is relative to the set.
-pub(crate) fn conditions_on(headers: &HeaderMap, key: &str) -> Result<Vec<Condition>, Problem> {
-    let expected = expectations(headers)?;
-    Ok(expected
-        .into_iter()
-        .map(|expect| Condition {
-            key: key.to_owned().into(),
-            expect,
-        })
-        .collect())
-}
-
-/// Edits a draft in one revision. Returns it, and the previous revisions of the written keys.
-pub(crate) async fn edit_draft(
-    rest: &Rest,
-    caller: &Caller,
-    edit: EditDraft,
-) -> Result<(Revision, Vec<Revision>), Problem> {
-    let (revision, outcome) = rest
-        .handle
-        .run(caller.identity(), edit)
-        .await
-        .map_err(Problem::of_write)?;
-    match outcome {
-        EditOutcome::Edited { before } => Ok((revision, before)),
-        EditOutcome::Conflict { key, current } => {
-            Err(conflict(&String::from_utf8_lossy(&key), current, revision))
-        }
-        EditOutcome::DraftChanged => Err(draft_changed().seen_at(revision)),
-    }
-}
-
-/// The problem of a draft that has changed since the client read it.
-pub(crate) fn draft_changed() -> Problem {
-    Problem::new(
-        Kind::VersionConflict,
-        "the draft has changed since; nothing was written",
-    )
 }

@@ -9,21 +9,17 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use configuration::diff::{JsonPatch, diff};
 use configuration::item::size;
-use model::Revision;
-use recipes::config::{EditDraft, Item, LIVE, Write};
+use coordination::config::draft::{Edited, LastWrite};
+use coordination::config::{draft, release};
+use recipes::config::Item;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::config::draft::{Draft, LastWrite};
-use crate::config::draft_items::edit_draft;
-use crate::config::flags::check::check_flags;
-use crate::config::item::{ItemDocument, Plain, View, document};
-use crate::config::releases::labels::version_of;
-use crate::config::releases::read::base_at;
+use crate::config::item::{ItemDocument, Plain, View, ViewParams, document};
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::{Guarded, IfLock};
-use crate::problem::{Kind, Problem};
+use crate::problem::Problem;
 use crate::request::body::LargeJson;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
@@ -32,10 +28,6 @@ use crate::request::query::Query;
 use crate::request::reply::{no_content, reply};
 use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
-
-/// Maximum number of times that a request reads a draft, if other clients change it in the
-/// meantime.
-pub(crate) const ATTEMPTS_MAX: usize = 5;
 
 /// A draft.
 #[derive(Debug, Serialize, ToSchema)]
@@ -77,7 +69,7 @@ pub(crate) struct DraftItemDocument {
 }
 
 impl DraftItemDocument {
-    fn of(item: &Item, written: &LastWrite) -> Self {
+    fn new(item: &Item, written: &LastWrite) -> Self {
         let meta = written.meta.as_ref();
         Self {
             item: document(item),
@@ -85,7 +77,7 @@ impl DraftItemDocument {
             author: meta
                 .map(|meta| meta.author.clone())
                 .filter(|author| !author.is_empty()),
-            written_at: meta.and_then(|meta| Timestamp::of_ms(meta.at_ms)),
+            written_at: meta.and_then(|meta| Timestamp::from_ms(meta.at_ms)),
         }
     }
 }
@@ -104,28 +96,14 @@ pub(crate) struct EditedDraft {
     pub(crate) revision: i64,
 }
 
-impl EditedDraft {
-    /// Counts `writes` by their effect. `before` has the previous revision of each written key.
-    pub(crate) fn of(writes: &[Write], before: &[Revision], revision: Revision) -> Self {
-        let mut done = Self {
-            created: 0,
-            replaced: 0,
-            deleted: 0,
-            revision: revision.get(),
-        };
-        for (write, before) in writes
-            .iter()
-            .zip(before)
-            .filter(|(write, _)| write.key.starts_with(b"items/"))
-        {
-            match (write.value.is_some(), *before > Revision::ZERO) {
-                (true, false) => done.created += 1,
-                (true, true) => done.replaced += 1,
-                (false, true) => done.deleted += 1,
-                (false, false) => {}
-            }
+impl From<Edited> for EditedDraft {
+    fn from(edited: Edited) -> Self {
+        Self {
+            created: edited.created,
+            replaced: edited.replaced,
+            deleted: edited.deleted,
+            revision: edited.revision.get(),
         }
-        done
     }
 }
 
@@ -137,12 +115,7 @@ impl EditedDraft {
     tag = "configuration",
     params(
         SetParams,
-        (
-            "view" = Option<String>,
-            Query,
-            description = "`values` returns the object of values alone, `full` adds the metadata \
-                of each item"
-        ),
+        ViewParams,
     ),
     responses(
         (status = 200, description = "The draft", body = DraftDocument, headers(
@@ -154,11 +127,10 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    mut query: Query,
+    Query(params): Query<ViewParams>,
 ) -> Result<Response, Problem> {
-    let view = View::of(&mut query)?;
-    query.finish()?;
-    let draft = Draft::read(&rest, &caller, &set).await?;
+    let view = params.view();
+    let draft = draft::read(&rest.coordinator, &caller, &set).await?;
     let revision = draft.revision;
     let etag = [(ETAG, format!("\"{}\"", draft.changed))];
     let bytes = size(&draft.content.items);
@@ -168,19 +140,18 @@ pub(crate) async fn show(
                 StatusCode::OK,
                 revision,
                 etag,
-                &Plain::of(&draft.content.items).values,
+                &Plain::new(&draft.content.items).values,
             )
         };
-        return Ok(rest.render(&caller, bytes, response).await);
+        return Ok(rest.coordinator.render(&caller, bytes, response).await);
     }
-    let live = version_of(&rest, &caller, &set, LIVE).await?;
-    let live = base_at(&rest, &caller, &set, live).await?;
+    let live = release::live_content(&rest.coordinator, &caller, &set).await?;
     let response = || {
         let items = draft.content.items.iter().zip(draft.written.values());
-        let items =
-            items.map(|((key, item), written)| (key.clone(), DraftItemDocument::of(item, written)));
+        let items = items
+            .map(|((key, item), written)| (key.clone(), DraftItemDocument::new(item, written)));
         let document = DraftDocument {
-            plain: Plain::of(&draft.content.items),
+            plain: Plain::new(&draft.content.items),
             items: (view == View::Full).then(|| items.collect()),
             changes: diff(&live.items, &draft.content.items),
             has_schema: draft.content.schema.is_some(),
@@ -189,6 +160,7 @@ pub(crate) async fn show(
         reply(StatusCode::OK, revision, etag, &document)
     };
     Ok(rest
+        .coordinator
         .render(&caller, bytes + size(&live.items), response)
         .await)
 }
@@ -235,46 +207,21 @@ pub(crate) async fn edit(
     headers: HeaderMap,
     LargeJson(request): LargeJson<Map<String, Value>>,
 ) -> Result<Response, Problem> {
-    let draft = match Tags::parse_one(&headers, &IF_MATCH)? {
+    let since = match Tags::parse_one(&headers, &IF_MATCH)? {
         Some(Tags::Listed(tags)) => tags.first().copied(),
         // Every set has a draft, though it may be empty.
         Some(Tags::Any) | None => None,
     };
-    let changes = rest.changes(&caller, &set, &request).await?;
-    let items = changes
-        .iter()
-        .filter_map(|(key, item)| Some((key, item.as_ref()?)))
-        .collect();
-    check_flags(&rest, &caller, &set, items).await?;
-    let writes = writes_of(&changes, &rest, &caller);
-    let edit = EditDraft {
-        set: set.prefix(),
-        writes: writes.clone(),
-        conditions: vec![],
-        draft,
-    };
-    let (revision, before) = edit_draft(&rest, &caller, edit).await?;
+    let vault = &rest.config_settings.vault;
+    let edited = draft::patch(&rest.coordinator, &caller, &set, vault, &request, since).await?;
+    let revision = edited.revision;
     let etag = (ETAG, format!("\"{revision}\""));
     Ok(reply(
         StatusCode::OK,
         revision,
         [etag],
-        &EditedDraft::of(&writes, &before, revision),
+        &EditedDraft::from(edited),
     ))
-}
-
-/// The writes that make these changes of a draft, for `caller`.
-pub(crate) fn writes_of(
-    changes: &BTreeMap<String, Option<Item>>,
-    rest: &Rest,
-    caller: &Caller,
-) -> Vec<Write> {
-    let meta = rest.written_by(caller);
-    let writes = changes.iter().flat_map(|(key, item)| match item {
-        Some(item) => Write::item(key, item, &meta),
-        None => Write::no_item(key),
-    });
-    writes.collect()
 }
 
 /// Discards all edits: the draft holds the items and the schema of the live release again.
@@ -297,24 +244,6 @@ pub(crate) async fn reset(
     Guarded(rest): Guarded,
     Call(caller, SetPath(set)): Call<SetPath>,
 ) -> Result<Response, Problem> {
-    for _ in 0..ATTEMPTS_MAX {
-        let draft = Draft::read(&rest, &caller, &set).await?;
-        let live = version_of(&rest, &caller, &set, LIVE).await?;
-        let live = base_at(&rest, &caller, &set, live).await?;
-        let writes = draft.content.writes_to(&live, &rest.written_by(&caller));
-        let edit = EditDraft {
-            set: set.prefix(),
-            writes,
-            conditions: vec![],
-            draft: Some(draft.revision),
-        };
-        match edit_draft(&rest, &caller, edit).await {
-            Err(problem) if problem.kind() == Kind::VersionConflict => {}
-            edited => return Ok(no_content(edited?.0)),
-        }
-    }
-    Err(Problem::new(
-        Kind::DraftChanged,
-        "the draft was changed each time while it was being reset",
-    ))
+    let edited = draft::reset(&rest.coordinator, &caller, &set).await?;
+    Ok(no_content(edited.revision))
 }

@@ -1,27 +1,26 @@
 //! Items in requests and responses: plain JSON, with metadata on request.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use configuration::item::{ItemValue, Items, of_plain};
-use configuration::secret::is_sealed;
-use configuration::set::{ConfigSet, check_item};
-use model::{KeyRange, RangeRequest};
-use recipes::config::{ITEMS_MAX, Item};
-use serde::Serialize;
+use configuration::Error;
+use configuration::item::{ItemValue, Items};
+use configuration::secret::{Vault, is_sealed};
+use configuration::set::ConfigSet;
+use model::{KeyRange, Right};
+use recipes::config::Item;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use tokio::task::coop::consume_budget;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::problem::Problem;
+use crate::problem::documents::RequiredScope;
 use crate::request::caller::Caller;
-use crate::request::query::Query;
 use crate::request::value::Encoding;
-use crate::state::Rest;
 
 /// Level of detail in responses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum View {
     /// Plain JSON inside a document.
+    #[serde(skip)]
     Document,
     /// Plain JSON alone.
     Values,
@@ -60,18 +59,62 @@ pub(crate) struct Plain {
     pub(crate) secrets: Vec<String>,
 }
 
-impl View {
-    /// Reads parameter `view`.
-    pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
-        Ok(query
-            .choice("view", &[("values", Self::Values), ("full", Self::Full)])?
-            .unwrap_or(Self::Document))
+/// The parameter for the level of detail.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ViewParams {
+    /// `full` adds `items`, with the metadata of each item. `values` returns the object of values
+    /// alone, except in a stream
+    #[param(value_type = Option<String>)]
+    view: Option<View>,
+}
+
+/// The parameter for secrets.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SecretsParams {
+    /// `reveal` to get secrets in the clear; `hide` is the default
+    #[param(value_type = Option<String>)]
+    secrets: Option<Secrets>,
+}
+
+#[derive(PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Secrets {
+    Hide,
+    Reveal,
+}
+
+impl ViewParams {
+    /// The requested view, or the default.
+    pub(crate) fn view(&self) -> View {
+        self.view.unwrap_or(View::Document)
+    }
+}
+
+impl SecretsParams {
+    /// Whether the request asks for secrets in the clear. Refuses an access token that may not get
+    /// the secrets of `set`. A user needs only the right to read them.
+    pub(crate) fn reveals(&self, caller: &Caller, set: &ConfigSet) -> Result<bool, Problem> {
+        let reveals = self.secrets == Some(Secrets::Reveal);
+        if let Some(grant) = caller.grant.as_ref().filter(|_| reveals)
+            && let Err(denied) = grant
+                .rights()
+                .may(Right::Reveal, &KeyRange::prefix(set.prefix()))
+        {
+            let keys = String::from_utf8_lossy(&set.prefix()).into_owned();
+            let mut problem = Problem::from_read_error(denied);
+            problem.extensions_mut().missing =
+                Some(RequiredScope::new("config:secrets".to_owned(), keys));
+            return Err(problem);
+        }
+        Ok(reveals)
     }
 }
 
 impl Plain {
     /// Items with all secrets hidden.
-    pub(crate) fn of(items: &Items) -> Self {
+    pub(crate) fn new(items: &Items) -> Self {
         let mut plain = Self::default();
         items
             .iter()
@@ -99,7 +142,7 @@ pub(crate) fn document(item: &Item) -> ItemDocument {
             secret: true,
         };
     }
-    let value = ItemValue::of(item);
+    let value = ItemValue::new(item);
     let encoding = match value {
         ItemValue::Json(_) => Encoding::Json,
         ItemValue::Text(_) => Encoding::Utf8,
@@ -113,101 +156,37 @@ pub(crate) fn document(item: &Item) -> ItemDocument {
     }
 }
 
-impl Rest {
-    /// An item of `set` for a response. `reveals`: secrets appear in the clear.
-    pub(crate) fn shown(
-        &self,
-        set: &ConfigSet,
-        key: &str,
-        item: &Item,
-        reveals: bool,
-    ) -> Result<ItemDocument, Problem> {
-        if !reveals || !is_sealed(&item.value) {
-            return Ok(document(item));
-        }
-        Ok(ItemDocument {
-            secret: true,
-            ..document(&self.vault.open(set, key, item)?)
-        })
-    }
-
-    /// Converts changes of `set` from plain JSON. `null` deletes an item.
-    pub(crate) async fn changes(
-        &self,
-        caller: &Caller,
-        set: &ConfigSet,
-        changes: &Map<String, Value>,
-    ) -> Result<BTreeMap<String, Option<Item>>, Problem> {
-        if changes.len() > ITEMS_MAX {
-            return Err(Problem::invalid(format!(
-                "a request changes at most {ITEMS_MAX} items, and a configuration has no more"
-            )));
-        }
-        changes.keys().try_for_each(|key| check_item(key))?;
-        let written = changes
-            .iter()
-            .filter(|(_, value)| !value.is_null())
-            .map(|(key, _)| key.as_str());
-        let secrets = self
-            .secrets_among(caller, set, &written.collect::<Vec<_>>())
-            .await?;
-        let change = |(key, value): (&String, &Value)| {
-            let item = (!value.is_null()).then(|| {
-                self.vault
-                    .stored_form(set, key, of_plain(value), secrets.contains(key))
-            });
-            Ok((key.clone(), item.transpose()?))
-        };
-        changes.iter().map(change).collect()
-    }
-
-    /// Selects the keys whose items in the draft are secrets. A new value of a secret is a secret
-    /// too, unless the request states otherwise.
-    pub(crate) async fn secrets_among(
-        &self,
-        caller: &Caller,
-        set: &ConfigSet,
-        keys: &[&str],
-    ) -> Result<BTreeSet<String>, Problem> {
-        self.handle
-            .confirm_reads()
-            .await
-            .map_err(Problem::of_read)?;
-        let mut secrets = BTreeSet::new();
-        for key in keys {
-            let single = KeyRange::Single(set.key(&format!("items/{key}")));
-            let read = RangeRequest {
-                serializable: true,
-                ..RangeRequest::new(single)
-            };
-            let read = self
-                .handle
-                .range(caller, read)
-                .await
-                .map_err(Problem::of_read)?;
-            if read.kvs.first().is_some_and(|kv| is_sealed(&kv.value)) {
-                secrets.insert((*key).to_owned());
-            }
-            consume_budget().await;
-        }
-        Ok(secrets)
-    }
+/// An item of `set` for a response. With a `vault`, a secret appears in the clear.
+pub(crate) fn shown(
+    vault: Option<&Vault>,
+    set: &ConfigSet,
+    key: &str,
+    item: &Item,
+) -> Result<ItemDocument, Error> {
+    let Some(vault) = vault.filter(|_| is_sealed(&item.value)) else {
+        return Ok(document(item));
+    };
+    Ok(ItemDocument {
+        secret: true,
+        ..document(&vault.open(set, key, item)?)
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use configuration::item::plain_item;
     use serde_json::json;
 
     use super::*;
 
     #[test]
     fn a_secret_has_no_value() {
-        let secret = of_plain(&json!("quorate-secret-1:x"));
+        let secret = plain_item(&json!("quorate-secret-1:x"));
         let items = Items::from([
             ("password".to_owned(), secret),
-            ("user".to_owned(), of_plain(&json!("ann"))),
+            ("user".to_owned(), plain_item(&json!("ann"))),
         ]);
         let expected = json!({"values": {"user": "ann"}, "secrets": ["password"]});
-        assert_eq!(serde_json::to_value(Plain::of(&items)).unwrap(), expected);
+        assert_eq!(serde_json::to_value(Plain::new(&items)).unwrap(), expected);
     }
 }

@@ -2,12 +2,15 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use configuration::set::{ConfigSet, check_client, check_item, check_name, parse_version};
+use configuration::set::{ConfigSet, check_client, check_item, parse_version};
+use recipes::names::{escape_in_path, namespace_url};
 use utoipa::IntoParams;
 
 use crate::problem::Problem;
 use crate::request::path::Params;
-use crate::request::url::{self, escape_in_path};
+
+/// The name of the label that clients follow.
+pub(crate) const LIVE: &str = "live";
 
 /// The path parameters of a set, for the descriptions of operations.
 #[derive(IntoParams)]
@@ -38,11 +41,8 @@ pub(crate) struct ReleasePath {
     pub(crate) version: u64,
 }
 
-/// Path of a label: `…/configs/{app}/{env}/labels/{label}`.
-pub(crate) struct LabelPath {
-    pub(crate) set: ConfigSet,
-    pub(crate) label: String,
-}
+/// Path of the label: `…/configs/{app}/{env}/labels/live`.
+pub(crate) struct LabelPath(pub(crate) ConfigSet);
 
 /// Path of a client: `…/configs/{app}/{env}/clients/{client}`.
 pub(crate) struct ClientPath {
@@ -54,7 +54,7 @@ pub(crate) struct ClientPath {
 pub(crate) fn set_url(set: &ConfigSet) -> String {
     format!(
         "{}/configs/{}/{}",
-        url::of_namespace(&set.namespace),
+        namespace_url(&set.namespace),
         set.app,
         set.env
     )
@@ -82,7 +82,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SetPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        set_of(&Params::of(parts, state).await?).map(Self)
+        set_of(&Params::extract(parts, state).await?).map(Self)
     }
 }
 
@@ -90,7 +90,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ItemPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         let key = params.part("key");
         check_item(key)?;
         Ok(Self {
@@ -104,7 +104,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ReleasePath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         Ok(Self {
             set: set_of(&params)?,
             version: parse_version(params.part("version"))?,
@@ -116,13 +116,14 @@ impl<S: Send + Sync> FromRequestParts<S> for LabelPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         let label = params.part("label");
-        check_name("a label", label)?;
-        Ok(Self {
-            set: set_of(&params)?,
-            label: label.to_owned(),
-        })
+        if label != LIVE {
+            return Err(Problem::invalid(format!(
+                "there is no label {label:?}; the only label is {LIVE:?}"
+            )));
+        }
+        set_of(&params).map(Self)
     }
 }
 
@@ -130,7 +131,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClientPath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let params = Params::of(parts, state).await?;
+        let params = Params::extract(parts, state).await?;
         let client = params.part("client");
         check_client(client)?;
         Ok(Self {

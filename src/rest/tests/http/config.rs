@@ -1,4 +1,4 @@
-//! Configuration: drafts, layers, labels, schemas, secrets and flags, as clients see them.
+//! Configuration: drafts, the label, schemas, secrets and flags, as clients see them.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -7,18 +7,18 @@ use crate::support::{Client, RestMember, TestResponse, joined};
 
 const SET: &str = "/v1/configs/shop/prod";
 
-async fn put_item(client: Client, env: &str, key: &str, value: &'static str) -> TestResponse {
-    let path = format!("/v1/configs/shop/{env}/draft/{key}");
+async fn put_item(client: Client, key: &str, value: &'static str) -> TestResponse {
+    let path = format!("{SET}/draft/{key}");
     client
         .call(Method::PUT, &path, &[("content-type", "text/plain")], value)
         .await
 }
 
 /// Publishes changes of the live release.
-async fn publish(client: Client, env: &str, changes: Value) -> Value {
+async fn publish(client: Client, changes: Value) -> Value {
     let request = json!({"changes": changes}).to_string();
     client
-        .post(&format!("/v1/configs/shop/{env}/releases"), &request)
+        .post(&format!("{SET}/releases"), &request)
         .await
         .expect(201)
 }
@@ -27,7 +27,7 @@ async fn publish(client: Client, env: &str, changes: Value) -> Value {
 async fn an_item_keeps_its_bytes_and_media_type() {
     let member = RestMember::start().await;
     let client = member.client;
-    let written = put_item(client, "prod", "pool/max.size", "50").await;
+    let written = put_item(client, "pool/max.size", "50").await;
     let document = written.expect(201);
     assert_eq!(
         (&document["created"], &document["value"]),
@@ -172,13 +172,13 @@ async fn a_draft_without_its_edits_is_the_live_release() {
         .put(&format!("{SET}/schema"), r#"{"type":"object"}"#)
         .await
         .expect(204);
-    put_item(client, "prod", "a", "1").await;
+    put_item(client, "a", "1").await;
     client
         .post(&format!("{SET}/releases"), "")
         .await
         .expect(201);
-    put_item(client, "prod", "a", "2").await;
-    put_item(client, "prod", "b", "2").await;
+    put_item(client, "a", "2").await;
+    put_item(client, "b", "2").await;
     client.delete(&format!("{SET}/schema")).await.expect(204);
     for _ in 0..2 {
         client.delete(&format!("{SET}/draft")).await.expect(204);
@@ -193,7 +193,7 @@ async fn a_draft_without_its_edits_is_the_live_release() {
 async fn a_release_reaches_its_readers_in_one_step() {
     let member = RestMember::start().await;
     let client = member.client;
-    put_item(client, "prod", "pool", "50").await;
+    put_item(client, "pool", "50").await;
     client.get(SET).await.problem(404, "config-not-found");
     let release = client
         .post(&format!("{SET}/releases"), r#"{"message":"first"}"#)
@@ -214,17 +214,17 @@ async fn a_release_reaches_its_readers_in_one_step() {
     let read = client.get(SET).await;
     assert_eq!(read.header("config-version"), "1");
     let etag = read.header("etag").to_owned();
-    assert!(etag.starts_with("\"base:0,prod:1."), "{etag}");
+    assert!(etag.starts_with("\"1."), "{etag}");
     assert_eq!(read.json()["values"], json!({"pool": "50"}));
     let known = [("if-none-match", etag.as_str())];
     assert_eq!(client.call(Method::GET, SET, &known, "").await.status, 304);
-    put_item(client, "prod", "pool", "60").await;
+    put_item(client, "pool", "60").await;
     assert_eq!(
         client.call(Method::GET, SET, &known, "").await.status,
         304,
         "clients do not see a draft"
     );
-    let release = publish(client, "prod", json!({"pool": "70", "new": {"a": 1}})).await;
+    let release = publish(client, json!({"pool": "70", "new": {"a": 1}})).await;
     assert_eq!(
         (&release["base"], &release["label"]),
         (&json!(1), &json!("live"))
@@ -235,85 +235,25 @@ async fn a_release_reaches_its_readers_in_one_step() {
         .get(&format!("{SET}?version=1&view=full"))
         .await
         .expect(200);
-    assert_eq!(
-        pinned["layers"],
-        json!([{"env": "base"}, {"env": "prod", "version": 1}])
-    );
-    let item =
-        json!({"value": "50", "encoding": "utf8", "content_type": "text/plain", "layer": "prod"});
+    let item = json!({"value": "50", "encoding": "utf8", "content_type": "text/plain"});
     assert_eq!(pinned["items"], json!({"pool": item}));
     member.stop().await;
 }
 
 #[tokio::test]
-async fn layers_lie_upon_each_other() {
+async fn the_label_moves_and_has_the_revision() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "base", json!({"a": "base", "b": "base"})).await;
-    publish(client, "prod", json!({"b": "prod", "c": "prod"})).await;
-    publish(client, "prod.eu", json!({"c": "eu"})).await;
-    let values = async |query: &str| {
-        client
-            .get(&format!("{SET}?view=values{query}"))
-            .await
-            .expect(200)
-    };
-    assert_eq!(
-        values("").await,
-        json!({"a": "base", "b": "prod", "c": "prod"})
-    );
-    assert_eq!(
-        values("&cluster=eu").await,
-        json!({"a": "base", "b": "prod", "c": "eu"})
-    );
-    assert_eq!(
-        values("&layers=prod").await,
-        json!({"b": "prod", "c": "prod"})
-    );
-    assert_eq!(
-        values("&layers=prod,base").await,
-        json!({"a": "base", "b": "base", "c": "prod"})
-    );
-    let cluster = client
-        .get(&format!("{SET}?view=full&cluster=eu"))
-        .await
-        .expect(200);
-    assert_eq!(cluster["items"]["c"]["layer"], "prod.eu");
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_label_moves_and_has_the_revision() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
-    let unlabelled = json!({"changes": {"a": "2"}, "label": null}).to_string();
-    client
-        .post(&format!("{SET}/releases"), &unlabelled)
-        .await
-        .expect(201);
-    let path = format!("{SET}/labels/stable");
+    publish(client, json!({"a": "1"})).await;
+    publish(client, json!({"a": "2"})).await;
+    let path = format!("{SET}/labels/live");
     client
         .put(&path, r#"{"version":3}"#)
         .await
         .problem(404, "config-not-found");
     let moved = client.put(&path, r#"{"version":2}"#).await;
-    moved.expect(201);
+    moved.expect(200);
     let etag = moved.header("etag").to_owned();
-    let values = async |query: &str| {
-        client
-            .get(&format!("{SET}?view=values{query}"))
-            .await
-            .expect(200)
-    };
-    assert_eq!(
-        (values("&label=stable").await, values("").await),
-        (json!({"a": "2"}), json!({"a": "1"}))
-    );
-    client
-        .get(&format!("{SET}?label=other"))
-        .await
-        .problem(404, "config-not-found");
     let json = ("content-type", "application/json");
     let moves = async |etag: &str| {
         let headers = [json, ("if-match", etag)];
@@ -323,25 +263,17 @@ async fn a_label_moves_and_has_the_revision() {
     };
     moves(&etag).await.expect(200);
     moves(&etag).await.problem(412, "version-conflict");
-    let first = client
-        .get(&format!("{SET}/labels?limit=1"))
-        .await
-        .expect(200);
+    let label = client.get(&path).await.expect(200);
     assert_eq!(
-        (&first["items"][0]["name"], &first["items"][0]["version"]),
-        (&json!("live"), &json!(1))
+        (&label["name"], &label["resource"], &label["version"]),
+        (&json!("live"), &json!(path), &json!(1))
     );
-    let token = first["next_page_token"].as_str().expect("there is more");
-    let rest = client
-        .get(&format!("{SET}/labels?limit=1&page_token={token}"))
-        .await
-        .expect(200);
     assert_eq!(
-        (&rest["items"][0]["resource"], rest.get("next_page_token")),
-        (&json!(path), None)
+        client.get(SET).await.expect(200)["values"],
+        json!({"a": "1"})
     );
-    client.delete(&path).await.expect(204);
-    client.get(&path).await.problem(404, "config-not-found");
+    let draft = client.get(&format!("{SET}/draft")).await.expect(200);
+    assert_eq!(draft["values"], json!({"a": "2"}));
     member.stop().await;
 }
 
@@ -423,7 +355,7 @@ async fn a_schema_is_kept_with_the_release_that_satisfied_it() {
 async fn a_reader_waits_until_there_is_something_else() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1"})).await;
     let etag = client.get(SET).await.header("etag").to_owned();
     let known = [("if-none-match", etag.as_str())];
     let path = format!("{SET}?wait=1ms");
@@ -437,10 +369,10 @@ async fn a_reader_waits_until_there_is_something_else() {
             .call(Method::GET, &format!("{SET}?wait=10m"), &known, "")
             .await
     });
-    publish(client, "base", json!({"b": "1"})).await;
+    publish(client, json!({"b": "1"})).await;
     let response = joined(waiting).await;
     assert_eq!(response.status, 200);
-    assert!(response.header("etag").starts_with("\"base:1,prod:1."));
+    assert!(response.header("etag").starts_with("\"2."));
     assert_eq!(response.json()["values"], json!({"a": "1", "b": "1"}));
     member.stop().await;
 }
@@ -454,8 +386,7 @@ async fn a_reader_waits_for_the_first_release() {
         .await
         .problem(404, "config-not-found");
     let waiting = tokio::spawn(async move { client.get(&format!("{SET}?wait=10m")).await });
-    publish(client, "base", json!({"b": "1"})).await;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1", "b": "1"})).await;
     assert_eq!(
         joined(waiting).await.expect(200)["values"],
         json!({"a": "1", "b": "1"})
@@ -476,7 +407,7 @@ async fn a_secret_is_sealed_where_it_is_kept() {
         )
         .await;
     assert_eq!(secret.expect(201).get("value"), None);
-    put_item(client, "prod", "user", "ann").await;
+    put_item(client, "user", "ann").await;
     let release = client
         .post(&format!("{SET}/releases"), "")
         .await
@@ -503,10 +434,7 @@ async fn a_secret_is_sealed_where_it_is_kept() {
         (&hidden["values"], &hidden["secrets"]),
         (&json!({"user": "ann"}), &json!(["password"]))
     );
-    assert_eq!(
-        hidden["items"]["password"],
-        json!({"secret": true, "layer": "prod"})
-    );
+    assert_eq!(hidden["items"]["password"], json!({"secret": true}));
     let shown = client.get(&format!("{SET}?secrets=reveal")).await;
     assert_eq!(shown.header("cache-control"), "no-store");
     assert_eq!(
@@ -568,7 +496,6 @@ async fn flags_are_evaluated_as_openfeature_asks() {
     };
     publish(
         client,
-        "prod",
         json!({"checkout": flag("on"), "pool": 7, "limits": {"cpu": 2}}),
     )
     .await;
@@ -661,7 +588,7 @@ async fn flags_go_by_their_rules() {
         "defaultVariant": "off",
         "targeting": rule
     });
-    publish(client, "prod", json!({"checkout": flag})).await;
+    publish(client, json!({"checkout": flag})).await;
     let path = format!("{SET}/ofrep/v1/evaluate/flags/checkout");
     let value = async |context: Value| {
         let evaluated = client

@@ -74,11 +74,6 @@ async fn a_client_is_behind_its_own_expected_release() {
         left["counts"],
         json!({"1": {"applied": 1}, "2": {"applied": 2}})
     );
-    assert_eq!(
-        names(&list("behind=true&label=stable").await),
-        [""; 0],
-        "a missing label requires no release"
-    );
     client
         .delete(&format!("/v1/sessions/{session}"))
         .await

@@ -163,9 +163,10 @@ async fn the_list_has_counts_for_each_configuration() {
     publish(client, json!({"message": "first"}))
         .await
         .expect(201);
+    let rollout = json!({"steps": [{"percent": 100, "min_acks": 9}]});
     publish(
         client,
-        json!({"message": "try", "changes": {"a": 2}, "label": "canary"}),
+        json!({"message": "try", "changes": {"a": 1}, "rollout": rollout}),
     )
     .await
     .expect(201);
@@ -269,33 +270,29 @@ async fn history_outlives_compaction() {
 }
 
 #[tokio::test]
+async fn concurrent_releases_lose_no_change() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let releases = ["a", "b", "c", "d"].map(|key| publish(client, json!({"changes": {key: 1}})));
+    for response in futures::future::join_all(releases).await {
+        response.expect(201);
+    }
+    assert_eq!(live(client).await, json!({"a": 1, "b": 1, "c": 1, "d": 1}));
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn changes_refer_to_the_live_release() {
     let member = RestMember::start().await;
     let client = member.client;
     publish(client, json!({"changes": {"a": 1, "b": 1}}))
         .await
         .expect(201);
-    let canary = publish(client, json!({"changes": {"a": 2}, "label": "canary"}))
+    publish(client, json!({"changes": {"a": 2}}))
         .await
         .expect(201);
-    assert_eq!(
-        (&canary["base"], &canary["label"]),
-        (&json!(1), &json!("canary")),
-        "there was no canary before"
-    );
-    assert_eq!(
-        client
-            .get(&format!("{SET}?view=values&label=canary"))
-            .await
-            .expect(200),
-        json!({"a": 2, "b": 1})
-    );
-    assert_eq!(
-        draft(client).await,
-        json!({"a": 1, "b": 1}),
-        "changes for another label do not reach the draft"
-    );
-    let next = publish(client, json!({"changes": {"b": null}, "label": "canary"}))
+    assert_eq!(live(client).await, json!({"a": 2, "b": 1}));
+    let next = publish(client, json!({"changes": {"b": null}}))
         .await
         .expect(201);
     assert_eq!(
@@ -492,10 +489,6 @@ async fn one_request_replaces_a_rollout() {
         live(client).await,
         json!({"checkout": false, "pool": 1, "new": 1})
     );
-    let nowhere = json!({"label": null, "abort_rollout": true});
-    publish(client, nowhere)
-        .await
-        .problem(400, "invalid-request");
     member.stop().await;
 }
 

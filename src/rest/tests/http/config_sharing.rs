@@ -81,7 +81,7 @@ async fn a_release_is_parsed_and_rendered_once() {
     let member = RestMember::start().await;
     let client = member.client;
     let first = publish(client, "prod", json!({"flag": true})).await;
-    let large = "x".repeat(2 * api::INLINE_BYTES_MAX);
+    let large = "x".repeat(2 * server::INLINE_BYTES_MAX);
     publish(client, "prod", json!({"large": large})).await;
     let read_all = async || {
         follow(client, "", &[]).await;
@@ -134,23 +134,6 @@ async fn a_release_with_the_number_of_a_deleted_one_has_its_own_values() {
 }
 
 #[tokio::test]
-async fn any_item_of_a_higher_layer_replaces_a_flag() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    publish(client, "base", json!({"a": true, "b": true, "c": true})).await;
-    publish(client, "prod", json!({"b": false, "c": "text"})).await;
-    let a = evaluate(client, "flags/a").await;
-    let b = evaluate(client, "flags/b").await;
-    assert_eq!([&a["value"], &b["value"]], [true, false]);
-    assert_eq!(
-        evaluate(client, "flags/c").await["errorCode"],
-        "PARSE_ERROR"
-    );
-    assert_eq!(evaluate(client, "flags").await["flags"], json!([a, b]));
-    member.stop().await;
-}
-
-#[tokio::test]
 async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for() {
     let member = RestMember::start().await;
     let client = member.client;
@@ -193,8 +176,8 @@ async fn each_client_gets_its_own_format_and_only_the_secrets_that_it_asks_for()
 async fn a_cached_release_needs_the_right_to_its_key() {
     let member = secured(None).await;
     let handle = member.handle();
-    for pointer in ["base/labels/", "base/rollout", "prod/"] {
-        let root = Identity::of_user(ROOT.to_owned(), handle.auth().current().revision());
+    for pointer in ["prod/labels/", "prod/rollout"] {
+        let root = Identity::from_user(ROOT.to_owned(), handle.auth().current().revision());
         let grant = AuthCommand::RoleGrantPermission {
             role: "alice".to_owned(),
             permission: Permission {
@@ -204,20 +187,23 @@ async fn a_cached_release_needs_the_right_to_its_key() {
         };
         handle.auth().change(root, grant).await.expect("allowed");
     }
-    let svc = User::of(&member, "svc").await;
-    let alice = User::of(&member, "alice").await;
-    let publish = async |env| {
-        let path = format!("/v1/configs/shop/{env}/releases");
-        svc.call(Method::POST, &path, r#"{"changes":{"a":true}}"#)
-            .await
-            .expect(201);
-    };
-    publish("prod").await;
+    let svc = User::create(&member, "svc").await;
+    let alice = User::create(&member, "alice").await;
     let mut allowed = follow(member.client, "", &[("authorization", &svc.token)]).await;
     let mut denied = follow(member.client, "", &[("authorization", &alice.token)]).await;
-    publish("base").await;
+    svc.call(
+        Method::POST,
+        &format!("{SET}/releases"),
+        r#"{"changes":{"a":true}}"#,
+    )
+    .await
+    .expect(201);
     next(&mut allowed, "release").await;
-    assert_eq!(next(&mut denied, "problem").await.data["status"], 403);
+    next(&mut denied, "auth-expired").await;
+    alice
+        .call(Method::GET, &format!("{SET}/events"), "")
+        .await
+        .expect(403);
     for (user, status) in [(&svc, 200), (&alice, 403)] {
         user.call(Method::GET, SET, "").await.expect(status);
         let flag = format!("{SET}/ofrep/v1/evaluate/flags/a");
@@ -247,7 +233,8 @@ async fn a_report_within_a_step_wakes_no_follower() {
         .put(&format!("{SET}/clients/web-1"), &report.to_string())
         .await
         .expect(201);
-    let id = publish(client, "base", json!({"b": 1})).await;
+    let aborted = client.post(&format!("{SET}/rollout/abort"), "").await;
+    let id = format!("{EPOCH}.{}", aborted.header("revision"));
     assert_eq!(next(&mut events, "message").await.id, id);
     member.stop().await;
 }

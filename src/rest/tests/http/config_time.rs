@@ -1,9 +1,7 @@
-//! Rollouts and time: steps with a minimum duration, and releases with a start time.
+//! Rollouts and time: steps with a minimum duration.
 
 use http::Method;
 use serde_json::{Value, json};
-use time::format_description::well_known::Rfc3339;
-use time::{Duration, OffsetDateTime};
 
 use crate::support::{Client, Events, RestMember};
 
@@ -71,52 +69,5 @@ async fn a_step_bakes_before_the_next_begins() {
         .post(&format!("{SET}/releases"), &endless)
         .await
         .problem(400, "invalid-request");
-    member.stop().await;
-}
-
-#[tokio::test]
-async fn a_release_waits_for_its_time_and_can_be_called_off() {
-    let member = RestMember::start().await;
-    let client = member.client;
-    let mut events = follow(client).await;
-    publish(
-        client,
-        json!({"changes": {"a": "2"}, "publish_at": "2999-01-01T01:00:00+01:00"}),
-    )
-    .await;
-    let scheduled = rollout(client).await;
-    assert_eq!(
-        (&scheduled["state"], &scheduled["begins_at"]),
-        (&json!("scheduled"), &json!("2999-01-01T00:00:00.000Z"))
-    );
-    client
-        .post(&format!("{SET}/releases"), "{}")
-        .await
-        .problem(409, "rollout-active");
-    let aborted = client
-        .post(&format!("{SET}/rollout/abort"), "")
-        .await
-        .expect(200);
-    assert_eq!(
-        (&aborted["state"], &aborted["reverted"]),
-        (&json!("aborted"), &json!(["a"])),
-        "it leaves the draft"
-    );
-    let soon = (OffsetDateTime::now_utc() + Duration::seconds(3))
-        .format(&Rfc3339)
-        .unwrap();
-    publish(client, json!({"changes": {"a": "3"}, "publish_at": soon})).await;
-    assert_eq!(events.expect("release").await.data["version"], 3);
-    assert!(OffsetDateTime::now_utc() >= OffsetDateTime::parse(&soon, &Rfc3339).unwrap());
-    for request in [
-        json!({"publish_at": soon}),
-        json!({"publish_at": "soon"}),
-        json!({"publish_at": 7}),
-    ] {
-        client
-            .post(&format!("{SET}/releases"), &request.to_string())
-            .await
-            .problem(400, "invalid-request");
-    }
     member.stop().await;
 }

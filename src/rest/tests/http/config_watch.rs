@@ -11,11 +11,9 @@ use crate::support::{Client, EPOCH, Events, RestMember, seconds};
 
 const SET: &str = "/v1/configs/shop/prod";
 
-async fn publish(client: Client, env: &str, changes: Value) -> i64 {
+async fn publish(client: Client, changes: Value) -> i64 {
     let request = json!({"changes": changes}).to_string();
-    let response = client
-        .post(&format!("/v1/configs/shop/{env}/releases"), &request)
-        .await;
+    let response = client.post(&format!("{SET}/releases"), &request).await;
     response.expect(201);
     response.header("revision").parse().expect("a revision")
 }
@@ -52,8 +50,7 @@ fn changes(data: &Value) -> Vec<(&str, &str, &Value)> {
 async fn a_release_is_one_event_for_all_its_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    let base = publish(client, "base", json!({"a": "base", "b": "base"})).await;
-    let first = publish(client, "prod", json!({"b": "1", "c": "1"})).await;
+    let first = publish(client, json!({"a": "1", "b": "1", "c": "1"})).await;
     let mut events = watch(client, "view=full", &[]).await;
     let snapshot = events.expect("snapshot").await;
     assert_eq!(
@@ -62,15 +59,14 @@ async fn a_release_is_one_event_for_all_its_changes() {
     );
     assert_eq!(
         snapshot.data["values"],
-        json!({"a": "base", "b": "1", "c": "1"})
+        json!({"a": "1", "b": "1", "c": "1"})
     );
     assert_eq!(
         snapshot.data["items"]["b"],
         json!({"value": "1", "encoding": "utf8",
-        "content_type": "text/plain; charset=utf-8", "layer": "prod"})
+        "content_type": "text/plain; charset=utf-8"})
     );
-    assert!(base < first);
-    let second = publish(client, "prod", json!({"b": null, "c": "2", "d": "2"})).await;
+    let second = publish(client, json!({"b": "2", "c": "2", "d": "2"})).await;
     let release = events.expect("release").await;
     assert_eq!(
         (release.id, &release.data["version"], &release.data["label"]),
@@ -79,15 +75,10 @@ async fn a_release_is_one_event_for_all_its_changes() {
     let two = json!("2");
     assert_eq!(
         changes(&release.data),
-        [
-            ("put", "b", &json!("base")),
-            ("put", "c", &two),
-            ("put", "d", &two)
-        ],
-        "without the item of the upper layer, that of the lower layer applies"
+        [("put", "b", &two), ("put", "c", &two), ("put", "d", &two)],
     );
     assert_eq!(release.data["changes"][1]["prev"]["value"], "1");
-    let third = publish(client, "base", json!({"b": null})).await;
+    let third = publish(client, json!({"b": null})).await;
     let release = events.expect("release").await;
     assert_eq!(
         (release.id, changes(&release.data)),
@@ -100,11 +91,11 @@ async fn a_release_is_one_event_for_all_its_changes() {
 async fn a_resumed_stream_has_exactly_the_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = publish(client, "prod", json!({"a": "1"})).await;
+    let first = publish(client, json!({"a": "1"})).await;
     let mut expected = Vec::new();
     for number in 2..5 {
-        expected.push(publish(client, "prod", json!({"a": number.to_string()})).await);
-        expected.push(publish(client, "base", json!({"b": number.to_string()})).await);
+        expected.push(publish(client, json!({"a": number.to_string()})).await);
+        expected.push(publish(client, json!({"b": number.to_string()})).await);
     }
     for (query, headers) in [
         (String::new(), vec![("last-event-id", id(first))]),
@@ -125,7 +116,7 @@ async fn a_resumed_stream_has_exactly_the_changes() {
     let document = client.get(SET).await.expect(200);
     let cursor = document["cursor"].as_str().expect("a text").to_owned();
     let mut events = watch(client, &format!("cursor={cursor}"), &[]).await;
-    let next = publish(client, "prod", json!({"a": "5"})).await;
+    let next = publish(client, json!({"a": "5"})).await;
     assert_eq!(
         events.expect("release").await.id,
         id(next),
@@ -138,8 +129,8 @@ async fn a_resumed_stream_has_exactly_the_changes() {
 async fn a_cursor_that_compaction_has_passed_is_a_reset() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = publish(client, "prod", json!({"a": "1"})).await;
-    let last = publish(client, "prod", json!({"a": "2"})).await;
+    let first = publish(client, json!({"a": "1"})).await;
+    let last = publish(client, json!({"a": "2"})).await;
     let handle = member.handle();
     let now = member.handle().revision();
     handle
@@ -158,7 +149,7 @@ async fn a_cursor_that_compaction_has_passed_is_a_reset() {
         (&json!(id(first)), &json!(id(last)))
     );
     assert_eq!(reset.data["values"], json!({"a": "2"}));
-    let next = publish(client, "prod", json!({"a": "3"})).await;
+    let next = publish(client, json!({"a": "3"})).await;
     assert_eq!(events.expect("release").await.id, id(next));
     let mut kept = watch(client, "", &[("last-event-id", &id(last))]).await;
     assert_eq!(
@@ -173,7 +164,7 @@ async fn a_cursor_that_compaction_has_passed_is_a_reset() {
 async fn a_cursor_of_another_history_is_a_reset() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1"})).await;
     for (cursor, reason) in [
         ("7.1", "epoch"),
         (&*id(1_000_000), "future"),
@@ -190,25 +181,26 @@ async fn a_cursor_of_another_history_is_a_reset() {
 }
 
 #[tokio::test]
-async fn drafts_and_other_labels_cause_no_events() {
+async fn drafts_and_aborted_rollouts_cause_no_events() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
     client
         .call(http::Method::PUT, &format!("{SET}/draft/a"), &[], "draft")
         .await
         .expect(200);
-    let kept = json!({"changes": {"a": "2"}, "label": null}).to_string();
+    let rollout = json!({"steps": [{"percent": 100}]});
+    let kept = json!({"changes": {"a": "2"}, "rollout": rollout}).to_string();
     client
         .post(&format!("{SET}/releases"), &kept)
         .await
         .expect(201);
     client
-        .put(&format!("{SET}/labels/other"), r#"{"version":2}"#)
+        .post(&format!("{SET}/rollout/abort"), "")
         .await
-        .expect(201);
+        .expect(200);
     let moved = client
         .put(&format!("{SET}/labels/live"), r#"{"version":2}"#)
         .await;
@@ -222,7 +214,7 @@ async fn drafts_and_other_labels_cause_no_events() {
 async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1"})).await;
     let mut first = watch(client, "client=web-1&client_labels=zone:a", &[]).await;
     let mut second = watch(client, "client=web-2", &[]).await;
     first.expect("snapshot").await;
@@ -255,19 +247,40 @@ async fn a_client_gets_a_release_with_its_step_of_the_rollout() {
 }
 
 #[tokio::test]
+async fn the_end_of_a_rollout_does_not_send_its_clients_back() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    publish(client, json!({"a": "1"})).await;
+    let request = json!({"changes": {"a": "2"}, "rollout": {"steps": [{"percent": 100}]}});
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
+        .expect(201);
+    let mut events = watch(client, "client=web-1", &[]).await;
+    assert_eq!(events.expect("snapshot").await.data["version"], 2);
+    // One revision ends the rollout, and then moves the label.
+    client
+        .post(&format!("{SET}/rollout/promote"), "")
+        .await
+        .expect(200);
+    let next = publish(client, json!({"a": "3"})).await;
+    assert_eq!(events.expect("release").await.id, id(next));
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_slow_client_gets_the_newest_state_once() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = publish(client, "prod", json!({"a": "0"})).await;
+    let first = publish(client, json!({"a": "0"})).await;
     // More than the queue and the buffers of the connection hold.
     let large = "x".repeat(300_000);
     let mut last = 0;
     let mut events = watch(client, "", &[]).await;
-    events.expect("snapshot").await;
+    assert_eq!(events.expect("snapshot").await.id, id(first));
     for number in 1..40 {
         last = publish(
             client,
-            "prod",
             json!({"a": number.to_string(), "large": format!("{number}{large}")}),
         )
         .await;
@@ -287,7 +300,7 @@ async fn a_slow_client_gets_the_newest_state_once() {
 async fn releases_and_events_count_as_followed_keys() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "1"})).await;
+    publish(client, json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
     let all = member
@@ -300,7 +313,7 @@ async fn releases_and_events_count_as_followed_keys() {
         .expect("the user is below its limit");
     client.get(SET).await.expect(200);
     client.get(&format!("{SET}/events")).await.expect(429);
-    publish(client, "prod", json!({"a": "2"})).await;
+    publish(client, json!({"a": "2"})).await;
     assert_eq!(events.expect("problem").await.data["status"], 429);
     drop(all);
     assert_eq!(
@@ -314,7 +327,7 @@ async fn releases_and_events_count_as_followed_keys() {
 async fn lines_of_json_are_the_same_events() {
     let member = RestMember::start().await;
     let client = member.client;
-    let first = publish(client, "prod", json!({"a": "1"})).await;
+    let first = publish(client, json!({"a": "1"})).await;
     let mut lines = watch(client, "", &[("accept", "application/x-ndjson")]).await;
     let line: Value = serde_json::from_str(&lines.line().await).expect("JSON");
     assert_eq!(
@@ -346,12 +359,12 @@ async fn a_stopping_member_sends_goaway_with_a_delay() {
 async fn a_large_release_waits_for_memory() {
     let member = RestMember::start().await;
     let client = member.client;
-    publish(client, "prod", json!({"a": "small"})).await;
+    publish(client, json!({"a": "small"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
     let memory = member.handle().memory().clone();
     let full = memory.count(Purpose::Responses, memory.bytes_max(Purpose::Responses) + 1);
-    let revision = publish(client, "prod", json!({"a": "x".repeat(20_000)})).await;
+    let revision = publish(client, json!({"a": "x".repeat(20_000)})).await;
     let mut release = pin!(events.expect("release"));
     let early = timeout(Duration::from_millis(300), &mut release).await;
     assert!(early.is_err(), "the event did not wait");

@@ -30,8 +30,8 @@ async fn deleted_resources_leave_no_key() {
     let session = client.session().await;
     let items: Map<_, _> = (0..1100).map(|n| (format!("k{n}"), json!(n))).collect();
     publish(client, SET, items.into()).await;
-    let later = r#"{"changes":{"a":1},"publish_at":"2999-01-01T00:00:00Z"}"#;
-    let report = json!({"session": session, "version": 1, "status": "applied"}).to_string();
+    let baking = r#"{"changes":{"a":1},"rollout":{"steps":[{"percent":100,"bake":"1h"}]}}"#;
+    let report = json!({"session": session, "version": 2, "status": "applied"}).to_string();
     for (method, path, body) in [
         (Method::PUT, "counters/a", r#"{"value":1}"#),
         (Method::PUT, "queues/a", r#"{"max_attempts":2}"#),
@@ -50,7 +50,7 @@ async fn deleted_resources_leave_no_key() {
             "cyclic-barriers/a/parties/ID",
             r#"{"parties":2}"#,
         ),
-        (Method::POST, "configs/shop/prod/releases", later),
+        (Method::POST, "configs/shop/prod/releases", baking),
         (Method::PUT, "configs/shop/prod/clients/a", &report),
     ] {
         let path = format!("/v1/{}", path.replace("ID", &session));
@@ -83,7 +83,7 @@ async fn deleted_resources_leave_no_key() {
 
 #[tokio::test]
 async fn each_deletion_needs_its_scope() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
     let user = |scope| User::with(&member, issuer.token("a", scope));
     let releases = format!("{SET}/releases");
@@ -126,15 +126,18 @@ async fn lists_and_streams_go_on_without_a_deleted_release() {
     publish(client, SET, json!({"old": 1})).await;
     let first = client.get(SET).await.expect(200);
     let pinned = format!("{SET}/events?version=1");
-    let mut pinned = client.events(Method::GET, &pinned, &[]).await;
-    pinned.expect("snapshot").await;
+    client
+        .events(Method::GET, &pinned, &[])
+        .await
+        .expect("snapshot")
+        .await;
     for version in 2..=4 {
         publish(client, SET, json!({"old": null, "new": version})).await;
     }
     client
-        .put(&format!("{SET}/labels/stable"), r#"{"version":2}"#)
+        .put(&format!("{SET}/labels/live"), r#"{"version":2}"#)
         .await
-        .expect(201);
+        .expect(200);
     for (version, status) in [(1, 204), (1, 204), (2, 409), (3, 204), (4, 409)] {
         client
             .delete(&format!("{SET}/releases/{version}"))
@@ -148,6 +151,10 @@ async fn lists_and_streams_go_on_without_a_deleted_release() {
     assert_eq!(page["items"][1]["version"], 2);
     assert_eq!(page["next_page_token"], Value::Null);
 
+    client
+        .put(&format!("{SET}/labels/live"), r#"{"version":4}"#)
+        .await
+        .expect(200);
     let resumed = format!(
         "{SET}/events?cursor={}",
         first["cursor"].as_str().expect("a cursor")
@@ -157,12 +164,7 @@ async fn lists_and_streams_go_on_without_a_deleted_release() {
         resumed.expect("reset").await.data["values"],
         json!({"new": 4})
     );
-    publish(client, "/v1/configs/shop/base", json!({"base": 1})).await;
-    let changes = pinned.expect("release").await.data["changes"].take();
-    assert_eq!(
-        (&changes[0]["key"], &changes[1]),
-        (&json!("base"), &Value::Null)
-    );
+    client.get(&pinned).await.problem(404, "config-not-found");
     member.stop().await;
 }
 

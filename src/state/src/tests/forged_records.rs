@@ -3,9 +3,11 @@
 use std::cell::Cell;
 
 use model::{Command, FixedBound, Identity, LeaseId, Rejection};
+use recipes::PutExpiring;
+use recipes::barrier::DropLatch;
 use recipes::config::EndWait;
-use recipes::sync::{DropLatch, Tick};
-use recipes::{OpenSession, PutExpiring};
+use recipes::schedule::Tick;
+use recipes::session::OpenSession;
 
 use super::grants::secured;
 use super::harness::{Harness, bytes, put, put_leased, recipe};
@@ -41,9 +43,9 @@ fn put_item(harness: &mut Harness, name: &str, lease: i64) {
 
 /// Forges a rollout whose timer deletes the items `a` and `b`, and ends its wait.
 fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
-    let rollout = r#"{"version":2,"label":"live","base":1,"begins_at_ms":7,"state":"running","step":0,
-        "is_baking":false,"applied":0,"failed":1,"ignored_failures":0,"on_failure":"rollback",
-        "steps":[{"percent":100,"min_acks":1,"bake_ms":0,"max_failures":0}]}"#;
+    let rollout = r#"{"version":2,"base":1,"state":"running","step":0,
+        "is_baking":true,"applied":0,"failed":1,"ignored_failures":0,"on_failure":"rollback",
+        "steps":[{"percent":50,"min_acks":1,"bake_ms":7,"max_failures":0}]}"#;
     for (key, value) in [
         (format!("{SET}releases/0000000000000001"), r#"{"items":{}}"#),
         (
@@ -53,7 +55,7 @@ fn roll_back(harness: &mut Harness) -> Result<(), Rejection> {
         (format!("{SET}rollout"), rollout),
         (
             format!("/_timers{SET}"),
-            r#"{"version":2,"step":0,"until_ms":7}"#,
+            r#"{"version":2,"step":0,"for_ms":7}"#,
         ),
     ] {
         as_cluster(harness, put(&key, value)).unwrap();

@@ -304,7 +304,7 @@ fn targeting_rules_fuzzed() {
         json!({"all": [{"missing_some": [1, ["a", "x.5"]]}, {"max": {"map": [[1], 2]}}]}),
     ];
     let context = json!({"age": i64::MAX, "x": [["y", -1], {}], "targetingKey": "a"});
-    let edits = Edits::of(rules.map(|rule| rule.to_string().into_bytes()));
+    let edits = Edits::new(rules.map(|rule| rule.to_string().into_bytes()));
     bolero::check!().with_generator(edits).for_each(|input| {
         if let Ok(rule) = serde_json::from_slice(input) {
             _ = apply_rule(&rule, &context);

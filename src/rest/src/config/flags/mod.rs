@@ -1,5 +1,4 @@
 //! Feature flags over HTTP. `configuration::flags` parses and evaluates them.
 
-pub(crate) mod check;
 pub(crate) mod events;
 pub(crate) mod ofrep;

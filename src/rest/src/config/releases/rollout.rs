@@ -8,33 +8,29 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use configuration::rollout::{Client, Planner, check_labels};
-use configuration::set::{ConfigSet, parse_version};
-use model::{KeyRange, RangeRequest, Revision};
+use configuration::rollout::check_labels;
+use configuration::set::ConfigSet;
+use coordination::config::rollout;
+use coordination::config::rollout::{RequestedPlan, RequestedStep};
 use recipes::config::{
-    ControlOutcome, ControlRollout, OnFailure, Plan, Rollout, RolloutAction, RolloutState, Scope,
+    BAKE_MS_MAX, ControlOutcome, OnFailure, Rollout, RolloutAction, RolloutState, STEPS_MAX, Scope,
     Step,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::config::clients;
 use crate::config::set::{SetParams, SetPath};
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
-use crate::request::query::Query;
+use crate::request::query::{Positive, Query};
 use crate::request::reply::reply;
-use crate::request::timestamp::Timestamp;
 use crate::state::Rest;
 
-/// Maximum number of steps of a plan.
-const STEPS_MAX: usize = 64;
-
 /// Longest `bake` of a step.
-const BAKE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+const BAKE_MAX: Duration = Duration::from_millis(BAKE_MS_MAX as u64);
 
 /// The steps by which a release reaches clients.
 #[derive(Clone, Debug, Deserialize, ToSchema)]
@@ -93,7 +89,6 @@ pub(crate) enum FailurePolicy {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "version": 42,
-    "label": "live",
     "base": 41,
     "state": "running",
     "step": 1,
@@ -111,15 +106,10 @@ pub(crate) enum FailurePolicy {
 pub(crate) struct RolloutDocument {
     /// The release.
     pub(crate) version: u64,
-    /// The label that will name the release.
-    pub(crate) label: String,
     /// The release to which its changes refer. Clients keep that one until the rollout reaches
     /// them. Absent for the first release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base: Option<u64>,
-    /// Start time, if the rollout has not begun.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) begins_at: Option<Timestamp>,
     /// Its state.
     pub(crate) state: RolloutStatus,
     /// The current step, counted from 1.
@@ -154,8 +144,6 @@ pub(crate) struct RolloutDocument {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum RolloutStatus {
-    /// The start time has not come. No client has the release.
-    Scheduled,
     /// The rollout proceeds as clients report.
     Running,
     /// All steps have succeeded, but none reaches all clients. Promote the release to give it to
@@ -173,14 +161,18 @@ pub(crate) enum RolloutStatus {
     Aborted,
 }
 
-impl PlanRequest {
-    /// Whether the plan depends on the number of clients.
-    pub(crate) fn counts_clients(&self) -> bool {
-        self.steps.iter().any(|step| step.min_acks.is_none())
-    }
+/// The parameter of a command for a rollout.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ControlParams {
+    /// Only if the rollout is of this release
+    #[param(value_type = Option<i64>)]
+    version: Option<Positive>,
+}
 
-    /// Checks the request, and converts it to a plan for these clients.
-    pub(crate) fn plan(&self, set: &ConfigSet, clients: &[Client]) -> Result<Plan, Problem> {
+impl PlanRequest {
+    /// Checks the request, and converts it to a plan.
+    pub(crate) fn plan(&self) -> Result<RequestedPlan, Problem> {
         if !(1..=STEPS_MAX).contains(&self.steps.len()) {
             return Err(Problem::invalid(format!(
                 "a rollout has 1 to {STEPS_MAX} steps"
@@ -190,22 +182,17 @@ impl PlanRequest {
             FailurePolicy::Halt => OnFailure::Halt,
             FailurePolicy::Rollback => OnFailure::Rollback,
         };
-        let mut planner = Planner::new(set, clients);
-        let mut steps = Vec::with_capacity(self.steps.len());
-        for request in &self.steps {
-            let mut step = request.step()?;
-            match request.min_acks {
-                Some(_) => planner.add(&step),
-                None => planner.fit_and_add(&mut step),
-            }
-            steps.push(step);
-        }
-        Ok(Plan { steps, on_failure })
+        let steps = self
+            .steps
+            .iter()
+            .map(StepRequest::step)
+            .collect::<Result<_, _>>()?;
+        Ok(RequestedPlan { steps, on_failure })
     }
 }
 
 impl StepRequest {
-    fn step(&self) -> Result<Step, Problem> {
+    fn step(&self) -> Result<RequestedStep, Problem> {
         let scope = match (self.percent, &self.selector) {
             (Some(percent), None) if (1..=100).contains(&percent) => Scope::Percent(percent),
             (None, Some(labels)) if !labels.is_empty() => {
@@ -229,15 +216,19 @@ impl StepRequest {
             .unwrap_or_default();
         let bake_ms =
             u32::try_from(bake.as_millis()).expect("30 days are less than 2^32 milliseconds");
-        Ok(Step {
+        let step = Step {
             scope,
             min_acks,
             bake_ms,
             max_failures: self.max_failures,
+        };
+        Ok(RequestedStep {
+            step,
+            is_fitted: self.min_acks.is_none(),
         })
     }
 
-    fn of(step: &Step) -> Self {
+    fn new(step: &Step) -> Self {
         let (percent, selector) = match &step.scope {
             Scope::Percent(percent) => (Some(*percent), None),
             Scope::Selector(labels) => (None, Some(labels.clone())),
@@ -256,7 +247,6 @@ impl StepRequest {
 impl From<&Rollout> for RolloutDocument {
     fn from(rollout: &Rollout) -> Self {
         let state = match rollout.state {
-            RolloutState::Running if rollout.begins_at_ms.is_some() => RolloutStatus::Scheduled,
             RolloutState::Running if rollout.is_ready => RolloutStatus::Ready,
             RolloutState::Running => RolloutStatus::Running,
             RolloutState::Paused => RolloutStatus::Paused,
@@ -271,9 +261,7 @@ impl From<&Rollout> for RolloutDocument {
         };
         Self {
             version: rollout.version,
-            label: rollout.label.clone(),
             base: rollout.base,
-            begins_at: rollout.begins_at_ms.and_then(Timestamp::of_ms),
             state,
             step: rollout.step + 1,
             baking: rollout.is_baking,
@@ -281,7 +269,7 @@ impl From<&Rollout> for RolloutDocument {
             applied: rollout.applied,
             failed: rollout.failed,
             ignored_failures: rollout.ignored_failures,
-            steps: rollout.plan.steps.iter().map(StepRequest::of).collect(),
+            steps: rollout.plan.steps.iter().map(StepRequest::new).collect(),
             on_failure,
             reverted: rollout.taken_back.reverted.clone(),
             kept: rollout.taken_back.kept.clone(),
@@ -305,40 +293,15 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     caller: Caller,
     SetPath(set): SetPath,
-    query: Query,
+    Query(()): Query<()>,
 ) -> Result<Response, Problem> {
-    query.finish()?;
-    let (revision, rollout) = read(&rest, &caller, &set).await?;
+    let (revision, rollout) = rollout::read(&rest.coordinator, &caller, &set).await?;
     let rollout = rollout.ok_or_else(no_rollout)?;
-    let mut document = RolloutDocument::from(&rollout);
-    let steps = rollout.steps_begun();
-    if !steps.is_empty() {
-        let selected = |clients: &[Client]| {
-            clients
-                .iter()
-                .filter(|client| client.is_selected(&set, steps))
-                .count()
-        };
-        document.selected = Some(clients::with_live_clients(&rest, &caller, &set, selected).await?);
-    }
+    let document = RolloutDocument {
+        selected: rollout::count_selected(&rest.coordinator, &caller, &set, &rollout).await?,
+        ..RolloutDocument::from(&rollout)
+    };
     Ok(reply(StatusCode::OK, revision, [], &document))
-}
-
-async fn read(
-    rest: &Rest,
-    caller: &Caller,
-    set: &ConfigSet,
-) -> Result<(Revision, Option<Rollout>), Problem> {
-    let read = RangeRequest::new(KeyRange::Single(set.key("rollout")));
-    let read = rest
-        .handle
-        .range(caller, read)
-        .await
-        .map_err(Problem::of_read)?;
-    Ok((
-        read.revision,
-        read.kvs.first().and_then(|kv| Rollout::parse(&kv.value)),
-    ))
 }
 
 fn no_rollout() -> Problem {
@@ -357,11 +320,7 @@ macro_rules! control {
             tag = "configuration",
             params(
                 SetParams,
-                (
-                    "version" = Option<i64>,
-                    Query,
-                    description = "Only if the rollout is of this release"
-                ),
+                ControlParams,
                 IfLock, IdempotencyKey,
             ),
             responses(
@@ -377,10 +336,10 @@ macro_rules! control {
         pub(crate) async fn $name(
             caller: Caller,
             SetPath(set): SetPath,
-            query: Query,
+            Query(params): Query<ControlParams>,
             Idempotent(rest, _): Idempotent<Body>,
         ) -> Result<Response, Problem> {
-            control(&rest, &caller, &set, query, RolloutAction::$action).await
+            control(&rest, &caller, &set, params, RolloutAction::$action).await
         }
     };
 }
@@ -403,8 +362,7 @@ control! {
 }
 
 control! {
-    /// Aborts a rollout, even before its start: all clients get the release that the label names.
-    /// Repeating it is safe.
+    /// Aborts a rollout: all clients get the live release. Repeating it is safe.
     ///
     /// The changes of the release leave the draft, so that the next release does not bring them
     /// back: `reverted` lists them. `kept` lists items that were edited since. If it was the first
@@ -416,36 +374,12 @@ async fn control(
     rest: &Rest,
     caller: &Caller,
     set: &ConfigSet,
-    mut query: Query,
+    params: ControlParams,
     action: RolloutAction,
 ) -> Result<Response, Problem> {
-    let version = query
-        .text("version")?
-        .map(|text| parse_version(&text))
-        .transpose()?;
-    query.finish()?;
-    let version = match version {
-        Some(version) => version,
-        // The newest rollout. The command names its release, so it cannot affect a rollout that
-        // begins meanwhile.
-        None => {
-            read(rest, caller, set)
-                .await?
-                .1
-                .ok_or_else(no_rollout)?
-                .version
-        }
-    };
-    let control = ControlRollout {
-        set: set.prefix(),
-        version,
-        action,
-    };
-    let (revision, outcome) = rest
-        .handle
-        .run(caller.identity(), control)
-        .await
-        .map_err(Problem::of_write)?;
+    let version = params.version.map(Positive::unsigned);
+    let (revision, outcome) =
+        rollout::control(&rest.coordinator, caller, set, version, action).await?;
     match outcome {
         ControlOutcome::Done(rollout) => Ok(reply(
             StatusCode::OK,

@@ -35,7 +35,7 @@ impl Format {
     }
 
     /// The format that `Content-Type` names; JSON by default.
-    fn of_body(headers: &HeaderMap) -> Result<Self, Problem> {
+    fn from_body(headers: &HeaderMap) -> Result<Self, Problem> {
         match body::essence(headers).as_str() {
             "" | "application/json" => Ok(Self::Json),
             YAML | "application/x-yaml" | "text/yaml" => Ok(Self::Yaml),
@@ -77,7 +77,7 @@ impl<S: Sync> FromRequest<S> for ImportBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
-        let format = Format::of_body(request.headers())?;
+        let format = Format::from_body(request.headers())?;
         let body = match format {
             Format::Json => body::read_json(request, LARGE_JSON_BYTES_MAX).await?,
             Format::Yaml => {

@@ -1,0 +1,107 @@
+//! The last report of a client, as a record in the store.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use recipes::RecordBound;
+use recipes::config::AckStatus;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Bound of a stored report. The largest one has 64 labels and two errors.
+const REPORT_BOUND: RecordBound = RecordBound {
+    bytes: 128 * 1024,
+    values: 128,
+};
+
+/// A client's report about a release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The release.
+    pub version: u64,
+    /// Its result at the client.
+    pub status: Status,
+    /// Error message of the client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The client's labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// The last release that the client could not apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<ClientFailure>,
+    /// Time of the first such report, in milliseconds since 1970.
+    pub at_ms: u64,
+}
+
+/// Result of a release at a client.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    /// The client runs with the release.
+    #[default]
+    Applied,
+    /// The client could not apply the release.
+    Failed,
+    /// The client refused the release.
+    Rejected,
+}
+
+/// A release that a client could not apply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClientFailure {
+    /// The release.
+    pub version: u64,
+    /// Error message of the client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+impl Report {
+    /// Parses a stored record; `None` for a value that another program wrote.
+    pub fn read(value: &[u8]) -> Option<Self> {
+        REPORT_BOUND.read(value)
+    }
+
+    /// The value to store.
+    pub fn write(&self) -> Bytes {
+        serde_json::to_vec(self)
+            .expect("texts and numbers are always JSON")
+            .into()
+    }
+
+    /// The record that follows the client's last one. It keeps a failure until the client applies
+    /// that release or a newer one. A repetition keeps the time, and so changes nothing.
+    pub fn after(mut self, before: Option<Self>) -> Self {
+        self.last_failure = match self.status {
+            Status::Applied => before
+                .as_ref()
+                .and_then(|before| before.last_failure.clone())
+                .filter(|failure| failure.version > self.version),
+            Status::Failed | Status::Rejected => Some(ClientFailure {
+                version: self.version,
+                error: self.error.clone(),
+            }),
+        };
+        let is_repeated = |before: &Self| {
+            *before
+                == Self {
+                    at_ms: before.at_ms,
+                    ..self.clone()
+                }
+        };
+        before.filter(is_repeated).unwrap_or(self)
+    }
+}
+
+impl From<Status> for AckStatus {
+    fn from(status: Status) -> Self {
+        match status {
+            Status::Applied => Self::Applied,
+            Status::Failed => Self::Failed,
+            Status::Rejected => Self::Rejected,
+        }
+    }
+}

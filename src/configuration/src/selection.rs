@@ -1,0 +1,114 @@
+//! Selects the one release that a client gets.
+//!
+//! A pinned version comes first. During a rollout, a client of a step that has begun gets the new
+//! release. All other clients get the live release.
+
+use std::sync::Arc;
+
+use recipes::config::{Rollout, Step, number};
+use recipes::json_memory;
+
+use crate::rollout::Client;
+use crate::set::ConfigSet;
+
+/// Longest rollout that can select a client, in bytes. Each read parses the rollout, and an
+/// active one is never longer.
+const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
+
+/// The configuration that a client requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// The set.
+    pub set: ConfigSet,
+    /// The pinned release.
+    pub version: Option<u64>,
+    /// The client, if it takes part in rollouts.
+    pub client: Option<Client>,
+}
+
+/// The releases to which the label and the rollout of a set lead. All its clients share them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Pointers {
+    live: Option<u64>,
+    rollout: Option<Arc<ActiveRollout>>,
+}
+
+/// The part of a rollout that selects clients. It lacks the counters, which each report changes.
+#[derive(Debug)]
+struct ActiveRollout {
+    version: u64,
+    steps_begun: Vec<Step>,
+    /// Estimated memory in bytes.
+    memory: usize,
+}
+
+impl Selection {
+    /// Selects the live release of `set`.
+    pub const fn live(set: ConfigSet) -> Self {
+        Self {
+            set,
+            version: None,
+            client: None,
+        }
+    }
+}
+
+impl Pointers {
+    /// Records the stored value of the label. `None` means that its key does not exist.
+    pub fn set_live(&mut self, value: Option<&[u8]>) {
+        self.live = value.and_then(number);
+    }
+
+    /// Records the stored value of the rollout. `None` means that its key does not exist.
+    pub fn set_rollout(&mut self, value: Option<&[u8]>) {
+        self.rollout = value.and_then(ActiveRollout::parse).map(Arc::new);
+    }
+
+    /// The number of the selected release; `None` if nothing is published for this client.
+    pub fn version(&self, selection: &Selection) -> Option<u64> {
+        let client = selection.client.as_ref();
+        selection
+            .version
+            .or_else(|| self.version_for(&selection.set, client))
+    }
+
+    /// As [`Self::version`], for a client of `set` that pins no release.
+    pub fn version_for(&self, set: &ConfigSet, client: Option<&Client>) -> Option<u64> {
+        match (&self.rollout, client) {
+            (Some(rollout), Some(client)) if client.is_selected(set, &rollout.steps_begun) => {
+                Some(rollout.version)
+            }
+            _ => self.live,
+        }
+    }
+
+    /// Estimates the memory of the rollout in bytes. The rest is small.
+    pub fn memory(&self) -> usize {
+        self.rollout.as_ref().map_or(0, |rollout| rollout.memory)
+    }
+}
+
+impl ActiveRollout {
+    /// Parses a stored rollout. `None` if it can select no client.
+    fn parse(value: &[u8]) -> Option<Self> {
+        if value.len() > ACTIVE_ROLLOUT_BYTES_MAX {
+            return None;
+        }
+        let rollout = Rollout::parse(value).filter(|rollout| !rollout.steps_begun().is_empty())?;
+        Some(Self {
+            version: rollout.version,
+            steps_begun: rollout.steps_begun().to_vec(),
+            memory: json_memory(value),
+        })
+    }
+}
+
+/// Ignores the estimate of the memory, which depends on the counters.
+impl PartialEq for ActiveRollout {
+    fn eq(&self, other: &Self) -> bool {
+        self.version == other.version && self.steps_begun == other.steps_begun
+    }
+}
+
+#[cfg(test)]
+mod tests;

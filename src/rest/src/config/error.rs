@@ -1,0 +1,51 @@
+//! Maps the errors of `coordination::config` to problems.
+
+use configuration::flags::InvalidFlag;
+use coordination::config::Error;
+
+use crate::problem::documents::Violation;
+use crate::problem::{Kind, Problem, ProblemExtensions};
+use crate::request::conditions::conflict;
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let problem = |kind| Self::new(kind, error.to_string());
+        match error {
+            Error::Read(error) => Self::from_read_error(error),
+            Error::Write(error) => Self::from_write_error(error),
+            Error::Content(error) => error.into(),
+            Error::InvalidFlags { summary, flags } => {
+                let violation = |InvalidFlag { pointer, detail }| Violation { pointer, detail };
+                Self::new(Kind::InvalidFlag, summary).with(ProblemExtensions {
+                    errors: Some(flags.into_iter().map(violation).collect()),
+                    ..ProblemExtensions::default()
+                })
+            }
+            Error::NoRelease { .. } => problem(Kind::ConfigNotFound),
+            Error::KeyChanged {
+                key,
+                current,
+                revision,
+            } => conflict(&key, current, revision),
+            Error::DraftChanged { revision } => problem(Kind::VersionConflict).seen_at(revision),
+            Error::LatestChanged { latest, revision } => {
+                let problem = match latest {
+                    0 => Self::new(Kind::VersionConflict, "there is no release yet"),
+                    _ => problem(Kind::VersionConflict),
+                };
+                problem.seen_at(revision).with(current_version(latest))
+            }
+            Error::RolloutActive { version } => {
+                problem(Kind::RolloutActive).with(current_version(version))
+            }
+            Error::Contended => problem(Kind::DraftChanged),
+        }
+    }
+}
+
+fn current_version(version: u64) -> ProblemExtensions {
+    ProblemExtensions {
+        current_version: Some(version),
+        ..ProblemExtensions::default()
+    }
+}

@@ -1,0 +1,144 @@
+//! A client gets one release of one set. A request for layers, for another label or for a later
+//! time is refused, and is not served as if it had not asked.
+
+use http::Method;
+use serde_json::json;
+
+use crate::support::{RestMember, TestResponse};
+
+const SET: &str = "/v1/configs/shop/prod";
+
+/// A member whose set has a live release with the flag `a`.
+async fn published() -> RestMember {
+    let member = RestMember::start().await;
+    member
+        .client
+        .post(&format!("{SET}/releases"), r#"{"changes":{"a":true}}"#)
+        .await
+        .expect(201);
+    member
+}
+
+#[track_caller]
+fn assert_refuses(response: &TestResponse, name: &str) {
+    let problem = response.problem(400, "invalid-request");
+    assert!(
+        problem["detail"].to_string().contains(name),
+        "{name}: {problem}"
+    );
+}
+
+#[tokio::test]
+async fn an_environment_inherits_nothing() {
+    let member = published().await;
+    let client = member.client;
+    client
+        .post(
+            "/v1/configs/shop/base/releases",
+            r#"{"changes":{"b":true}}"#,
+        )
+        .await
+        .expect(201);
+    assert_eq!(
+        client.get(SET).await.expect(200)["values"],
+        json!({"a": true})
+    );
+    client
+        .post(&format!("{SET}/ofrep/v1/evaluate/flags/b"), "{}")
+        .await
+        .expect(404);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn no_parameter_selects_layers_or_a_label() {
+    let member = published().await;
+    for (method, path) in [
+        (Method::GET, "/shop/prod"),
+        (Method::GET, "/shop/prod/events"),
+        (Method::GET, "/shop/prod/clients"),
+        (Method::POST, "/shop/prod/releases"),
+        (Method::POST, "/shop/prod/ofrep/v1/evaluate/flags"),
+        (Method::POST, "/shop/prod/ofrep/v1/evaluate/flags/a"),
+        (Method::GET, "/shop/prod/ofrep/v1/events"),
+        (Method::GET, ":export"),
+        (Method::POST, ":import"),
+    ] {
+        for (name, value) in [
+            ("layers", "base,prod"),
+            ("cluster", "eu"),
+            ("label", "stable"),
+        ] {
+            let path = format!("/v1/configs{path}?{name}={value}");
+            let response = member.client.call(method.clone(), &path, &[], "").await;
+            assert_refuses(&response, name);
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn no_release_or_import_has_layers_a_label_or_a_time() {
+    let member = published().await;
+    let client = member.client;
+    let before = member.handle().revision();
+    for (name, value) in [
+        ("label", json!("canary")),
+        ("label", json!(null)),
+        ("layers", json!(["base", "prod"])),
+        ("publish_at", json!("2999-01-01T00:00:00Z")),
+    ] {
+        let release = json!({"changes": {"a": false}, name: value}).to_string();
+        assert_refuses(
+            &client.post(&format!("{SET}/releases"), &release).await,
+            name,
+        );
+        let set = json!({"app": "shop", "env": "prod", "values": {"a": false}, name: value});
+        // JSON is also YAML.
+        for format in ["application/json", "application/yaml"] {
+            let import = json!({"sets": [set]}).to_string();
+            let headers = [("content-type", format)];
+            let response = client
+                .call(Method::POST, "/v1/configs:import", &headers, import)
+                .await;
+            assert_refuses(&response, name);
+        }
+    }
+    assert_eq!(member.handle().revision(), before);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn live_is_the_only_label_and_cannot_be_deleted() {
+    let member = published().await;
+    let client = member.client;
+    let before = member.handle().revision();
+    let stable = format!("{SET}/labels/stable");
+    assert_refuses(&client.get(&stable).await, "the only label");
+    assert_refuses(
+        &client.put(&stable, r#"{"version":1}"#).await,
+        "the only label",
+    );
+    client
+        .delete(&format!("{SET}/labels/live"))
+        .await
+        .expect(405);
+    client.get(&format!("{SET}/labels")).await.expect(404);
+    assert_eq!(member.handle().revision(), before);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_malformed_selection_is_refused() {
+    let member = published().await;
+    for (query, name) in [
+        ("version=0", "version"),
+        ("client=a/b", "client"),
+        ("client_labels=a:b", "client_labels"),
+        ("client=a&client_labels=ab", "labels"),
+        ("view=document", "view"),
+    ] {
+        assert_refuses(&member.client.get(&format!("{SET}?{query}")).await, name);
+    }
+    member.stop().await;
+}
