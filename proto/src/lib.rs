@@ -20,6 +20,10 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/client_api.bin"
 /// if no leader confirms that they are current.
 pub const SERIALIZABLE_SNAPSHOT: &str = "quorate-serializable";
 
+/// Metadata of `Auth.Authenticate`. With the value `true`, the member needs no leader. The token is
+/// then valid only at that member, and only for reads. etcd ignores it.
+pub const LOCAL_LOGIN: &str = "quorate-local-login";
+
 /// Key-value pairs and events.
 #[expect(
     missing_docs,

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use etcd_client::{Config, Credentials, Tls, Token};
 
 use crate::exit::Exit;
-use crate::flags::{Command, Global, MakeMirror};
+use crate::flags::{Command, EndpointTask, Global, MakeMirror, Member, Recipe};
 
 /// Minimum interval of pings that servers accept.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
@@ -69,6 +69,7 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
     Ok(Config {
         user: credentials(global.user.as_deref(), global.password.as_deref())?,
         token,
+        allow_local_login: responds_without_leader(command),
         tls: tls(global)?,
         connect_timeout: global.dial_timeout,
         request_timeout: if unhurried {
@@ -88,6 +89,18 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
         response_bytes_max: or(global.max_recv_bytes, default.response_bytes_max),
         ..default
     })
+}
+
+/// Whether a member without a leader has a useful response to a command.
+fn responds_without_leader(command: &Command) -> bool {
+    match command {
+        // The refusal of a linearizable snapshot names the flag for an old one.
+        Command::Recipe(Recipe::Status) | Command::Snapshot(_) => true,
+        Command::Endpoint(flags) => !matches!(flags.task, EndpointTask::Health),
+        Command::Get(flags) => flags.consistency == "s",
+        Command::Member(Member::List(flags)) => flags.consistency == "s",
+        _ => false,
+    }
 }
 
 /// Returns the settings of the client for the destination of a mirror.

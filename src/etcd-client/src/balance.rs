@@ -79,6 +79,22 @@ impl Balance {
         }
     }
 
+    /// Returns all members, beginning with the next choice.
+    pub(crate) fn ranked(&self) -> Vec<Chosen> {
+        let first = self.choose().number;
+        let chosen = |number: usize| Chosen {
+            number,
+            channel: self.members[number].channel.clone(),
+        };
+        (first..self.len()).chain(0..first).map(chosen).collect()
+    }
+
+    /// Makes a member the next choice.
+    pub(crate) fn prefer(&self, chosen: &Chosen) {
+        *self.members[chosen.number].avoided_until.lock() = None;
+        self.next.store(chosen.number, Ordering::Relaxed);
+    }
+
     /// Records the failure of a member, so that the next requests go to others.
     pub(crate) fn avoid(&self, chosen: &Chosen) {
         *self.members[chosen.number].avoided_until.lock() = Some(Instant::now() + AVOIDED_FOR);

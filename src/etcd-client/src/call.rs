@@ -6,21 +6,17 @@
 use std::future::Future;
 use std::time::Duration;
 
-use proto::etcdserverpb::AuthenticateRequest;
-use proto::etcdserverpb::auth_client::AuthClient;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
-use crate::balance::{Balance, Chosen, random};
+use crate::backoff::Backoff;
+use crate::balance::{Balance, Chosen};
 use crate::error::Failure;
+use crate::login::log_in;
 use crate::token::{METADATA, TokenCell, is_stale};
 use crate::{Config, Error};
-
-/// First backoff after all members have failed. It doubles up to [`BACKOFF_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(25);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of new tokens for one request. After that, the server's refusal is the result.
 const RENEWALS_MAX: usize = 3;
@@ -49,27 +45,6 @@ pub(crate) struct Caller {
     pub(crate) config: Config,
     balance: Balance,
     token: TokenCell,
-}
-
-/// Exponential backoff between attempts.
-#[derive(Debug)]
-pub(crate) struct Backoff(Duration);
-
-impl Backoff {
-    pub(crate) const fn new() -> Self {
-        Self(BACKOFF_MIN)
-    }
-
-    pub(crate) async fn wait(&mut self) {
-        // A random part is subtracted, so that clients which lost the same member do not all call
-        // the next one at once.
-        sleep(
-            self.0
-                .mul_f32(1.0 - f32::from(random().to_le_bytes()[0]) / 512.0),
-        )
-        .await;
-        self.0 = (self.0 * 2).min(BACKOFF_MAX);
-    }
 }
 
 impl Caller {
@@ -150,7 +125,7 @@ impl Caller {
             let was_sent = std::mem::replace(&mut attempt.is_sent, replay != Replay::Safe);
             let failure = match send(chosen.channel.clone(), request).await {
                 Ok(response) => return Ok(response.into_inner()),
-                Err(status) => Failure::of(status),
+                Err(status) => Failure::from_status(status),
             };
             attempt.is_sent = was_sent;
             attempt.reason = Some(failure.reason());
@@ -208,37 +183,9 @@ impl Caller {
             }
             return Ok(());
         };
-        let request = AuthenticateRequest {
-            name: user.name.clone(),
-            password: user.password.clone(),
-        };
-        let mut backoff = Backoff::new();
-        let mut number = 0;
-        loop {
-            number += 1;
-            let chosen = self.choose();
-            let failure = match AuthClient::new(chosen.channel.clone())
-                .authenticate(request.clone())
-                .await
-            {
-                Ok(response) => {
-                    self.token.put(Some(sendable(response.into_inner().token)?));
-                    return Ok(());
-                }
-                Err(status) if is_switched_off(&status) => {
-                    self.token.put(None);
-                    return Ok(());
-                }
-                Err(status) => Failure::of(status),
-            };
-            if !failure.is_transient() {
-                return Err(failure.into_error());
-            }
-            self.avoid(&chosen);
-            if number % self.balance.len() == 0 {
-                backoff.wait().await;
-            }
-        }
+        let token = log_in(&self.config, &self.balance, user).await?;
+        self.token.put(token.map(sendable).transpose()?);
+        Ok(())
     }
 }
 
@@ -274,9 +221,4 @@ impl Attempt {
 fn sendable(token: String) -> Result<MetadataValue<Ascii>, Error> {
     MetadataValue::try_from(token)
         .map_err(|_| Error::Config("the token has characters that cannot be sent".to_owned()))
-}
-
-fn is_switched_off(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition
-        && status.message() == "etcdserver: authentication is not enabled"
 }

@@ -41,6 +41,9 @@ pub struct Config {
     /// Makes members without a leader refuse watches, so that the client opens them at another
     /// member.
     pub require_leader: bool,
+    /// Lets one member check the password alone, if no leader confirms the login of `user`. The
+    /// client can then only read, and the data may be old.
+    pub allow_local_login: bool,
 }
 
 impl Config {
@@ -60,6 +63,7 @@ impl Config {
             request_bytes_max: 2 * 1024 * 1024,
             response_bytes_max: i32::MAX as usize,
             require_leader: true,
+            allow_local_login: false,
         }
     }
 

@@ -147,7 +147,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) fn of(status: Status) -> Self {
+    pub(crate) fn from_status(status: Status) -> Self {
         let Some(source) = status.source() else {
             return Self::Status(status);
         };

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use crate::call::Backoff;
+use crate::backoff::Backoff;
 use crate::error::Failure;
 use crate::token::is_stale;
 use crate::{Client, Error};
@@ -279,7 +279,7 @@ impl Renewal {
             return caller.renew(generation).await;
         }
         caller.avoid(&chosen);
-        match Failure::of(status) {
+        match Failure::from_status(status) {
             Failure::Status(status) if is_final(status.code()) => Err(Error::from_status(&status)),
             Failure::NeverSent(_) | Failure::Lost(_) | Failure::Status(_) => Ok(()),
         }

@@ -30,8 +30,10 @@
 mod config;
 mod error;
 
+mod backoff;
 mod balance;
 mod call;
+mod login;
 mod token;
 
 mod auth;

@@ -145,6 +145,6 @@ impl Snapshot {
         self.0
             .message()
             .await
-            .map_err(|status| Failure::of(status).into_error())
+            .map_err(|status| Failure::from_status(status).into_error())
     }
 }

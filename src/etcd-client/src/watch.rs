@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status, Streaming};
 
-use crate::call::Backoff;
+use crate::backoff::Backoff;
 use crate::error::Failure;
 use crate::token::{is_stale, is_stale_text};
 use crate::{Client, Error};
@@ -266,7 +266,7 @@ enum Opened {
 /// Returns an error if it ends the watch. After all others, the watch resumes. The rule is that of
 /// etcd's own client.
 fn check_status(status: Status) -> Result<(), Error> {
-    match Failure::of(status) {
+    match Failure::from_status(status) {
         Failure::NeverSent(_) | Failure::Lost(_) => Ok(()),
         Failure::Status(status)
             if matches!(status.code(), Code::Unavailable | Code::Internal) || is_stale(&status) =>

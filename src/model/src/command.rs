@@ -125,6 +125,8 @@ pub struct Identity {
     pub grant: Option<Arc<Grant>>,
     /// Name of a user's [tenant](Self::tenant), if the member has set one. It is not in the log.
     pub user_tenant: Option<String>,
+    /// Whether it comes from a login that no leader has confirmed. It never reaches the log.
+    pub is_read_only: bool,
 }
 
 /// Value of [`Identity::auth_revision`] for the cluster itself. No auth store reaches this
@@ -144,28 +146,31 @@ impl Identity {
             auth_revision: OF_THE_CLUSTER,
             grant: None,
             user_tenant: None,
+            is_read_only: false,
         }
     }
 
     /// A user of the auth store, authenticated at its revision `auth_revision`.
     #[must_use]
-    pub const fn of_user(name: String, auth_revision: u64) -> Self {
+    pub const fn from_user(name: String, auth_revision: u64) -> Self {
         Self {
             user: name,
             auth_revision,
             grant: None,
             user_tenant: None,
+            is_read_only: false,
         }
     }
 
     /// The subject of an access token.
     #[must_use]
-    pub const fn of_subject(name: String, grant: Arc<Grant>) -> Self {
+    pub const fn from_subject(name: String, grant: Arc<Grant>) -> Self {
         Self {
             user: name,
             auth_revision: 0,
             grant: Some(grant),
             user_tenant: None,
+            is_read_only: false,
         }
     }
 

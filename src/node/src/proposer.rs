@@ -8,7 +8,7 @@ use std::time::Duration;
 use admission::{Limit, Permit};
 use bytes::Bytes;
 use consensus::{Committed, ProposeError};
-use model::{Command, Identity, LogIndex, Proposal, Revision, Term};
+use model::{Command, Identity, LogIndex, Proposal, Rejection, Revision, Term};
 use state::Outcome;
 use tokio::time::Instant;
 
@@ -117,6 +117,17 @@ impl Proposer {
         Instant::now() + self.request_timeout
     }
 
+    /// Refuses an identity that may only read. With a leader, the error makes a client log in again.
+    pub(crate) fn permit(&self, identity: &Identity) -> Result<(), Error> {
+        if !identity.is_read_only {
+            return Ok(());
+        }
+        Err(match self.consensus.status().leader {
+            Some(_) => Rejection::InvalidAuthToken.into(),
+            None => Unavailable::NoLeader.into(),
+        })
+    }
+
     /// Encodes a proposal with a new id.
     pub(crate) fn encode(
         &self,
@@ -124,6 +135,7 @@ impl Proposer {
         command: Command,
         budget: u32,
     ) -> Result<Bytes, Error> {
+        self.permit(&identity)?;
         let proposal = Proposal {
             id: self.ids.proposal(),
             proposed_at_ms: (self.clock)(),

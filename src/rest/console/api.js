@@ -1,6 +1,7 @@
 // The member that served this page: requests, live data, and signing in.
 
 const TIMEOUT_MS = 8000;
+const LOGIN_TIMEOUT_MS = 4000;
 const POLL_MS = 3000;
 const RETRY_MS = 1000;
 const POLL_MAX_MS = 30000;
@@ -385,8 +386,23 @@ export async function signIn(name, password) {
   refresh();
 }
 
-/** @param {typeof login} body */
-const newToken = async (body) => (await callApi("POST", LOGIN, { body })).token;
+/**
+ * Without a quorum, the member checks the password alone. That token only
+ * reads: after the outage, a change gets 401 and so renews it.
+ * @param {typeof login} body
+ */
+async function newToken(body) {
+  const response = await callApi("POST", LOGIN, {
+    body,
+    headers: { "grpc-metadata-hasleader": "true" },
+    signal: AbortSignal.timeout(LOGIN_TIMEOUT_MS),
+  }).catch((error) => {
+    if (error.status !== 0 && error.status !== 503) throw error;
+    const headers = { "grpc-metadata-quorate-local-login": "true" };
+    return callApi("POST", LOGIN, { body, headers });
+  });
+  return response.token;
+}
 
 /**
  * @param {string} user

@@ -188,7 +188,11 @@ impl pb::maintenance_server::Maintenance for Maintenance {
             .respond(Method::Defragment, request, async |caller, _| {
                 let handle = self.context.handle();
                 handle.auth().permit_change(&caller).map_err(status)?;
-                handle.maintenance().defragment();
+                handle
+                    .maintenance()
+                    .defragment()
+                    .await
+                    .map_err(disk_status)?;
                 Ok(pb::DefragmentResponse { header: None })
             });
         result.await
@@ -255,7 +259,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                     maintenance
                         .serializable_backup(&caller)
                         .await
-                        .map_err(status)?
+                        .map_err(disk_status)?
                 } else {
                     maintenance.backup(&caller).await.map_err(backup_status)?
                 };
@@ -310,6 +314,16 @@ fn backup_status(error: node::Error) -> tonic::Status {
                  another member, or accept old data: quorate snapshot save --consistency=s FILE"
             ))
         }
+        other => disk_status(other),
+    }
+}
+
+/// The status of a job that needs disk space. etcd's text for that would point to the quota.
+fn disk_status(error: node::Error) -> tonic::Status {
+    match error {
+        node::Error::Rejected(model::Rejection::NoSpace) => tonic::Status::failed_precondition(
+            "the disk of this member is too full: free space on it, and try again",
+        ),
         other => status(other),
     }
 }

@@ -10,23 +10,18 @@ use tokio::sync::watch as latest;
 use crate::auth::auth_config::TokenKind;
 use crate::auth::jwt_tokens::{Jwt, JwtKeyError};
 use crate::auth::passwords::Passwords;
-use crate::auth::simple_tokens::SimpleTokens;
+use crate::auth::simple_tokens::{SimpleTokens, is_local};
 use crate::config::Config;
 
 /// Identifies the user that sent a request.
 #[derive(Debug)]
 pub(crate) struct Authentication {
-    pub(crate) tokens: Tokens,
+    pub(crate) simple: Arc<SimpleTokens>,
+    /// If it is set, it replaces all simple tokens but the local ones.
+    pub(crate) jwt: Option<Box<Jwt>>,
     pub(crate) passwords: Passwords,
     /// Follows [`AccessControl::revision`](crate::AccessControl::revision).
     pub(crate) changes: latest::Receiver<Option<u64>>,
-}
-
-/// The tokens that a member grants and accepts.
-#[derive(Debug)]
-pub(crate) enum Tokens {
-    Simple(Arc<SimpleTokens>),
-    Jwt(Box<Jwt>),
 }
 
 impl Authentication {
@@ -43,19 +38,25 @@ impl Authentication {
             config.election_timeout,
             applied,
         ));
-        let tokens = match &config.auth.tokens {
-            TokenKind::Simple => Tokens::Simple(Arc::clone(&simple)),
-            TokenKind::Jwt(config) => Tokens::Jwt(Box::new(Jwt::load(config)?)),
+        let jwt = match &config.auth.tokens {
+            TokenKind::Simple => None,
+            TokenKind::Jwt(config) => Some(Box::new(Jwt::load(config)?)),
         };
         let passwords = Passwords::new(config.auth.bcrypt_cost, execution);
         Ok((
             Self {
-                tokens,
+                simple: Arc::clone(&simple),
+                jwt,
                 passwords,
                 changes,
             },
             simple,
         ))
+    }
+
+    /// The keys that check a token. `None`: it has to be a simple token.
+    pub(crate) fn jwt_for(&self, token: &str) -> Option<&Jwt> {
+        self.jwt.as_deref().filter(|_| !is_local(token))
     }
 }
 

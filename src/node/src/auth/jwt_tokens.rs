@@ -149,7 +149,7 @@ impl Jwt {
             return Some(identity);
         }
         let decoded = jwt::decode::<Claims>(token, &self.verifying, &self.validation).ok()?;
-        let identity = Identity::of_user(decoded.claims.username, decoded.claims.revision);
+        let identity = Identity::from_user(decoded.claims.username, decoded.claims.revision);
         self.verified
             .add(token, identity.clone(), decoded.claims.exp, now);
         Some(identity)

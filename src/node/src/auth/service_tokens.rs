@@ -1,4 +1,4 @@
-//! Creates and revokes service tokens. The meaning of their scopes belongs to the crate `api`.
+//! Creates and revokes service tokens. The meaning of their scopes belongs to the crate `server`.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! The log grants them, so every member has every token. Each member expires a token by its own
 //! clock, after the last use on that member. Memory holds digests only.
+//!
+//! A local token is the exception: one member grants it without the log, and only for reads.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +23,9 @@ const ALPHABET: &[u8; 52] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 
 /// Minimum time between two removals of expired tokens. The grant of a token starts them.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The index in a local token. No entry with this index grants a token.
+const LOCAL: u64 = 0;
 
 /// Table of the granted tokens.
 #[derive(Debug)]
@@ -69,6 +74,17 @@ pub(crate) fn token(letters: &str, index: LogIndex) -> String {
     format!("{letters}.{}", index.get())
 }
 
+/// Whether a token has the form of a local one.
+pub(crate) fn is_local(token: &str) -> bool {
+    parse(token).is_some_and(|(_, index)| index == LOCAL)
+}
+
+/// Splits a token into its letters and its index.
+fn parse(token: &str) -> Option<(&str, u64)> {
+    let (letters, rest) = token.split_at_checked(LETTERS)?;
+    Some((letters, rest.strip_prefix('.')?.parse().ok()?))
+}
+
 impl SimpleTokens {
     /// Creates an empty table. Tokens that were granted up to `applied` are invalid. A token
     /// expires `ttl` after its last use.
@@ -92,6 +108,19 @@ impl SimpleTokens {
         self.known
             .store(batch.applied.index.get(), Ordering::SeqCst);
         self.progress.notify_waiters();
+    }
+
+    /// Returns a new token that only this member knows.
+    pub(crate) fn grant_local(&self, user: String, auth_revision: u64) -> String {
+        let letters = random_letters();
+        let index = LogIndex::new(LOCAL);
+        self.change(&AuthChange::TokenGranted {
+            user,
+            token: digest(&letters),
+            index,
+            auth_revision,
+        });
+        token(&letters, index)
     }
 
     /// Removes all tokens, because changes of them were missed.
@@ -133,8 +162,7 @@ impl SimpleTokens {
     /// Returns the user of a token and the revision of its login, or `None` if the token is unknown
     /// or expired. If this member is behind, waits for the entry that granted the token.
     pub(crate) async fn user(&self, token: &str) -> Option<(String, u64)> {
-        let (letters, index) = token.split_once('.')?;
-        let index = index.parse().ok().filter(|_| letters.len() == LETTERS)?;
+        let (letters, index) = parse(token)?;
         if self.known.load(Ordering::SeqCst) < index {
             // On the heap, because few requests need this future.
             Box::pin(timeout(self.timeout, self.reached(index)))
@@ -155,19 +183,14 @@ impl SimpleTokens {
     /// Returns the user of a token that is in the table. Does not wait, and does not count as a
     /// use.
     pub(crate) fn cached_user(&self, token: &str) -> Option<Identity> {
-        let digest = digest(
-            token
-                .split_once('.')
-                .filter(|(letters, _)| letters.len() == LETTERS)?
-                .0,
-        );
+        let digest = digest(parse(token)?.0);
         let now = self.now();
         let table = self.table.read();
         let granted = table
             .tokens
             .get(&digest)
             .filter(|granted| self.is_alive(granted, now))?;
-        Some(Identity::of_user(
+        Some(Identity::from_user(
             granted.user.clone(),
             granted.auth_revision,
         ))

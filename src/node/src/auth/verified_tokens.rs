@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     fn identity(user: &str) -> Identity {
-        Identity::of_user(user.to_owned(), 7)
+        Identity::from_user(user.to_owned(), 7)
     }
 
     #[test]

@@ -1,7 +1,7 @@
 // Tests of the console with authentication. `turnOn` enables it.
 import assert from "node:assert/strict";
 import { authorize, execute, fillInClaim } from "./docs.mjs";
-import { member, send, signIn } from "./members.mjs";
+import { control, member, send, signIn } from "./members.mjs";
 
 const dialog = (page) => page.getByRole("dialog");
 const details = (page) => page.getByRole("complementary", { name: "Details" });
@@ -187,5 +187,26 @@ export const limitedChecks = {
     await dialog(page).getByRole("button", { name: "Sign in" }).click();
     await page.locator(".row", { hasText: "rates" }).waitFor();
     assert.match(await page.locator(".me").textContent(), /billing/);
+  },
+};
+
+export const outageChecks = {
+  "root signs in without a quorum, and can write after the outage": async (
+    page,
+    space,
+  ) => {
+    await control("stop", "n2", "n3");
+    try {
+      await space.open(page, "overview");
+      await enter(page, "right");
+      await page.getByRole("heading", { name: "No quorum" }).waitFor();
+    } finally {
+      await control("start", "n2", "n3");
+    }
+    await page.getByText("can lose one member").waitFor();
+    await page.evaluate(async () => {
+      const { callApi } = await import("/console/api.js");
+      await callApi("POST", "v1/sessions", { body: {} });
+    });
   },
 };

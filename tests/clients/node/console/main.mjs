@@ -2,7 +2,12 @@
 // window, on a large screen and on a phone. Each check has its own page and
 // namespace. ONLY selects the checks whose names contain its text. PICTURE is
 // the file for a screenshot of a failure.
-import { checks as access, limitedChecks, turnOn } from "./access.mjs";
+import {
+  checks as access,
+  limitedChecks,
+  outageChecks,
+  turnOn,
+} from "./access.mjs";
 import { browse, start } from "./browser.mjs";
 import { checks as configuration } from "./configuration.mjs";
 import { checks as docs } from "./docs.mjs";
@@ -60,12 +65,14 @@ try {
   for (const checks of [locks, configuration, keys, views, docs])
     await run(checks);
   await run(failures, [...provoked, ...lost]);
-  if (chosen({ ...access, ...limitedChecks }).length) await turnOn();
+  if (chosen({ ...access, ...limitedChecks, ...outageChecks }).length)
+    await turnOn();
   // The etcd API refuses a wrong password, and a request without a user,
   // with 400.
   await run(access, [...provoked, refused(400)]);
   // Only administrators may list the namespaces.
   await run(limitedChecks, [...provoked, refused(403)]);
+  await run(outageChecks, [...provoked, ...lost]);
 } finally {
   await close();
 }

@@ -50,7 +50,7 @@ fn what_is_signed_is_accepted_by_who_has_the_key() {
         let jwt = load(directory.path(), method, Some(&public), Some(&private)).unwrap();
         let token = jwt.token("u", 7, NOW_MS).unwrap();
         let verifier = load(directory.path(), method, Some(&public), None).unwrap();
-        let identity = Identity::of_user("u".to_owned(), 7);
+        let identity = Identity::from_user("u".to_owned(), 7);
         assert_eq!(verifier.identity(&token), Some(identity), "{method}");
         assert_eq!(verifier.token("u", 7, NOW_MS), None, "it only checks");
         let (other, _) = pair(algorithm);
@@ -92,7 +92,7 @@ fn a_private_key_alone_signs_and_checks() {
         let token = jwt.token("u", 7, NOW_MS).unwrap();
         assert_eq!(
             jwt.identity(&token),
-            Some(Identity::of_user("u".to_owned(), 7)),
+            Some(Identity::from_user("u".to_owned(), 7)),
             "{method}"
         );
     }
@@ -222,7 +222,7 @@ fn tokens_fuzzed() {
     let token = jwt.token("u", 7, NOW_MS).unwrap();
     let jwt = AssertUnwindSafe(jwt);
     bolero::check!()
-        .with_generator(Edits::of([token.as_str()]))
+        .with_generator(Edits::new([token.as_str()]))
         .for_each(|input| {
             if let Ok(text) = std::str::from_utf8(input)
                 && jwt::decode::<Claims>(text, &jwt.verifying, &jwt.validation).is_ok()
@@ -241,7 +241,7 @@ fn claims_of_tokens_fuzzed() {
     let claims = br#"{"username":"u","revision":7,"exp":4294967295}"#.to_vec();
     let jwt = AssertUnwindSafe(jwt);
     bolero::check!()
-        .with_generator(Edits::of([claims]))
+        .with_generator(Edits::new([claims]))
         .for_each(|input| {
             let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(&input[..]));
             let key = jwt.signing.as_ref().unwrap();

@@ -1,0 +1,135 @@
+//! Logins with a password, while members or the quorum are missing.
+
+use std::path::Path;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use rustix::process::Signal;
+
+use super::http::{exchange, request};
+use super::members::Cluster;
+use super::network::Condition;
+use crate::commands::{Outcome, quorate};
+use crate::server::{Server, fresh};
+
+const QUICK_HASHES: &str = "--bcrypt-cost=4";
+const LOGIN: &str = "/v3/auth/authenticate";
+const ROOT: &str = r#"{"name": "root", "password": "first"}"#;
+
+/// Returns the flag that gives root the password `first`.
+fn password_flag(folder: &Path) -> String {
+    let file = folder.join("password");
+    std::fs::write(&file, "first").expect("a file");
+    format!("--initial-root-password-file={}", file.display())
+}
+
+/// Returns the token of root's local login.
+async fn local_token(url: &str) -> String {
+    let header = "Grpc-Metadata-Quorate-Local-Login: true\r\n";
+    let reply = request(url, "POST", LOGIN, header, ROOT).await;
+    let body = reply.expect("a response").body;
+    body["token"].as_str().expect("a token").to_owned()
+}
+
+async fn status(url: &str, token: &str, method: &str, path: &str, body: &str) -> u16 {
+    let header = format!("Authorization: Bearer {token}\r\n");
+    let reply = request(url, method, path, &header, body).await;
+    reply.expect("a response").status
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_prefer_a_member_with_a_leader_and_read_without_one() {
+    let (folder, _) = fresh();
+    let flags = [&password_flag(folder.path()), QUICK_HASHES];
+    let mut cluster = Cluster::prepare(3, 0, &flags).await;
+    (0..3).for_each(|number| cluster.start_member(number));
+    let urls = cluster.client_urls();
+    let run = |members: &[usize], line: &str| {
+        let endpoints: Vec<_> = members.iter().map(|number| &*urls[*number]).collect();
+        let mut command = quorate(folder.path(), line);
+        command.env("QUORATE", endpoints.join(","));
+        command.env("QUORATE_USER", "root:first");
+        command
+    };
+    let prints = async |members: &[usize], line: &str, text: &str| {
+        let attempt = async || {
+            let output = run(members, line).output().expect("it runs").stdout;
+            let output = String::from_utf8_lossy(&output);
+            output.contains(text).then_some(())
+        };
+        cluster.until(line, attempt).await;
+    };
+    prints(&[0], "put k old", "OK").await;
+
+    cluster.network.around(0, Condition::Cut);
+    prints(&[0], "endpoint status", "no leader").await;
+    // A member without a leader holds an ordinary login for longer than this timeout.
+    prints(&[0, 1, 2], "put k new --command-timeout=5s", "OK").await;
+    prints(&[0, 1, 2], "get k --consistency=s", "new").await;
+
+    // These members accept connections, and never respond.
+    cluster.members[1].signal(Signal::STOP);
+    cluster.members[2].signal(Signal::STOP);
+    prints(&[1, 2, 0], "status --command-timeout=5s", "No quorum").await;
+    assert_eq!(run(&[0], "get k --consistency=s").succeeds(), "k\nold\n");
+    run(&[0], "member list --consistency=s").succeeds();
+    run(&[0], "snapshot save --consistency=s old").succeeds();
+    run(&[0], "status --user root:wrong").fails_with("authentication failed");
+
+    // Ordinary logins wait for a leader, and meanwhile hold all 16 permits of this address.
+    let ordinary: FuturesUnordered<_> = (0..64)
+        .map(|_| request(&urls[0], "POST", LOGIN, "", ROOT))
+        .collect();
+    let token = tokio::select! {
+        biased;
+        _ = ordinary.take(17).count() => panic!("the local login waits behind the others"),
+        token = local_token(&urls[0]) => token,
+    };
+    assert_eq!(status(&urls[0], &token, "PUT", "/v1/kv/k", "1").await, 503);
+}
+
+#[tokio::test]
+async fn a_local_login_only_reads_and_ends_with_its_password() {
+    let (folder, _) = fresh();
+    let key = folder.path().join("key");
+    std::fs::write(&key, "k".repeat(32)).expect("a file");
+    let jwt = format!("jwt,sign-method=HS256,priv-key={}", key.display());
+    let password = password_flag(folder.path());
+    for (name, tokens) in [("simple", "simple"), ("jwt", &jwt)] {
+        let flags = [&password, QUICK_HASHES, "--auth-token", tokens];
+        let server = Server::start(&folder.path().join(name), &flags);
+        let url = &server.url;
+        let run = |line: &str| {
+            quorate(
+                folder.path(),
+                &format!("{line} --user root:first --endpoints {url}"),
+            )
+        };
+        let granted = run("lease grant 600").succeeds();
+        let lease = granted.split(' ').nth(1).expect("an id");
+        let token = local_token(url).await;
+        // A second spelling of the token's index must not give more rights.
+        for token in [&token, &format!("{token}0")] {
+            assert_eq!(status(url, token, "GET", "/v1/locks", "").await, 200);
+            for (path, body) in [
+                ("/v3/kv/put", r#"{"key": "aw=="}"#),
+                ("/v3/auth/disable", "{}"),
+                ("/v3/cluster/member/remove", r#"{"ID": 1}"#),
+                ("/v3/maintenance/defragment", "{}"),
+                ("/v1/sessions", "{}"),
+            ] {
+                assert_eq!(status(url, token, "POST", path, body).await, 401, "{path}");
+            }
+        }
+        let lease = i64::from_str_radix(lease, 16).expect("a number");
+        let body = format!(r#"{{"ID": "{lease}"}}"#);
+        let header = format!("Authorization: {token}\r\n");
+        let renewal = exchange(url, "POST", "/v3/lease/keepalive", &header, &body).await;
+        assert!(renewal.expect("a response").contains("invalid auth token"));
+
+        run("user passwd root --interactive=false")
+            .stdin(std::fs::File::open(&key).expect("a file"))
+            .succeeds();
+        assert_eq!(status(url, &token, "GET", "/v1/locks", "").await, 401);
+    }
+}
