@@ -9,7 +9,7 @@ use etcd_client::{Client, Config};
 use testkit::Poller;
 
 use crate::cluster::http;
-use crate::cluster::members::Cluster;
+use crate::cluster::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use crate::commands::{Outcome, quorate};
 use crate::s3::S3;
 use crate::server::{self, Server, fresh};
@@ -55,10 +55,10 @@ async fn wait_for(list: &mut Command, condition: impl Fn(&[Manifest]) -> bool) {
     }
 }
 
-async fn wait_for_metric(server: &Server, line: &str) {
+async fn wait_for_metric(url: &str, line: &str) {
     let poller = Poller::start();
     loop {
-        let page = http::exchange(&server.url, "GET", "/metrics", "", "").await;
+        let page = http::exchange(url, "GET", "/metrics", "", "").await;
         if String::from_utf8_lossy(page.expect("a page").as_ref()).contains(line) {
             return;
         }
@@ -123,7 +123,7 @@ async fn a_full_target_is_reported_until_it_has_space() {
         }
     };
     server.logged("a backup failed").await;
-    wait_for_metric(&server, "quorate_backup_failed 1").await;
+    wait_for_metric(&server.url, "quorate_backup_failed 1").await;
     wait_for_status("the disk is almost full").await;
     client(&server.url)
         .put(put("k", "v"))
@@ -131,10 +131,77 @@ async fn a_full_target_is_reported_until_it_has_space() {
         .expect("a write");
 
     disk.empty();
-    wait_for_metric(&server, "quorate_backup_failed 0").await;
+    wait_for_metric(&server.url, "quorate_backup_failed 0").await;
     wait_for_status("Last backup: ").await;
     let files = std::fs::read_dir(target).expect("a folder");
     assert_eq!(files.count(), 2, "a backup and its manifest");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_target_and_a_target_that_hangs_are_reported() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let endpoint = format!("http://{}", silent.local_addr().expect("an address"));
+    let variables = [
+        ("QUORATE_BACKUP_TO", "s3://backups"),
+        ("AWS_ENDPOINT_URL", &endpoint),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "key"),
+    ];
+    let mut cluster = Cluster::prepare(2, 0, &["--backup-every=1s", LONG_ELECTION_TIMEOUT]).await;
+    let variables = variables.map(|(name, value)| (name, value.to_owned()));
+    cluster.members[0].variables.extend(variables);
+    (0..2).for_each(|number| cluster.start_member(number));
+    let finding = async |text: &str| {
+        let health = cluster.known(1).await?["health"].to_string();
+        health.contains(text).then_some(())
+    };
+
+    cluster.hand_over(1).await;
+    let missing = format!("is not set at {}", cluster.members[1].name);
+    cluster
+        .until(&missing, async || finding(&missing).await)
+        .await;
+    // With these values, the alert QuorateBackupOverdue fires.
+    for line in [
+        "quorate_backup_interval_seconds 1",
+        "quorate_backup_last_success_timestamp_seconds 0",
+    ] {
+        wait_for_metric(&cluster.members[0].client_url, line).await;
+    }
+
+    cluster.hand_over(0).await;
+    let late = "takes longer than --backup-every";
+    cluster.until(late, async || finding(late).await).await;
+}
+
+#[test]
+fn a_backup_must_match_its_manifest() {
+    let (folder, data) = fresh();
+    let run = |line: &str| quorate(folder.path(), line);
+    let path = |name: &str| folder.path().join(name);
+    let server = Server::start(&data, &[]);
+    for line in ["snapshot save b/", "put k v", "snapshot save b/"] {
+        run(line).env("QUORATE", &server.url).succeeds();
+    }
+    let backups = listed(&mut run("snapshot list b -w json"));
+    let [old, new] = [0, 1].map(|at| format!("b/{}", backups[at].file));
+    let refuses = |source: &str, reason| {
+        run(&format!("snapshot restore {source} --data-dir restored")).fails_with(reason);
+        run(&format!("snapshot status {source}")).fails_with(reason);
+        run(&format!("export etcd-snapshot {source} exported")).fails_with(reason);
+        assert!(!path("restored").exists());
+    };
+
+    std::fs::remove_file(path(&new)).expect("a file");
+    refuses("b", "its backup is missing");
+    std::fs::copy(path(&old), path(&new)).expect("a copy");
+    refuses("b", "does not match its manifest");
+    refuses(&new, "does not match its manifest");
+    std::fs::write(path(&format!("{new}.json")), "{").expect("a file");
+    refuses("b", "is damaged");
+    refuses(&new, "is damaged");
+    run(&format!("snapshot restore {old} --data-dir restored")).succeeds();
 }
 
 #[tokio::test]
@@ -228,7 +295,7 @@ async fn only_a_restored_cluster_continues_a_bucket() {
     let newest = listed(&mut list).remove(1).file;
     s3.overwrite(&format!("s3://backups/prod/{newest}"), "quorsnap");
     run("snapshot restore s3://backups/prod --data-dir third")
-        .fails_with(&format!("{newest}: it is cut off"));
+        .fails_with(&format!("{newest}: it does not match its manifest"));
     assert!(!folder.path().join("third").exists());
 }
 

@@ -136,14 +136,18 @@ groups:
           description: The log and "quorate status" name the cause. The member retries by itself.
           runbook: docs/runbooks/QuorateBackupFailing.md
       - alert: QuorateBackupOverdue
+        # The past interval counts when the last member with a target has lost that setting.
         expr: |
           time() - max by (job) (quorate_backup_last_success_timestamp_seconds{job=~".*quorate.*"})
-            > 2 * max by (job) (quorate_backup_interval_seconds{job=~".*quorate.*"} > 0)
+            > 2 * (
+              max by (job) (quorate_backup_interval_seconds{job=~".*quorate.*"} > 0)
+                or max by (job) (max_over_time(quorate_backup_interval_seconds{job=~".*quorate.*"}[1d]) > 0)
+            )
         for: 30m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has no verified backup from the last two intervals."
-          description: Backups fail, or their target hangs. Check the target, and save a snapshot elsewhere.
+          description: Backups fail or hang, or the leader has no target. Run "quorate status", and save a snapshot elsewhere.
           runbook: docs/runbooks/QuorateBackupOverdue.md
       - alert: QuorateMixedVersions
         expr: count by (job) (count by (job, version) (quorate_build_info{job=~".*quorate.*"})) > 1

@@ -5,6 +5,7 @@ use anyhow::{Result, ensure};
 use model::{ClusterId, Revision, Succession};
 
 use crate::Manifest;
+use crate::manifest::{hexadecimal, yields_to};
 
 /// A cluster and its past.
 pub(crate) struct Lineage {
@@ -20,14 +21,20 @@ impl Lineage {
         let Some(newest) = backups.last() else {
             return Ok(());
         };
-        if newest.is_of(self.cluster) {
+        let has_priority = newest.yields_to.contains(&hexadecimal(self.cluster));
+        if newest.is_of(self.cluster) || has_priority {
+            // An emptied cluster can have its former id. Only the revision shows the loss.
+            let own = backups.iter().rfind(|backup| backup.is_of(self.cluster));
             ensure!(
-                newest.revision <= self.revision.get(),
+                own.unwrap_or(newest).revision <= self.revision.get(),
                 "the target's newest backup has revision {}, but this cluster has only {}: restore \
                  that backup, or choose another target",
                 newest.revision,
                 self.revision
             );
+            return Ok(());
+        }
+        if self.has_replaced(newest.yields_to.last().unwrap_or(&newest.cluster)) {
             return Ok(());
         }
         // A backup after the recovery shows that another cluster still uses the target.
@@ -42,6 +49,20 @@ impl Lineage {
             newest.cluster
         );
         Ok(())
+    }
+
+    /// Whether a confirmed recovery separates this cluster from the ancestor with this id.
+    fn has_replaced(&self, id: &str) -> bool {
+        let unconfirmed = yields_to(self.cluster, &self.successions);
+        self.successions
+            .iter()
+            .map(|recovery| hexadecimal(recovery.cluster))
+            .any(|ancestor| ancestor == id && !unconfirmed.contains(&ancestor))
+    }
+
+    /// Whether a backup is of this cluster, and no recovery was confirmed after it.
+    pub(crate) fn is_current(&self, backup: &Manifest) -> bool {
+        backup.is_of(self.cluster) && backup.yields_to == yields_to(self.cluster, &self.successions)
     }
 
     /// Whether a backup is of this cluster, or of one from which it was recovered.
@@ -94,5 +115,73 @@ mod tests {
         );
         assert!(!continues(&[("1", 9, 110)]), "the old cluster is alive");
         assert!(!continues(&[("2", 45, 110), ("3", 70, 120)]), "replaced");
+    }
+
+    /// A descendant of cluster 1. Each step has the id of a successor, and whether it is confirmed.
+    fn descendant(steps: &[(u64, bool)]) -> Lineage {
+        let mut lineage = Lineage {
+            cluster: ClusterId::new(1),
+            revision: Revision::new(50),
+            successions: Vec::new(),
+        };
+        for &(id, is_confirmed) in steps {
+            lineage.successions.push(Succession {
+                cluster: lineage.cluster,
+                successor: ClusterId::new(id),
+                is_confirmed,
+                ..Succession::default()
+            });
+            lineage.cluster = ClusterId::new(id);
+        }
+        lineage
+    }
+
+    fn backup(lineage: &Lineage, revision: i64) -> Manifest {
+        Manifest {
+            cluster: hexadecimal(lineage.cluster),
+            yields_to: yields_to(lineage.cluster, &lineage.successions),
+            revision,
+            time_ms: 100,
+            ..Manifest::default()
+        }
+    }
+
+    #[test]
+    fn the_target_goes_to_the_winner_of_two_histories() {
+        let pairs = [
+            (descendant(&[]), descendant(&[(2, false)])),
+            (descendant(&[]), descendant(&[(2, false), (3, false)])),
+            (descendant(&[(2, true)]), descendant(&[])),
+            (descendant(&[(2, true)]), descendant(&[(3, false)])),
+            (
+                descendant(&[(2, true)]),
+                descendant(&[(2, true), (3, false)]),
+            ),
+        ];
+        for (case, (winner, loser)) in pairs.iter().enumerate() {
+            let backups = [backup(winner, 40), backup(loser, 900)];
+            assert!(winner.check(&backups).is_ok(), "{case}");
+            let backups = [backup(loser, 40), backup(winner, 40)];
+            assert!(loser.check(&backups).is_err(), "{case}");
+        }
+    }
+
+    #[test]
+    fn an_emptied_cluster_does_not_take_the_target_from_its_successor() {
+        let emptied = descendant(&[]);
+        let backups = [
+            backup(&emptied, 60),
+            backup(&descendant(&[(2, false)]), 900),
+        ];
+        assert!(emptied.check(&backups).is_err());
+        assert!(emptied.check(&backups[1..]).is_err());
+    }
+
+    #[test]
+    fn a_confirmation_makes_a_backup_due() {
+        let unconfirmed = descendant(&[(2, false)]);
+        let newest = backup(&unconfirmed, 50);
+        assert!(unconfirmed.is_current(&newest));
+        assert!(!descendant(&[(2, true)]).is_current(&newest));
     }
 }

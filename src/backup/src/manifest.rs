@@ -1,6 +1,6 @@
 //! The small JSON file beside a backup, which says that it was read back and verified.
 
-use model::ClusterId;
+use model::{ClusterId, Succession};
 use node::BackupStatus;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,10 @@ pub struct Manifest {
     pub time_ms: u64,
     /// Id of the cluster, in hexadecimal.
     pub cluster: String,
+    /// Ids of the former clusters that this one would have yielded to, because its recovery was
+    /// unconfirmed. The oldest is last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub yields_to: Vec<String>,
     /// The newest revision.
     pub revision: i64,
     /// Number of live keys.
@@ -36,6 +40,7 @@ impl Manifest {
             sequence,
             time_ms: status.origin.time_ms,
             cluster: hexadecimal(status.origin.cluster),
+            yields_to: yields_to(status.origin.cluster, &status.state.successions),
             revision: status.state.revision.get(),
             keys: status.state.keys,
             bytes: status.bytes,
@@ -50,6 +55,16 @@ impl Manifest {
     }
 }
 
-fn hexadecimal(cluster: ClusterId) -> String {
+/// The ids of the ancestors that only unconfirmed recoveries separate from `cluster`.
+pub(crate) fn yields_to(cluster: ClusterId, past: &[Succession]) -> Vec<String> {
+    let origin = |id: ClusterId| past.iter().find(|recovery| recovery.successor == id);
+    std::iter::successors(origin(cluster), |recovery| origin(recovery.cluster))
+        .take(past.len())
+        .take_while(|recovery| !recovery.is_confirmed)
+        .map(|recovery| hexadecimal(recovery.cluster))
+        .collect()
+}
+
+pub(crate) fn hexadecimal(cluster: ClusterId) -> String {
     format!("{:x}", cluster.get())
 }

@@ -3,6 +3,7 @@
 //! The work has its own threads with a low priority. So neither checksums nor a target that hangs
 //! delay the member's clients.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -10,13 +11,17 @@ use futures::{StreamExt, stream};
 use model::Identity;
 use node::{BackupHealth, Handle};
 use tokio::runtime::{self, Runtime};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::lineage::Lineage;
 use crate::{Location, Parts, Retention, Target};
 
 /// Interval at which a member checks whether it has gained or lost the leadership.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Longest time between two reads of the target. A discarded history may have written its newest
+/// backup, which a restore would take.
+const TARGET_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Bounds of the backoff after a failure. It doubles, and never exceeds the schedule's interval.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -86,14 +91,17 @@ struct Task {
 
 impl Task {
     async fn run(self) {
+        // A follower reports its interval too, so that the alert fires if the leader has no target.
+        let idle = BackupHealth {
+            interval: self.schedule.interval,
+            ..BackupHealth::default()
+        };
         loop {
-            if self.member.status().leader.is_some() && self.is_responsible() {
-                self.run_while_responsible().await;
-                self.member
-                    .maintenance()
-                    .report_backups(BackupHealth::default());
-            }
+            self.member.maintenance().report_backups(idle.clone());
             sleep(LEADER_CHECK_INTERVAL).await;
+            if self.member.status().leader.is_some() && self.is_responsible() {
+                self.run_while_responsible(idle.clone()).await;
+            }
         }
     }
 
@@ -102,21 +110,14 @@ impl Task {
             || self.member.status().leader == Some(self.member.header().member_id)
     }
 
-    async fn run_while_responsible(&self) {
-        let mut health = BackupHealth {
-            interval: self.schedule.interval,
-            newest_ms: None,
-            error: None,
-        };
-        // If the first round hangs, the metrics then show that no backup is known.
-        self.member.maintenance().report_backups(health.clone());
+    async fn run_while_responsible(&self, mut health: BackupHealth) {
         let mut backoff = BACKOFF_MIN;
         while self.is_responsible() {
-            let pause = match self.round(&mut health).await {
+            let pause = match self.watched_round(&mut health).await {
                 Ok(pause) => {
                     health.error = None;
                     backoff = BACKOFF_MIN;
-                    pause
+                    pause.min(TARGET_CHECK_INTERVAL)
                 }
                 Err(error) => {
                     let error = format!("{error:#}");
@@ -132,6 +133,21 @@ impl Task {
                 sleep(LEADER_CHECK_INTERVAL).await;
             }
         }
+    }
+
+    /// Runs a round, and reports it when it outlasts the interval. A slow round may still succeed,
+    /// so it goes on.
+    async fn watched_round(&self, health: &mut BackupHealth) -> Result<Duration> {
+        let mut late = health.clone();
+        let mut round = pin!(self.round(health));
+        if let Ok(result) = timeout(self.schedule.interval, &mut round).await {
+            return result;
+        }
+        let error = "a backup takes longer than --backup-every";
+        tracing::warn!(to = %self.schedule.target, "{error}");
+        late.error.get_or_insert_with(|| error.to_owned());
+        self.member.maintenance().report_backups(late);
+        round.await
     }
 
     /// Deletes expired backups, and makes a new one if it is due. Returns the time until the next
@@ -151,7 +167,7 @@ impl Task {
         if let Some(newest) = newest {
             // A backup from a clock that was far ahead must not stop the schedule.
             let age = Duration::from_millis(self.member.wall_clock_ms().abs_diff(newest.time_ms));
-            if age < self.schedule.interval {
+            if age < self.schedule.interval && lineage.is_current(newest) {
                 return pruned.map(|()| self.schedule.interval - age);
             }
         }

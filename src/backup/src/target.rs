@@ -11,7 +11,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::lineage::Lineage;
@@ -48,7 +48,7 @@ impl Target {
         target.names.sort();
         for name in &target.names {
             if name.starts_with(PREFIX) && target.has_manifest(name) {
-                let manifest = target.read_manifest(name).await?;
+                let manifest = read_manifest(&location.join(&manifest_name(name)), name).await?;
                 target.backups.extend(manifest);
             }
         }
@@ -62,6 +62,46 @@ impl Target {
     #[must_use]
     pub fn backups(&self) -> &[Manifest] {
         &self.backups
+    }
+
+    /// The backup that a restore takes.
+    ///
+    /// # Errors
+    ///
+    /// There is none, or the newest one is broken. Only an operator may choose an older one.
+    pub fn newest(&self) -> Result<&Manifest> {
+        let newest = self.backups.last();
+        let next = prefix_of(newest.map_or(0, |newest| newest.sequence.saturating_add(1)));
+        let is_newer = |name: &&String| {
+            **name > next && name.strip_suffix(MANIFEST_SUFFIX).is_some_and(is_backup)
+        };
+        if let Some(broken) = self.names.iter().rfind(is_newer) {
+            bail!(
+                "the newest manifest {} is damaged, or its backup is missing: name a file from \
+                 `quorate snapshot list`",
+                self.location.join(broken)
+            );
+        }
+        newest.with_context(|| format!("there is no verified backup at {}", self.location))
+    }
+
+    /// Reads the manifest beside the backup at a path or URL. Returns `None` if it has none.
+    ///
+    /// # Errors
+    ///
+    /// The manifest is damaged or unreadable. A copy of the backup in another folder needs none.
+    pub async fn manifest_beside(backup: &str) -> Result<Option<Manifest>> {
+        let name = backup.rsplit_once('/').map_or(backup, |(_, name)| name);
+        let file = Location::parse(&manifest_name(backup))?;
+        if !is_backup(name) || !file.exists().await? {
+            return Ok(None);
+        }
+        let manifest = read_manifest(&file, name).await?;
+        ensure!(
+            manifest.is_some(),
+            "the manifest {file} is damaged: to use the backup anyway, copy it to another folder"
+        );
+        Ok(manifest)
     }
 
     /// The location of a backup's file.
@@ -139,17 +179,18 @@ impl Target {
     fn has_manifest(&self, name: &str) -> bool {
         self.names.binary_search(&manifest_name(name)).is_ok()
     }
+}
 
-    /// Returns `None` if the manifest is damaged, or a member has just deleted it.
-    async fn read_manifest(&self, name: &str) -> Result<Option<Manifest>> {
-        let file = self.location.join(&manifest_name(name));
-        let content = match read_start(&file).await {
-            Err(_) if !file.exists().await? => return Ok(None),
-            content => content?,
-        };
-        let manifest = serde_json::from_slice::<Manifest>(&content).ok();
-        Ok(manifest.filter(|manifest| manifest.file == name))
-    }
+/// Returns `None` if the manifest is damaged, or a member has just deleted it.
+async fn read_manifest(file: &Location, backup: &str) -> Result<Option<Manifest>> {
+    let content = match read_start(file).await {
+        Err(_) if !file.exists().await? => return Ok(None),
+        content => content?,
+    };
+    let manifest = serde_json::from_slice::<Manifest>(&content).ok();
+    Ok(manifest.filter(|manifest| {
+        manifest.file == backup && backup.starts_with(&prefix_of(manifest.sequence))
+    }))
 }
 
 async fn read_start(file: &Location) -> Result<Vec<u8>> {
@@ -161,6 +202,10 @@ async fn read_start(file: &Location) -> Result<Vec<u8>> {
         content.extend_from_slice(&part);
     }
     Ok(content)
+}
+
+fn is_backup(name: &str) -> bool {
+    name.starts_with(PREFIX) && name.ends_with(BACKUP_SUFFIX)
 }
 
 fn prefix_of(sequence: u64) -> String {

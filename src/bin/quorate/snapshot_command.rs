@@ -84,6 +84,7 @@ pub(crate) fn run(task: &SnapshotTask) -> Result<()> {
             let input = ctl::byte_counter("verifying").wrap_read(source.stream()?);
             let status =
                 node::verify(input).with_context(|| format!("snapshot {}", source.name()))?;
+            source.check_manifest(&status.checksum)?;
             print_status(&status, output.write_out)
         }
         SnapshotTask::List { target, output } => list(target, output.write_out),

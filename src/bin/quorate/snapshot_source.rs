@@ -1,18 +1,22 @@
 //! The snapshot that a command reads: a file, an object, the newest backup of a target, or the
-//! standard input.
+//! standard input. A backup with a manifest must match it.
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use anyhow::{Context, Result};
-use backup::{Location, Target};
+use anyhow::{Context, Result, ensure};
+use backup::{Location, Manifest, Target};
 use tokio::runtime::{self, Runtime};
+
+/// Size of the checksum at the end of a backup.
+const CHECKSUM_BYTES: u64 = 32;
 
 /// A snapshot to read.
 pub(crate) struct Source {
     /// None: the standard input.
     location: Option<Location>,
+    manifest: Option<Manifest>,
     runtime: Runtime,
 }
 
@@ -20,11 +24,16 @@ impl Source {
     /// Finds the snapshot that an argument means.
     pub(crate) fn find(argument: &str) -> Result<Self> {
         let runtime = runtime()?;
-        let location = match argument {
+        let (location, manifest) = match argument {
             "-" => None,
-            _ => Some(runtime.block_on(resolve(Location::parse(argument)?))?),
-        };
-        Ok(Self { location, runtime })
+            _ => Some(runtime.block_on(resolve(argument))?),
+        }
+        .unzip();
+        Ok(Self {
+            location,
+            manifest: manifest.flatten(),
+            runtime,
+        })
     }
 
     /// Its name in messages.
@@ -43,8 +52,36 @@ impl Source {
     }
 
     /// Opens it for several passes. Unless it is a regular file, this copies it to the disk of
-    /// `destination`.
+    /// `destination`. Compares its checksum with the manifest; the caller verifies that checksum.
     pub(crate) fn file(&self, destination: &Path) -> Result<File> {
+        let mut file = self.open_or_copy(destination)?;
+        let start = file.metadata()?.len().saturating_sub(CHECKSUM_BYTES);
+        file.seek(SeekFrom::Start(start))?;
+        let mut checksum = Vec::new();
+        file.read_to_end(&mut checksum)?;
+        self.check_manifest(&checksum)?;
+        file.rewind()?;
+        Ok(file)
+    }
+
+    /// Refuses a checksum other than that in the manifest.
+    pub(crate) fn check_manifest(&self, checksum: &[u8]) -> Result<()> {
+        let Some(manifest) = &self.manifest else {
+            return Ok(());
+        };
+        let digits: Vec<_> = checksum.iter().map(|byte| format!("{byte:02x}")).collect();
+        ensure!(
+            digits.concat() == manifest.hash,
+            "snapshot {}: it does not match its manifest (cluster {}, revision {}), so it was \
+             replaced or cut off: name another file from `quorate snapshot list`",
+            self.name(),
+            manifest.cluster,
+            manifest.revision
+        );
+        Ok(())
+    }
+
+    fn open_or_copy(&self, destination: &Path) -> Result<File> {
         let unreadable = || format!("snapshot {}: it cannot be read", self.name());
         if let Some(path) = self.location.as_ref().and_then(Location::path)
             && path.metadata().with_context(unreadable)?.is_file()
@@ -54,25 +91,24 @@ impl Source {
         let mut copy = scratch_file(destination)?;
         let mut input = ctl::byte_counter("receiving").wrap_read(self.stream()?);
         io::copy(&mut input, &mut copy).with_context(|| format!("cannot copy {}", self.name()))?;
-        copy.rewind()?;
         Ok(copy)
     }
 }
 
-/// Replaces a target with its newest backup.
-async fn resolve(location: Location) -> Result<Location> {
+/// Replaces a target with its newest backup, and finds the manifest.
+async fn resolve(argument: &str) -> Result<(Location, Option<Manifest>)> {
+    let location = Location::parse(argument)?;
     let is_target = match location.path() {
         Some(path) => path.is_dir(),
         // Credentials for a prefix may not cover an object with its name. The listing then decides.
         None => !location.exists().await.unwrap_or(false),
     };
     if !is_target {
-        return Ok(location);
+        return Ok((location, Target::manifest_beside(argument).await?));
     }
     let target = Target::read(&location).await?;
-    let newest = target.backups().last();
-    let newest = newest.with_context(|| format!("there is no verified backup at {location}"))?;
-    Ok(target.file_of(newest))
+    let newest = target.newest()?;
+    Ok((target.file_of(newest), Some(newest.clone())))
 }
 
 /// Creates a file without a name on the disk of `destination`.

@@ -25,6 +25,9 @@ use crate::traffic::ClusterTraffic;
 /// Time for which callers share a response.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
+/// The stall in the report of a member whose store has failed to read or write.
+pub const STORE_FAILED: &str = "its store is damaged, or its disk fails";
+
 /// Health of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterHealth {
@@ -279,6 +282,8 @@ impl ReportSource for Reporter {
             spaces.min_by_key(|space| u128::from(space.free) * 1_000_000 / u128::from(space.total));
         let backups = self.metrics.backups();
         Report {
+            // Not in a brief report: this member still votes, so another damaged one may exit.
+            stall: self.reader.has_failed().then(|| STORE_FAILED.to_owned()),
             last_backup_ms: backups.newest_ms,
             backup_error: backups.error,
             backup_target: self.backup_target.clone(),

@@ -1,7 +1,7 @@
 //! The health verdict of a cluster. The console and `quorate status` only display it.
 
 use model::{Alarm, AlarmKind, Succession};
-use node::CLOCK_OFFSET_MS_MAX;
+use node::{CLOCK_OFFSET_MS_MAX, STORE_FAILED};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -116,7 +116,7 @@ impl Observations<'_> {
             };
             let summary = format!(
                 "{reachable} of {voters} members {respond}; {quorum} are needed. Writes fail, and \
-                 no lock changes hands."
+                 no lock changes hands. See docs/operations/lost-majority.md."
             );
             return Some(("No quorum", summary));
         }
@@ -266,19 +266,27 @@ impl Finding {
     }
 }
 
+fn stall_finding(member: &MemberDocument, stall: &str) -> Finding {
+    let (state, advice) = match stall {
+        STORE_FAILED => (
+            "has a fault",
+            "Check its disk. A member with peers heals at a restart while they run. Stop a sole \
+             member, run \"quorate snapshot save --data-dir DIR FILE\", and restore that file",
+        ),
+        STUCK => (
+            "is stalled",
+            "Check the MTU and the speed of its link to the leader, and its disk",
+        ),
+        _ => ("is stalled", "Check its disk"),
+    };
+    Finding::critical(format!("{} {state}: {stall}", name_of(member)), advice)
+}
+
 fn member_findings(member: &MemberDocument) -> Vec<Finding> {
     let name = name_of(member);
     let mut findings = Vec::new();
     if let Some(stall) = &member.stall {
-        let advice = if stall == STUCK {
-            "Check the MTU and the speed of its link to the leader, and its disk"
-        } else {
-            "Check its disk"
-        };
-        findings.push(Finding::critical(
-            format!("{name} is stalled: {stall}"),
-            advice,
-        ));
+        findings.push(stall_finding(member, stall));
     } else if !member.reachable {
         findings.push(Finding::critical(
             format!("{name} does not respond"),
@@ -332,8 +340,10 @@ fn recovery_finding(recovery: &Succession) -> Option<Finding> {
     let former = recovery.cluster.get();
     (!recovery.is_confirmed).then(|| {
         Finding::warning(
-            format!("The recovery is unconfirmed: this cluster stops if cluster {former:x} returns"),
-            &format!("Add members on empty data directories, or run \"quorate confirm-recovery {former:x}\""),
+            format!(
+                "The recovery is unconfirmed: this cluster stops if cluster {former:x} returns"
+            ),
+            &format!("Run \"quorate confirm-recovery {former:x}\""),
         )
     })
 }
