@@ -24,11 +24,14 @@ const ENV: &str = "env";
 const CA_CERT: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
 const SETTINGS: &str = "quorate.yaml";
+const SHARED_SETTINGS: &str = "shared.yaml";
 const CERT: &str = "cert.pem";
 const KEY: &str = "key.pem";
 
 /// Secrets that all members share.
 const SECRETS: [&str; 3] = ["cluster-secret", "config-secret-key", "root-password"];
+
+const SHARED_HEADER: &str = "# Settings of all members. `quorate init` copies them from admin/shared.yaml to new folders.\n";
 
 const EXAMPLE: &str = "Example:
   quorate init prod --member n1=10.0.0.1 --member n2=10.0.0.2 --member n3=10.0.0.3";
@@ -61,7 +64,7 @@ enum InitTask {
         #[arg(value_name = "NAME=HOST[:PORT]")]
         member: Member,
     },
-    /// Replaces the certificate of each member, and keeps the CA and all keys
+    /// Replaces the certificate of each member. Generates a key only where key.pem is missing
     Renew {
         /// Folder that "quorate init" has written
         dir: PathBuf,
@@ -141,6 +144,9 @@ fn renew(dir: &Path) -> Result<String> {
         // The operator may have moved the folder to its machine.
         cluster.create_member(member)?;
         let folder = dir.join(&member.name);
+        if !folder.join(KEY).try_exists()? {
+            files::write_secret(&folder, KEY, &PrivateKey::generate()?.pem())?;
+        }
         let key = PrivateKey::read(&folder.join(KEY))?;
         files::replace(&folder, CERT, &cluster.certificate(member, &key)?)?;
     }
@@ -176,6 +182,7 @@ fn create_admin(admin: &Path, inventory: &Inventory) -> Result<()> {
     let public = [
         (INVENTORY, inventory.to_yaml()?),
         (ENV, env),
+        (SHARED_SETTINGS, SHARED_HEADER.to_owned()),
         (CA_CERT, Ca::new_certificate(&key)?),
     ];
     let mut secret = vec![(CA_KEY, key.pem())];
@@ -227,6 +234,7 @@ impl<'a> Cluster<'a> {
             listen_peer_url = listener.peer_url(),
             peer_url = member.peer_url(),
             initial_cluster = self.inventory.initial_cluster(),
+            shared = files::read(&admin.join(SHARED_SETTINGS))?.trim_end(),
         );
         let public = [
             (SETTINGS, settings),

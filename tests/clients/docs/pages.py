@@ -71,11 +71,14 @@ curl $MEMBER/v3/maintenance/alarm -H "authorization: $(quorate token create a --
 LOST_MAJORITY = NO_QUORUM.replace("stop KILL", "quorate put greeting hello; quorate get greeting --endpoints $MEMBER; stop KILL")
 RESTORED = f"""{INIT_ONE}; quorate snapshot save backup; stop KILL n1; rm -r prod/n1/data
 quorate snapshot restore backup --config-file prod/n1/quorate.yaml && start n1"""
+WITH_SECRET = f"""{INIT_THREE}start n1 n2 n3; writer=$(quorate token create writer --scope config:admin)
+curl --fail -X PUT "$MEMBER/v1/configs/shop/prod/draft/db.password?secret=true" -H "Authorization: Bearer $writer" --json '"swordfish"' &&
+quorate config publish shop/prod"""
 SETTINGS = {
     **{(f"docs/runbooks/{page.name}", "Diagnosis"): (INCIDENTS.get(page.stem, INIT_ONE), None) for page in RUNBOOKS.glob("Quorate*.md")},
     ("docs/runbooks/README.md", "Prepare your shell"): (INIT, None),
-    ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {INIT_THREE}start n1 n2 n3", None),
-    ("docs/operations/damage.md", "Salvage a sole member"): (f"{CLUSTER}; deploy/local/cluster.sh stop; ln -s cluster.quorate/n3 DATA", None),
+    ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}", None),
+    ("docs/operations/damage.md", "Salvage a sole member"): (f"{INIT_ONE}; stop TERM n1; ln -s prod/n1/data DATA", None),
     ("docs/production.md", "Production in five commands"): (PRODUCTION, None),
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
     ("README.md", "A cluster"): ("true", None),
@@ -149,6 +152,7 @@ INSTEAD = {
     # Its test write times out on a stalled machine.
     "quorate status": "retry quorate status",
     "cluster-secret >/dev/null": "cluster-secret >/dev/null && restart_all",
+    "config-secret-key >/dev/null": "config-secret-key >/dev/null && restart_all",
     "sleep 20": "true",
     "member list": "member list | sort -t, -k3 -r",
     "quorate member promote b401cad4bf803041": """deploy/local/cluster.sh stop n3; rm -r cluster.quorate/n3

@@ -45,6 +45,12 @@ pub(super) fn replace(folder: &Path, name: &str, content: &str) -> Result<()> {
         .with_context(|| format!("cannot write {}", folder.join(name).display()))
 }
 
+/// Writes a file that only its owner can read.
+pub(super) fn write_secret(folder: &Path, name: &str, content: &str) -> Result<()> {
+    write(folder, name, content, SECRET_MODE)
+        .with_context(|| format!("cannot write {}", folder.join(name).display()))
+}
+
 fn write(folder: &Path, name: &str, content: &str, mode: u32) -> io::Result<()> {
     let mut staged = NamedTempFile::new_in(folder)?;
     staged.write_all(content.as_bytes())?;

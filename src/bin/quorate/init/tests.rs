@@ -74,6 +74,8 @@ fn a_moved_folder_has_complete_settings() {
 #[test]
 fn secrets_are_private_and_only_admin_has_the_key_of_the_ca() {
     let dir = created();
+    fs::remove_file(dir.path().join("n1").join(KEY)).unwrap();
+    renew(dir.path()).unwrap();
     let all = contents(dir.path());
     let secrets = SECRETS.map(|name| all[&format!("admin/{name}")].trim());
     for (name, content) in &all {
@@ -115,6 +117,19 @@ fn additions_and_renewals_keep_keys_and_settings() {
         ["n1/cert.pem", "n3/cert.pem"]
     );
     assert!(dir.join("007").join(CERT).exists());
+}
+
+#[test]
+fn each_new_folder_gets_the_shared_settings() {
+    let dir = created();
+    let dir = dir.path();
+    fs::write(dir.join(ADMIN).join(SHARED_SETTINGS), "backup-to: /b").unwrap();
+    add_member(dir, &"n3=db.example.com".parse().unwrap()).unwrap();
+    fs::remove_dir_all(dir.join("n1")).unwrap();
+    renew(dir).unwrap();
+    for file in ["n1/quorate.yaml", "n3/quorate.yaml"] {
+        assert!(contents(dir)[file].ends_with("\nbackup-to: /b\n"), "{file}");
+    }
 }
 
 #[test]
