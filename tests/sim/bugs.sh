@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the simulation once for each seeded bug, and prints the seed that finds it. Fails if no seed
-# finds a bug. SEEDS is the number of seeds to try. docs/reliability.md has the last results.
+# finds a bug. SEEDS is the number of seeds to try.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -11,7 +11,7 @@ simulate() {
 }
 
 # Lines are joined first, because rustfmt may wrap a call.
-bugs=$(find src recipes -name '*.rs' -exec cat {} + | tr -d '\n' |
+bugs=$(find src recipes tests/sim -name '*.rs' -exec cat {} + | tr -d '\n' |
     grep -oE 'seeded_bug\( *"[^"]+"' | cut -d '"' -f 2 | sort -u)
 
 simulate --no-run

@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use wal::{Fault, SurvivingWrites};
 
+use crate::client_port::ClientPort;
 use crate::condition::Condition;
 use crate::connection::node_of;
 use crate::disk::{Disk, HEALTHY};
@@ -42,6 +43,7 @@ pub(crate) enum ExitCause {
 pub(crate) struct Process {
     pub(crate) handle: Handle,
     pub(crate) coordinator: Coordinator,
+    pub(crate) port: Arc<ClientPort>,
     pub(crate) incarnation: SimProcess,
     pub(crate) disk: Disk,
     /// Becomes true when the member dies.
@@ -293,9 +295,11 @@ impl Cluster {
                     return format!("start failed: {failure}");
                 }
             };
+        let coordinator = Coordinator::start(&mut node);
         let process = Process {
             handle: node.handle(),
-            coordinator: Coordinator::start(&mut node),
+            port: ClientPort::new(coordinator.clone(), incarnation.clone()),
+            coordinator,
             incarnation: incarnation.clone(),
             disk: setup.disk.clone(),
             is_dead,
@@ -437,6 +441,9 @@ impl Cluster {
 
     /// Requests an orderly stop of a member.
     pub(crate) fn stop(&self, node: NodeIndex) {
+        if let Some(process) = self.process(node) {
+            process.port.drain();
+        }
         let mut slots = self.slots.lock();
         let stop = slots
             .get_mut(&node)

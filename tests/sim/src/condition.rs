@@ -23,7 +23,7 @@ pub(crate) enum Condition {
 impl Condition {
     /// Returns the condition of a run. The last digit of `seed` selects the kind. The first 20 of
     /// each 40 seeds have the extreme that members must tolerate.
-    pub(crate) fn of(seed: u64) -> Self {
+    pub(crate) fn from_seed(seed: u64) -> Self {
         let draw = |mild: u64, extreme: u64| {
             if seed % 40 < 20 {
                 return extreme;
@@ -82,7 +82,7 @@ impl Condition {
 
 #[test]
 fn the_default_seeds_have_each_condition_at_its_extreme() {
-    let conditions: Vec<_> = (0..crate::SEEDS).map(Condition::of).collect();
+    let conditions: Vec<_> = (0..crate::SEEDS).map(Condition::from_seed).collect();
     for extreme in [
         Condition::Fast,
         Condition::RoundTrips(300),

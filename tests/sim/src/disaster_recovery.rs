@@ -39,7 +39,7 @@ enum Disaster {
     /// A majority loses its disks. Of the others, the member with the longest log continues alone,
     /// and all others join it.
     LostMajority,
-    /// One member continues alone, although the majority is only paused. An operator may confirm it.
+    /// One member continues alone, although the majority is only paused. An operator may confirm.
     FalseAlarm,
     /// All disks are lost. A backup exists.
     Restoration,
@@ -227,7 +227,7 @@ async fn go_on_beside(rng: &mut Rng, cluster: &Cluster, tokens: &mut Tokens) {
     {
         sleep(RETRY_BACKOFF).await;
     }
-    // The losers' later writes are lost. Their logs report this, and an operator deletes their data.
+    // The losers' later writes are lost. Their logs report this, and an operator deletes the data.
     for node in losers {
         cluster.kill(node, ExitCause::Killed);
         cluster.lose_disks(node);

@@ -141,10 +141,9 @@ impl Disk {
         if let Some(log) = self.written() {
             return Some((Some(log.owner.cluster), log.owner.member));
         }
-        let id = String::from_utf8(self.fs.bytes(&dir().with_file_name("id"))?).ok()?;
-        u64::from_str_radix(id.trim_end(), 16)
-            .ok()
-            .map(|id| (None, MemberId::new(id)))
+        let file = self.fs.bytes(&dir().with_file_name("id"))?;
+        let id = u64::from_be_bytes(*file.first_chunk()?);
+        Some((None, MemberId::new(id)))
     }
 
     /// Returns the other voters according to the log. Empty without a log.

@@ -1,14 +1,17 @@
-//! A simulated cluster: members with all code below gRPC, on one thread, in virtual time. Network
-//! and disks fail by a seed.
+//! A simulated cluster: members with their REST router and all code below gRPC, on one thread, in
+//! virtual time. Network and disks fail by a seed.
 //!
 //! A run depends on its seed only; the first test checks this. `run` has the course of a run:
 //! clients and a nemesis act for a while, then all failures end and every member must serve again.
 //! `invariants` are checked during the whole run. `checker` checks the histories of the clients at
 //! the end. The report of a failed seed ends with the command that repeats the run with its whole
 //! trace.
+//!
+//! `clients` use keys, leases and watches. `workloads` use the recipes, through `sdk`.
 
 #![cfg(test)]
 
+mod client_port;
 mod clients;
 mod cluster;
 mod condition;
@@ -27,6 +30,7 @@ mod recording;
 mod recovery;
 mod run;
 mod scenario;
+mod sdk;
 mod seeds;
 mod store;
 mod tenants;
@@ -34,6 +38,7 @@ mod trace;
 mod tuning;
 mod uplinks;
 mod watchdog;
+mod workloads;
 
 // The allocator that members have.
 #[global_allocator]
@@ -93,4 +98,18 @@ fn no_seed_breaks_a_promise() {
         "{} seeds failed",
         campaign.failures.len()
     );
+}
+
+#[test]
+fn each_guarantee_names_checks_that_exist() {
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let guide = std::fs::read_to_string(root.join("docs/concepts/guarantees.md")).unwrap();
+    let rows: Vec<_> = guide.lines().filter(|line| line.starts_with('|')).collect();
+    assert!(rows.len() > 2, "the guide has no table");
+    for row in &rows[2..] {
+        for check in row.rsplit('|').nth(1).unwrap().split(',') {
+            let file = root.join(check.trim_matches([' ', '`']));
+            assert!(file.is_file(), "no check {check:?}: {row}");
+        }
+    }
 }

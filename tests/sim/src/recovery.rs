@@ -14,6 +14,7 @@ use crate::invariants::{self, Invariants};
 use crate::member::has_priorities;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
+use crate::workloads::Workloads;
 
 /// Time without requests at the end. It is longer than the TTL of any lease that a client has left
 /// behind.
@@ -38,6 +39,7 @@ pub(crate) async fn check(
     recording: &Recording,
     watchers: &Watchers,
     invariants: &Invariants,
+    workloads: &mut Workloads,
 ) {
     trace!(cluster.trace, "all failures are repaired");
     let limit = time_limit(cluster);
@@ -49,6 +51,7 @@ pub(crate) async fn check(
         );
         return;
     }
+    workloads.finish(cluster).await;
     // A member that is stopping can still accept a write, and end up to five seconds later.
     let stop_time = Duration::from_secs(5);
     if timeout(stop_time, converged(cluster, watchers))

@@ -1,6 +1,7 @@
 //! One run. First, clients and a nemesis act on a cluster. Then all failures end, and everything
 //! must work again. At the end, the histories are checked.
 
+use std::collections::BTreeMap;
 use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
 
@@ -25,9 +26,15 @@ use crate::scenario::Scenario;
 use crate::trace::{Trace, trace, violation};
 use crate::tuning;
 use crate::watchdog;
+use crate::workloads::{Recipe, Workloads};
 
 /// Index of the first read replica. The members that an operator adds have lower ones.
 const FIRST_REPLICA: NodeIndex = 11;
+
+const CLIENT_COUNTS: ClientCounts = ClientCounts {
+    requesters: 4,
+    leaseholders: 2,
+};
 
 /// Result of a run.
 #[derive(Debug)]
@@ -44,6 +51,8 @@ pub(crate) struct Report {
     pub(crate) completed: (usize, usize),
     /// Number of checked linearizable reads that replicas have served.
     pub(crate) replica_reads: usize,
+    /// How often the workloads have reached each goal.
+    pub(crate) progress: BTreeMap<String, u64>,
 }
 
 impl Report {
@@ -57,6 +66,7 @@ impl Report {
             simulated: Duration::ZERO,
             completed: (0, 0),
             replica_reads: 0,
+            progress: BTreeMap::new(),
         }
     }
 }
@@ -101,12 +111,8 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
     let watchers = Watchers::spawn(&cluster, &recording);
     let until = Instant::now() + failure_time(cluster.condition);
     let limit = recovery::time_limit(&cluster);
-    let client_counts = ClientCounts {
-        requesters: 4,
-        leaseholders: 2,
-        contenders: 2,
-    };
-    let mut client_counts = clients::spawn(seed, client_counts, &cluster, &recording, until);
+    let mut clients = clients::spawn(seed, CLIENT_COUNTS, &cluster, &recording, until);
+    let mut workloads = Workloads::spawn(seed, &cluster, &recording, until);
     let operated = async {
         if let Scenario::Operator(task) = scenario {
             clients::operate(seed, task, &cluster, &recording, until).await;
@@ -123,10 +129,18 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
             "the operator is not done {limit:?} after the last fault"
         );
     }
-    while let Some(ended) = client_counts.join_next().await {
+    while let Some(ended) = clients.join_next().await {
         ended.expect("clients do not panic");
     }
-    recovery::check(seed, &cluster, &recording, &watchers, &invariants).await;
+    recovery::check(
+        seed,
+        &cluster,
+        &recording,
+        &watchers,
+        &invariants,
+        &mut workloads,
+    )
+    .await;
 
     watchers.record(&recording);
     let history = recording.taken();
@@ -152,6 +166,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         simulated: began.elapsed(),
         completed: (responded, history.records.len()),
         replica_reads: recording.replica_reads(),
+        progress: workloads.progress(),
     }
 }
 
@@ -162,6 +177,17 @@ fn failure_time(condition: Condition) -> Duration {
         Condition::Fast | Condition::Uplinks(_) => Duration::from_secs(15),
         Condition::Dials(_) => Duration::from_secs(15) + 3 * condition.lookup(),
         Condition::RoundTrips(_) | Condition::Syncs(_) => Duration::from_secs(30),
+    }
+}
+
+/// Draws the delay of a member's time of day, in milliseconds. A schedule may repeat a tick if the
+/// time goes back. So its runs have clocks that are equal, or further apart than a run lasts.
+fn clock_delay(seed: u64, rng: &mut Rng) -> u64 {
+    let delay = rng.between(0, 7_200_000);
+    if Recipe::selected(seed).contains(&Recipe::Schedule) {
+        delay - delay % 1_800_000
+    } else {
+        delay
     }
 }
 
@@ -178,7 +204,7 @@ fn prepare_cluster(seed: u64, trace: &Trace) -> (Cluster, Scenario) {
     for node in &initial_members {
         cluster.add(MemberSetup {
             clock: rng.pick(&CLOCKS),
-            late: rng.between(0, 7_200_000),
+            late: clock_delay(seed, &mut rng),
             snapshot_count: rng.pick(&[20, 100, 100_000]),
             ..MemberSetup::new(
                 seed,

@@ -41,7 +41,7 @@ const SCENARIOS: &[Scenario] = &[
 
 impl Scenario {
     /// Returns the scenario of the run `seed` with `size` members.
-    pub(crate) fn of(seed: u64, size: u64) -> Self {
+    pub(crate) fn new(seed: u64, size: u64) -> Self {
         if size == 1 {
             Self::FailuresOnly
         } else {

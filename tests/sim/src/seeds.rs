@@ -1,5 +1,6 @@
 //! Runs many seeds, with one thread for each core. Runs share nothing.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ pub(crate) struct Campaign {
     completed: usize,
     requests: usize,
     replica_reads: usize,
+    progress: BTreeMap<String, u64>,
 }
 
 /// Runs all seeds, or until enough have failed.
@@ -37,6 +39,7 @@ pub(crate) fn run(seeds: impl Iterator<Item = u64> + Send) -> Campaign {
         completed: 0,
         requests: 0,
         replica_reads: 0,
+        progress: BTreeMap::new(),
     };
     let campaign = Mutex::new(empty);
     std::thread::scope(|scope| {
@@ -65,6 +68,9 @@ impl Campaign {
         self.completed += report.completed.0;
         self.requests += report.completed.1;
         self.replica_reads += report.replica_reads;
+        for (goal, count) in &report.progress {
+            *self.progress.entry(goal.clone()).or_default() += count;
+        }
         if self.runs.is_multiple_of(100) {
             eprintln!("{} seeds", self.runs);
         }
@@ -90,6 +96,9 @@ impl fmt::Display for Campaign {
                 f,
                 "run it again, with its whole trace: make sim SEED={seed}\n"
             )?;
+        }
+        for (goal, count) in &self.progress {
+            writeln!(f, "{count:>8} {goal}")?;
         }
         let simulated = self.simulated.as_secs_f64();
         let took = self.took.as_secs_f64();

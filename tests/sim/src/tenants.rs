@@ -4,8 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Grant, Identity, Right, RightSet};
+use jwt::service_token::{Claims, issue};
+use model::{Grant, Identity, Right, RightSet, ServiceToken, TokenDigest};
+use sha2::{Digest, Sha256};
 use testkit::Rng;
+
+/// The namespace of all recipes.
+const NAMESPACE: &str = "default";
 
 /// The tenants of a run.
 #[derive(Clone, Copy, Debug)]
@@ -14,7 +19,7 @@ pub(crate) struct Tenants {
 }
 
 impl Tenants {
-    pub(crate) fn of(seed: u64) -> Self {
+    pub(crate) fn from_seed(seed: u64) -> Self {
         Self {
             has_authentication: Rng::for_part(seed, "tenants").once_in(3),
         }
@@ -24,9 +29,9 @@ impl Tenants {
     /// belong to different tenants.
     pub(crate) fn client(self, name: &str) -> Identity {
         let tenant = name.bytes().last().unwrap_or_default() % 2;
-        let rights = RightSet::of(&[Right::Read, Right::Write, Right::TakePart]);
+        let rights = RightSet::from_rights(&[Right::Read, Right::Write, Right::Participate]);
         let grant = Grant::new(vec![(rights, Bytes::new())]).expect("a small grant");
-        self.identity(name, grant.of_tenant("sim", &tenant.to_string()))
+        self.identity(name, grant.with_tenant("sim", &tenant.to_string()))
     }
 
     /// A trusted client.
@@ -36,9 +41,55 @@ impl Tenants {
 
     fn identity(self, name: &str, grant: Grant) -> Identity {
         if self.has_authentication {
-            Identity::of_subject(name.to_owned(), Arc::new(grant))
+            Identity::from_subject(name.to_owned(), Arc::new(grant))
         } else {
             Identity::default()
         }
+    }
+}
+
+/// A subject of the REST API, with a service token for the default namespace.
+#[derive(Clone, Copy)]
+pub(crate) struct Service {
+    name: &'static str,
+    scopes: &'static str,
+}
+
+impl Service {
+    pub(crate) const APPLICATION: Self = Self {
+        name: "application",
+        scopes: "config:publish config:write elections:acquire kv:write locks:acquire sync:acquire",
+    };
+
+    /// It observes the others, prepares their resources, and breaks their locks.
+    pub(crate) const OPERATOR: Self = Self {
+        name: "operator",
+        scopes: "config:read elections:read locks:admin sync:admin",
+    };
+
+    /// Returns its token. One that a member issues would not depend on the seed.
+    pub(crate) fn token(self) -> String {
+        let claims = Claims {
+            subject: self.name,
+            scopes: &self.scopes(),
+            namespace: Some(NAMESPACE),
+            expires_at: None,
+        };
+        issue(claims, &[0; 32])
+    }
+
+    pub(crate) fn record(self) -> ServiceToken {
+        ServiceToken {
+            digest: TokenDigest(Sha256::digest(self.token()).into()),
+            name: self.name.to_owned(),
+            namespace: Some(NAMESPACE.to_owned()),
+            scopes: self.scopes(),
+            created_at_ms: 0,
+            expires_at_ms: None,
+        }
+    }
+
+    fn scopes(self) -> Vec<String> {
+        self.scopes.split(' ').map(str::to_owned).collect()
     }
 }

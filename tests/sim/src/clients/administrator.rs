@@ -1,39 +1,50 @@
-//! A client that enables authentication.
+//! A client that adds the service tokens, and enables authentication.
 
 use std::time::Duration;
 
-use model::{AuthCommand, ROOT};
+use model::{AuthCommand, ROOT, Rejection};
+use node::Error;
 
 use super::Client;
+use crate::tenants::Service;
 use crate::trace::trace;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(mut client: Client) {
-    while !client.is_done() {
-        let root = client.cluster.tenants.root();
-        let enabled = client
-            .cluster
-            .send_request(client.node, TIMEOUT, |handle| async move {
-                let change = |command| handle.auth().change(root.clone(), command);
-                let add = AuthCommand::UserAdd {
-                    name: ROOT.to_owned(),
-                    password: None,
-                };
-                // An earlier attempt may have added the user.
-                drop(change(add).await);
-                let grant = AuthCommand::UserGrantRole {
-                    user: ROOT.to_owned(),
-                    role: ROOT.to_owned(),
-                };
-                change(grant).await?;
-                change(AuthCommand::Enable).await
-            });
-        if enabled.await.is_ok() {
-            trace!(client.cluster.trace, "authentication is on");
-            return;
+    let commands = [
+        AuthCommand::UserAdd {
+            name: ROOT.to_owned(),
+            password: None,
+        },
+        AuthCommand::UserGrantRole {
+            user: ROOT.to_owned(),
+            role: ROOT.to_owned(),
+        },
+        AuthCommand::ServiceTokenAdd(Box::new(Service::OPERATOR.record())),
+        AuthCommand::ServiceTokenAdd(Box::new(Service::APPLICATION.record())),
+        AuthCommand::Enable,
+    ];
+    for command in commands {
+        while !execute(&client, command.clone()).await {
+            client.move_on();
+            client.rest(20, 100).await;
         }
-        client.move_on();
-        client.rest(20, 100).await;
     }
+    trace!(client.cluster.trace, "authentication is on");
+}
+
+/// Returns whether this attempt or an earlier one has succeeded.
+async fn execute(client: &Client, command: AuthCommand) -> bool {
+    let cluster = &client.cluster;
+    let response = cluster.send_request(client.node, TIMEOUT, |handle| async move {
+        match handle.auth().change(cluster.tenants.root(), command).await {
+            Ok(_)
+            | Err(Error::Rejected(Rejection::UserExists | Rejection::InvalidAuthManagement)) => {
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    });
+    response.await.is_ok()
 }

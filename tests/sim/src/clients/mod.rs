@@ -3,7 +3,6 @@
 
 mod administrator;
 mod bulk_writer;
-mod contender;
 mod id_reuser;
 mod leaseholder;
 mod operator;
@@ -23,7 +22,6 @@ use crate::network::NodeIndex;
 use crate::recording::Recording;
 
 pub(crate) use bulk_writer::{LARGE_KEY, put_large};
-use contender::Resource;
 pub(crate) use operator::OperatorTask;
 pub(crate) use requester::send_request;
 pub(crate) use watcher::Watchers;
@@ -33,7 +31,6 @@ pub(crate) use watcher::Watchers;
 pub(crate) struct ClientCounts {
     pub(crate) requesters: u64,
     pub(crate) leaseholders: u64,
-    pub(crate) contenders: u64,
 }
 
 /// Common parts of all clients.
@@ -134,14 +131,11 @@ pub(crate) fn spawn(
     }
     tasks.spawn(id_reuser::run(client("i", 0)));
     if cluster.tenants.has_authentication {
-        tasks.spawn(administrator::run(client("a", 0)));
+        // It may need longer than the failures last. The workloads wait for it.
+        tokio::spawn(administrator::run(client("a", 0)));
     }
     if matches!(cluster.condition, Condition::Uplinks(_)) {
         tasks.spawn(bulk_writer::run(client("b", 0)));
-    }
-    let resource = Rng::for_part(seed, "prize").pick(&[Resource::Lock, Resource::Leadership]);
-    for nth in 0..client_counts.contenders {
-        tasks.spawn(contender::run(client("c", nth), resource));
     }
     tasks
 }

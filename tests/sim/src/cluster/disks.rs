@@ -40,7 +40,7 @@ impl Slot {
             seed,
             &format!("disk {} after life {}", self.setup.node, self.incarnations),
         );
-        self.setup.disk = Disk::new(chance, Condition::of(seed));
+        self.setup.disk = Disk::new(chance, Condition::from_seed(seed));
         self.setup.store = Store::default();
         (self.setup.has_left, self.earlier) = (false, None);
     }
@@ -53,7 +53,7 @@ impl Slot {
             .log_location()
             .open()
             .expect("a log that its member has opened");
-        let salvaged = RecoveredState::of(
+        let salvaged = RecoveredState::new(
             &log,
             Arc::new(self.setup.store.clone()),
             Arc::new(store.clone()),
@@ -212,7 +212,7 @@ impl Cluster {
         }
     }
 
-    /// Replaces the disks of a stopped member, as `snapshot restore` does with this list of members.
+    /// Replaces the disks of a stopped member, as `snapshot restore` does with these members.
     /// Equal arguments give equal disks.
     pub(crate) fn restore(
         &self,

@@ -14,6 +14,7 @@ use crate::disk::{HEALTHY, SyncSpeed};
 use crate::network::NodeIndex;
 use crate::recording::Recording;
 use crate::trace::{trace, violation};
+use crate::workloads::cut_off_holder;
 
 /// Time for which the member is disconnected: longer than six elections.
 const APART: Duration = Duration::from_secs(12);
@@ -49,26 +50,8 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
         return;
     }
     let apart = rng.pick(&followers);
-    let (inward, outward) = rng.pick(&[(true, true), (true, false), (false, true)]);
-    // If the member is disconnected from the leader only, it could persuade the others to elect a
-    // new one. If it is disconnected from all, it cannot ask anybody before its return.
-    let others = if rng.once_in(2) {
-        vec![leader]
-    } else {
-        cluster.nodes()
-    };
-    trace!(
-        cluster.trace,
-        "{apart} is disconnected from {others:?}, inward {inward}, outward {outward}"
-    );
-    for other in others.into_iter().filter(|other| *other != apart) {
-        cluster
-            .network
-            .set(other, apart, |link| link.is_cut = inward);
-        cluster
-            .network
-            .set(apart, other, |link| link.is_cut = outward);
-    }
+    let _clients = cut_off_holder::spawn(seed, cluster, recording, [apart, leader], APART).await;
+    disconnect(cluster, &mut rng, apart, leader);
     let needed: Vec<NodeIndex> = cluster
         .nodes()
         .into_iter()
@@ -109,12 +92,38 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster, recording: &Recording) {
     }
     cluster.network.heal();
     sleep(TOGETHER).await;
+    check_unchanged(cluster, leader, term, apart);
+}
+
+fn disconnect(cluster: &Cluster, rng: &mut Rng, apart: NodeIndex, leader: NodeIndex) {
+    let (inward, outward) = rng.pick(&[(true, true), (true, false), (false, true)]);
+    // If the member is disconnected from the leader only, it could persuade the others to elect a
+    // new one. If it is disconnected from all, it cannot ask anybody before its return.
+    let others = if rng.once_in(2) {
+        vec![leader]
+    } else {
+        cluster.nodes()
+    };
+    trace!(
+        cluster.trace,
+        "{apart} is disconnected from {others:?}, inward {inward}, outward {outward}"
+    );
+    for other in others.into_iter().filter(|other| *other != apart) {
+        cluster
+            .network
+            .set(other, apart, |link| link.is_cut = inward);
+        cluster
+            .network
+            .set(apart, other, |link| link.is_cut = outward);
+    }
+}
+
+fn check_unchanged(cluster: &Cluster, leader: NodeIndex, term: u64, back: NodeIndex) {
     for (node, process) in cluster.processes() {
         let status = process.handle.status();
         let now = status.leader.and_then(|id| cluster.node_of(id));
         if status.term.get() != term || now != Some(leader) {
             let now_term = status.term.get();
-            let back = apart;
             violation!(
                 cluster.trace,
                 "stable leader",

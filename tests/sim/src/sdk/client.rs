@@ -1,0 +1,171 @@
+//! A client of the REST API: its endpoint, its timeouts and its retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::HeaderValue;
+use axum::http::header::AUTHORIZATION;
+use parking_lot::{Mutex, MutexGuard};
+use serde_json::Value;
+use testkit::Rng;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::request::{Request, Response};
+use crate::client_port::Incoming;
+use crate::cluster::Cluster;
+use crate::network::NodeIndex;
+use crate::tenants::Service;
+use crate::trace::{trace, violation};
+
+/// Timeout of one attempt.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// A client. Clones share its endpoint.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) name: String,
+    pub(super) cluster: Cluster,
+    authorization: HeaderValue,
+    /// End of the failures.
+    until: Instant,
+    /// The only member that it reaches during the failures.
+    pinned: Option<NodeIndex>,
+    endpoint: Arc<Mutex<NodeIndex>>,
+    rng: Arc<Mutex<Rng>>,
+}
+
+impl Client {
+    pub(crate) fn new(
+        name: String,
+        service: Service,
+        seed: u64,
+        cluster: &Cluster,
+        until: Instant,
+    ) -> Self {
+        let mut rng = Rng::for_part(seed, &name);
+        Self {
+            name,
+            cluster: cluster.clone(),
+            authorization: format!("Bearer {}", service.token())
+                .parse()
+                .expect("ASCII"),
+            until,
+            pinned: None,
+            endpoint: Arc::new(Mutex::new(rng.pick(&cluster.nodes()))),
+            rng: Arc::new(Mutex::new(rng)),
+        }
+    }
+
+    /// Returns a client that reaches only `node` during the failures.
+    pub(crate) fn pinned_to(self, node: NodeIndex) -> Self {
+        Self {
+            pinned: Some(node),
+            ..self
+        }
+    }
+
+    pub(crate) fn rng(&self) -> MutexGuard<'_, Rng> {
+        self.rng.lock()
+    }
+
+    /// Returns a text that no client has used.
+    pub(crate) fn unique(&self) -> String {
+        format!("{}-{:x}", self.name, self.rng().next_u64())
+    }
+
+    /// Sleeps for `least` to `most` milliseconds.
+    pub(crate) async fn rest(&self, least: u64, most: u64) {
+        let millis = self.rng().between(least, most);
+        sleep(Duration::from_millis(millis)).await;
+    }
+
+    /// Returns the document at `path`.
+    pub(crate) async fn get(&self, path: &str) -> Value {
+        self.send(&Request::get(path), &[200]).await.body
+    }
+
+    /// Retries a request until its response has one of the `expected` statuses.
+    pub(crate) async fn send(&self, request: &Request, expected: &[u16]) -> Response {
+        loop {
+            if let Some(time) = self.time_to_disconnect(6, 20) {
+                // The client never sees this response, and retries at once.
+                drop(timeout(time, self.connect(request)).await);
+                self.move_on();
+            }
+            if let Some(response) = self.attempt(request, expected, TIMEOUT).await {
+                return response;
+            }
+        }
+    }
+
+    /// Sends a request once. After a failure, it changes the endpoint and backs off.
+    pub(super) async fn attempt(
+        &self,
+        request: &Request,
+        expected: &[u16],
+        time_limit: Duration,
+    ) -> Option<Response> {
+        let exchange = async {
+            let incoming = self.connect(request).await?;
+            self.receive(request, incoming, expected).await
+        };
+        let response = timeout(time_limit, exchange).await.ok().flatten();
+        if response.is_none() {
+            self.back_off().await;
+        }
+        response
+    }
+
+    /// Sends a request to the current endpoint, and waits for the head of the response.
+    pub(super) async fn connect(&self, request: &Request) -> Option<Incoming> {
+        self.rest(1, 3).await;
+        let pinned = self.pinned.filter(|_| Instant::now() < self.until);
+        let node = pinned.unwrap_or_else(|| *self.endpoint.lock());
+        let process = self.cluster.process(node)?;
+        let mut http = request.to_http();
+        if self.cluster.tenants.has_authentication {
+            // The operator admits tenants only after authentication is on.
+            if !process.handle.auth().is_enabled() {
+                return None;
+            }
+            http.headers_mut()
+                .insert(AUTHORIZATION, self.authorization.clone());
+        }
+        trace!(self.cluster.trace, "{}>{node} {request}", self.name);
+        process.port.send(http).await
+    }
+
+    /// Reads an expected response. Any other one must be retryable.
+    pub(super) async fn receive(
+        &self,
+        request: &Request,
+        incoming: Incoming,
+        expected: &[u16],
+    ) -> Option<Response> {
+        let response = Response::parse(incoming.status, &incoming.body().await?);
+        trace!(self.cluster.trace, "{}< {response}", self.name);
+        if expected.contains(&response.status) {
+            return Some(response);
+        }
+        if !response.is_retryable() {
+            violation!(self.cluster.trace, "response", "{request} gets {response}");
+        }
+        None
+    }
+
+    /// During the failures, one connection in `one_in` breaks within `most` milliseconds.
+    pub(super) fn time_to_disconnect(&self, one_in: u64, most: u64) -> Option<Duration> {
+        let mut rng = self.rng();
+        (Instant::now() < self.until && rng.once_in(one_in))
+            .then(|| Duration::from_millis(rng.between(0, most)))
+    }
+
+    pub(super) async fn back_off(&self) {
+        self.move_on();
+        self.rest(50, 300).await;
+    }
+
+    fn move_on(&self) {
+        *self.endpoint.lock() = self.rng().pick(&self.cluster.nodes());
+    }
+}

@@ -1,0 +1,69 @@
+//! A holder reaches only a member that has lost the leader, but still sends heartbeats. A rival at
+//! the leader must get the lock only after the holder has stopped its work.
+//!
+//! The nemesis rarely cuts a member off for a whole TTL, so another check provides that failure.
+
+use std::future::pending;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::claim::{self, Grants, PERMITS};
+use super::context::Context;
+use crate::cluster::Cluster;
+use crate::network::NodeIndex;
+use crate::recording::Recording;
+use crate::sdk::{Request, Session, number};
+
+const LOCK: &str = "/locks/cut-off";
+
+/// Time in which the holder gets the lock from a healthy cluster.
+const HEAD_START: Duration = Duration::from_millis(300);
+
+/// Starts the holder at `member` and its rival at `leader`. The caller then cuts `member` off for
+/// `duration`. Both clients end with the returned set.
+pub(crate) async fn spawn(
+    seed: u64,
+    cluster: &Cluster,
+    recording: &Recording,
+    [member, leader]: [NodeIndex; 2],
+    duration: Duration,
+) -> JoinSet<()> {
+    let until = Instant::now() + duration;
+    let context = Context::new("cut-off holder", seed, cluster, recording, until);
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let [rival, holder] = context.clients();
+        let grants = Grants::default();
+        let hold = async {
+            let session = Session::open(&holder.pinned_to(member)).await;
+            with_lock(&context, &session, &grants, pending()).await;
+        };
+        let compete = async {
+            sleep(HEAD_START).await;
+            let session = Session::open(&rival.pinned_to(leader)).await;
+            with_lock(&context, &session, &grants, async {}).await;
+        };
+        tokio::join!(hold, compete);
+    });
+    sleep(HEAD_START).await;
+    task
+}
+
+async fn with_lock(
+    context: &Context,
+    session: &Session,
+    grants: &Grants,
+    work: impl Future<Output = ()>,
+) {
+    let path = format!("{LOCK}/claims/{}", session.id);
+    let request = Request::put(&path).json(&json!({"wait": "3s"}));
+    if let Some(claim) = claim::acquire(session, &request).await {
+        let token = number(&claim["token"]);
+        grants.begin(context, LOCK, PERMITS, token);
+        session.run(work).await;
+        grants.end(token);
+    }
+}

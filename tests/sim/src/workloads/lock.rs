@@ -1,0 +1,139 @@
+//! Clients compete for a lock of one kind. `claim` checks their holds. The holders of a mutex also
+//! write a key with `If-Lock`, some after their release: the tokens in that key must rise.
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use super::claim::{self, Grants, PERMITS};
+use super::context::{Context, ensure};
+use crate::sdk::{Client, Request, Session, number};
+
+/// Key that only a holder writes.
+const GUARDED: &str = "/default/kv/guarded";
+
+/// The kind of lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Mutex,
+    ReadWrite,
+    Semaphore,
+    /// Sets of locks, which also compete with claims on one of their locks.
+    Set,
+}
+
+/// What a client asks for.
+struct Demand {
+    path: &'static str,
+    body: Value,
+    locks: &'static [&'static str],
+    permits: u64,
+}
+
+pub(super) async fn run(context: &Context, kind: Kind) {
+    context.add_goals(&["holds"]);
+    let [other, clients @ ..] = context.clients::<4>();
+    if kind == Kind::Semaphore {
+        let request = Request::put("/semaphores/a").json(&json!({"limit": PERMITS}));
+        other.send(&request, &[200, 201]).await;
+    }
+    if kind == Kind::Mutex {
+        context.add_goals(&["events"]);
+        context.recording.guarded(GUARDED);
+    }
+    let grants = Grants::default();
+    let contenders = clients.map(|client| contend(context, client, kind, &grants));
+    let token_in =
+        |event: &str, data: &Value| (event == "held").then(|| number(&data["holder"]["token"]));
+    tokio::select! {
+        _ = join_all(contenders) => grants.check_observed(context),
+        () = grants.observe(context, &other, "/locks/a", token_in), if kind == Kind::Mutex => {}
+    }
+}
+
+async fn contend(context: &Context, client: Client, kind: Kind, grants: &Grants) {
+    while !context.is_done() {
+        let session = Session::open(&client).await;
+        let token = hold_once(context, &session, kind, grants).await;
+        session.close().await;
+        if let Some(token) = token.filter(|_| kind == Kind::Mutex && client.rng().once_in(4)) {
+            let status = write_guarded(&client, token).await;
+            ensure!(context, status == 412, "the stale token {token} can write");
+        }
+        client.rest(20, 600).await;
+    }
+}
+
+/// Waits for the lock, and works with it. Returns the token.
+async fn hold_once(
+    context: &Context,
+    session: &Session,
+    kind: Kind,
+    grants: &Grants,
+) -> Option<i64> {
+    let client = session.client();
+    let demand = Demand::draw(client, kind);
+    let path = format!("{}/claims/{}", demand.path, session.id);
+    let claim = claim::acquire(session, &Request::put(&path).json(&demand.body)).await?;
+    let token = number(&claim["token"]);
+    for lock in demand.locks {
+        grants.begin(context, lock, demand.permits, token);
+    }
+    let work = async {
+        client.rest(0, 600).await;
+        if kind == Kind::Mutex {
+            let status = write_guarded(client, token).await;
+            ensure!(context, status != 412, "the holder {token} cannot write");
+        } else {
+            let now = client.get(&path).await;
+            ensure!(context, now["token"] == token, "{claim} becomes {now}");
+        }
+    };
+    let hold = claim::hold(context, session, &claim, work).await;
+    grants.end(token);
+    if matches!(kind, Kind::Mutex | Kind::Set) {
+        context.recording.hold(hold);
+    }
+    if client.rng().once_in(2) {
+        client.send(&Request::delete(&path), &[204]).await;
+    }
+    Some(token)
+}
+
+async fn write_guarded(client: &Client, token: i64) -> u16 {
+    let request = Request::put(&format!("/kv/{}", GUARDED.replace('/', "%2F")))
+        .header("if-lock", format!("\"a\";token={token}"))
+        .body(format!("{token}:{}", client.name));
+    client.send(&request, &[200, 201, 412]).await.status
+}
+
+impl Demand {
+    fn draw(client: &Client, kind: Kind) -> Self {
+        let mut rng = client.rng();
+        let mut demand = Self {
+            path: "/locks/a",
+            body: json!({"wait": rng.pick(&["100ms", "2s"]), "keep_position": rng.once_in(2)}),
+            locks: &["a"],
+            permits: PERMITS,
+        };
+        match kind {
+            Kind::ReadWrite => {
+                let (mode, permits) = rng.pick(&[("shared", 1), ("exclusive", PERMITS)]);
+                demand.path = "/rw-locks/a";
+                demand.permits = permits;
+                demand.body["mode"] = json!(mode);
+            }
+            Kind::Semaphore => {
+                demand.path = "/semaphores/a";
+                demand.permits = rng.between(1, 2);
+                demand.body["permits"] = json!(demand.permits);
+            }
+            Kind::Set if rng.percent(70) => {
+                demand.path = "/lock-sets/set";
+                demand.locks = rng.pick(&[&["a", "b"], &["b", "c"], &["c", "a"]]);
+                demand.body["locks"] = json!(demand.locks);
+            }
+            Kind::Mutex | Kind::Set => {}
+        }
+        demand
+    }
+}

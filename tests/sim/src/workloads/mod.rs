@@ -1,0 +1,173 @@
+//! One workload for each recipe: clients of the REST API, and the checks of the recipe's promises.
+//!
+//! Each run has a lock or an election, and two other recipes. A workload ends only when it has
+//! reached all its goals after the failures. So no check passes because nothing has happened.
+
+mod barrier;
+mod claim;
+mod config;
+mod context;
+mod counter;
+pub(crate) mod cut_off_holder;
+mod election;
+mod group;
+mod lock;
+mod queue;
+mod schedule;
+mod session;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use crate::cluster::Cluster;
+use crate::recording::Recording;
+use crate::trace::violation;
+use context::Context;
+
+/// Interval in which members that were still stopping are started again.
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time limit of the workloads after all members serve again.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// A workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recipe {
+    Session,
+    Lock(lock::Kind),
+    Election,
+    Barrier(barrier::Kind),
+    Counter,
+    Group,
+    Queue,
+    Schedule,
+    Config,
+}
+
+/// A run has one workload of each list. Their lengths have no common factor with each other or with
+/// the ten conditions, so all combinations occur.
+const CHOICES: [&[Recipe]; 3] = [
+    &[
+        Recipe::Lock(lock::Kind::Mutex),
+        Recipe::Election,
+        Recipe::Lock(lock::Kind::ReadWrite),
+        Recipe::Lock(lock::Kind::Semaphore),
+        Recipe::Lock(lock::Kind::Set),
+        Recipe::Lock(lock::Kind::Mutex),
+        Recipe::Election,
+    ],
+    &[Recipe::Session, Recipe::Queue, Recipe::Config],
+    &[
+        Recipe::Barrier(barrier::Kind::Cyclic),
+        Recipe::Barrier(barrier::Kind::Double),
+        Recipe::Barrier(barrier::Kind::Latch),
+        Recipe::Barrier(barrier::Kind::Simple),
+        Recipe::Counter,
+        Recipe::Group,
+        Recipe::Schedule,
+        Recipe::Barrier(barrier::Kind::Cyclic),
+        Recipe::Barrier(barrier::Kind::Double),
+        Recipe::Barrier(barrier::Kind::Latch),
+        Recipe::Counter,
+        Recipe::Group,
+        Recipe::Schedule,
+    ],
+];
+
+impl Recipe {
+    /// Returns the workloads of a run.
+    pub(crate) fn selected(seed: u64) -> [Self; 3] {
+        let seed = usize::try_from(seed).expect("a small seed");
+        CHOICES.map(|choices| choices[seed % choices.len()])
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Session => "session",
+            Self::Lock(_) => "lock",
+            Self::Election => "election",
+            Self::Barrier(_) => "barrier",
+            Self::Counter => "counter",
+            Self::Group => "group",
+            Self::Queue => "queue",
+            Self::Schedule => "schedule",
+            Self::Config => "config",
+        }
+    }
+
+    async fn run(self, context: Context) {
+        match self {
+            Self::Session => session::run(&context).await,
+            Self::Lock(kind) => lock::run(&context, kind).await,
+            Self::Election => election::run(&context).await,
+            Self::Barrier(kind) => barrier::run(&context, kind).await,
+            Self::Counter => counter::run(&context).await,
+            Self::Group => group::run(&context).await,
+            Self::Queue => queue::run(&context).await,
+            Self::Schedule => schedule::run(&context).await,
+            Self::Config => config::run(&context).await,
+        }
+    }
+}
+
+/// The running workloads.
+pub(crate) struct Workloads(Vec<(Context, JoinSet<()>)>);
+
+impl Workloads {
+    /// Starts the workloads of a run whose failures end at `until`.
+    pub(crate) fn spawn(
+        seed: u64,
+        cluster: &Cluster,
+        recording: &Recording,
+        until: Instant,
+    ) -> Self {
+        // The keys of all recipes.
+        recording.unrecorded("/");
+        let running = Recipe::selected(seed).map(|recipe| {
+            let context = Context::new(recipe.name(), seed, cluster, recording, until);
+            let mut task = JoinSet::new();
+            task.spawn(recipe.run(context.clone()));
+            (context, task)
+        });
+        Self(running.into())
+    }
+
+    /// Waits until all workloads have ended.
+    pub(crate) async fn finish(&mut self, cluster: &Cluster) {
+        let deadline = Instant::now() + FINISH_TIMEOUT;
+        for (context, task) in &mut self.0 {
+            while timeout(RESTART_INTERVAL, task.join_next()).await.is_err() {
+                for node in cluster.nodes() {
+                    cluster.start(node);
+                }
+                if Instant::now() > deadline {
+                    violation!(
+                        cluster.trace,
+                        "liveness",
+                        "the workload {} does not end; open goals: {:?}",
+                        context.name,
+                        context.open_goals()
+                    );
+                    task.abort_all();
+                }
+            }
+        }
+    }
+
+    /// Returns how often the workloads have reached each goal.
+    pub(crate) fn progress(&self) -> BTreeMap<String, u64> {
+        let contexts = self.0.iter().map(|(context, _)| context);
+        contexts.flat_map(Context::progress).collect()
+    }
+}
+
+#[test]
+fn the_default_seeds_have_each_workload() {
+    let selected: Vec<_> = (0..crate::SEEDS).flat_map(Recipe::selected).collect();
+    for recipe in CHOICES.concat() {
+        assert!(selected.contains(&recipe), "{recipe:?}");
+    }
+}

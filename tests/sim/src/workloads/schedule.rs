@@ -1,0 +1,36 @@
+//! Two replicas set the same schedule, and work on its ticks. A tick sends at most one message: its
+//! value is the due time, and the workers check that no value comes in two messages. The queue
+//! never has two ticks at once.
+
+use futures::future::join_all;
+use serde_json::json;
+
+use super::context::{Context, ensure};
+use super::queue::Workers;
+use crate::sdk::{Request, number};
+
+const SCHEDULE: &str = "/schedules/ticks";
+
+const QUEUE: &str = "/queues/ticks";
+
+pub(super) async fn run(context: &Context) {
+    context.add_goals(&["acknowledgements"]);
+    let [observer, replicas @ ..] = context.clients::<3>();
+    let set = &Request::put(SCHEDULE).json(&json!({"cron": "* * * * * *"}));
+    let starts = replicas.iter().map(|replica| async move {
+        replica.rest(0, 4000).await;
+        replica.send(set, &[200, 201]).await;
+    });
+    let observe = async {
+        while !context.is_done() {
+            let open = number(&observer.get(QUEUE).await["messages"]);
+            ensure!(context, open <= 1, "{open} ticks are open");
+            observer.rest(300, 1500).await;
+        }
+    };
+    let task = async { tokio::join!(join_all(starts), observe) };
+    Workers::new(context, QUEUE)
+        .run_during(&replicas, task)
+        .await;
+    observer.send(&Request::delete(SCHEDULE), &[204]).await;
+}
