@@ -18,7 +18,7 @@ static VERSIONS: LazyLock<String> = LazyLock::new(|| {
     format!(
         "{}\netcd Version: {}",
         env!("CARGO_PKG_VERSION"),
-        api::ETCD_VERSION
+        server::ETCD_VERSION
     )
 });
 
@@ -112,9 +112,12 @@ pub(crate) enum Task {
     /// cluster has lost its majority permanently. Like --force-new-cluster, for members that share
     /// their flags.
     Recover {
-        /// Name of the member
-        #[arg(long, env = "ETCD_NAME", default_value = "default")]
-        name: String,
+        /// Settings file of the member, for the defaults of its name and data directory
+        #[arg(long)]
+        config_file: Option<PathBuf>,
+        /// Name of the member [default: default]
+        #[arg(long, env = "ETCD_NAME")]
+        name: Option<String>,
         /// Data directory of the member [default: NAME.quorate]
         #[arg(long, env = "ETCD_DATA_DIR")]
         data_dir: Option<PathBuf>,

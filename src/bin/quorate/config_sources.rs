@@ -2,15 +2,16 @@
 //! setting, the first in this order wins.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use clap::builder::{OsStr, Resettable};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Command, FromArgMatches};
 
-use crate::command_line::Cli;
+use crate::command_line::{Cli, Task};
 use crate::config::ignored_flags;
-use crate::config::{self, Variables};
+use crate::config::{self, ServerFlags, Variables};
 use crate::{invocation, misspellings};
 
 /// Reads all sources. Returns the combined settings, and the warnings about them.
@@ -25,18 +26,27 @@ pub(crate) fn read(
 ) -> Result<(Cli, Vec<String>)> {
     let mut sorted = ignored_flags::sort_arguments(arguments)?;
     let mut matches = parse(&sorted.arguments)?;
-    let Some(command_line) = of_server(&matches) else {
+    let Some(command_line) = server_matches(&matches) else {
         let mut cli = Cli::from_arg_matches(&matches)?;
         if let Some(member) = cli.new_member()
             && let Some(file) = &member.config_file
         {
-            let arguments = ["quorate".into(), "--config-file".into(), file.into()];
-            let (of_file, _warnings) = read(arguments, variables)?;
-            member.fill_from(of_file.server);
+            let server = read_file(file, variables)?;
+            member.fill_from(server);
+        }
+        if let Some(Task::Recover {
+            config_file: Some(file),
+            name,
+            data_dir,
+        }) = &mut cli.task
+        {
+            let server = read_file(file, variables)?;
+            name.get_or_insert(server.name);
+            *data_dir = data_dir.take().or(server.data_dir);
         }
         return Ok((cli, sorted.warnings));
     };
-    let added = config::of_environment(variables, command_line);
+    let added = config::environment_flags(variables, command_line);
     sorted.warnings.extend(ignored_flags::check_environment(
         variables,
         config::is_known_variable,
@@ -53,7 +63,7 @@ pub(crate) fn read(
     let file = cli
         .server_flags()
         .and_then(|flags| flags.config_file.as_deref());
-    let (Some(file), Some(given)) = (file, of_server(&matches)) else {
+    let (Some(file), Some(given)) = (file, server_matches(&matches)) else {
         return Ok((cli, sorted.warnings));
     };
     // In etcd, relative paths start at the working directory.
@@ -69,6 +79,13 @@ pub(crate) fn read(
     sorted.warnings.extend(with_file.warnings);
     sorted.warnings.extend(without_effect);
     Ok((Cli::from_arg_matches(&matches)?, sorted.warnings))
+}
+
+/// Returns the flags of a member that starts with this settings file.
+fn read_file(file: &Path, variables: &Variables) -> Result<ServerFlags> {
+    let arguments: [OsString; 3] = ["quorate".into(), "--config-file".into(), file.into()];
+    let (cli, _warnings) = read(arguments, variables)?;
+    Ok(cli.server)
 }
 
 /// Parses arguments. clap does not read the environment here, because it would take an empty
@@ -102,7 +119,7 @@ fn without_empty_variables(command: Command) -> Command {
 }
 
 /// Returns the flags of a member, if the arguments run one.
-fn of_server(matches: &ArgMatches) -> Option<&ArgMatches> {
+fn server_matches(matches: &ArgMatches) -> Option<&ArgMatches> {
     match matches.subcommand() {
         None => Some(matches),
         Some(("server", flags)) => Some(flags),

@@ -19,7 +19,7 @@ use crate::help;
 static AS_ETCD: LazyLock<String> = LazyLock::new(|| {
     format!(
         "Version: {}\nquorate {}",
-        api::ETCD_VERSION,
+        server::ETCD_VERSION,
         env!("CARGO_PKG_VERSION")
     )
 });
@@ -49,9 +49,14 @@ pub(crate) fn client_arguments(
     let next = word(1);
     let is_of_stopped =
         |word: &OsString| word.to_string_lossy().split('=').next() == Some(DATA_DIR);
+    // Only this program's help has the flags for both a running and a stopped member.
+    let is_help = |word: &OsString| !is_etcdctl && (word == "--help" || word == "-h");
     let is_offline = command == "snapshot"
         && (OFFLINE.contains(&next)
-            || next == "save" && arguments.iter().any(is_of_stopped)
+            || next == "save"
+                && arguments
+                    .iter()
+                    .any(|word| is_of_stopped(word) || is_help(word))
             || !is_etcdctl && (next.starts_with('-') || next.is_empty()));
     let is_client = is_etcdctl || ctl::is_command(command) && command != "completion";
     (is_client && !is_offline).then_some(arguments)
@@ -194,6 +199,7 @@ mod tests {
             &["etcd", "-data-dir", "get", "-name", "lock"],
             &["quorate", "--endpoints", "a", "snapshot", "status", "f"],
             &["quorate", "snapshot", "status", "f"],
+            &["quorate", "snapshot", "save", "--help"],
             &["quorate", "snapshot", "save", "--data-dir", "d", "f"],
             &["etcdctl", "snapshot", "save", "f", "--data-dir=d"],
         ] {
@@ -254,7 +260,7 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             assert!(
-                shown.starts_with(&format!("etcd Version: {}\n", api::ETCD_VERSION)),
+                shown.starts_with(&format!("etcd Version: {}\n", server::ETCD_VERSION)),
                 "{shown}"
             );
         }

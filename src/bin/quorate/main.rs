@@ -95,7 +95,8 @@ fn run(usual: Mode) -> Result<()> {
         Some(Task::Import { task }) => convert_command::import(&task),
         Some(Task::Export { task }) => convert_command::export(&task),
         Some(Task::Migrate { task }) => migrate_command::run(&task),
-        Some(Task::Recover { name, data_dir }) => {
+        Some(Task::Recover { name, data_dir, .. }) => {
+            let name = name.as_deref().unwrap_or("default");
             recover(&data_dir.unwrap_or_else(|| format!("{name}.quorate").into()))
         }
         Some(Task::Completion { shell }) => invocation::print_completion(shell),

@@ -235,7 +235,10 @@ fn a_confirmed_member_wins_until_an_operator_recovers_the_loser() {
     let confirmation = site.confirmation("n1").expect("a warning");
     site.client("n1", "confirm-recovery abc")
         .fails_with("not recovered from cluster abc");
-    site.output("n1", &confirmation);
+    assert_eq!(
+        site.output("n1", &confirmation),
+        "the recovery is confirmed"
+    );
     assert_eq!(site.confirmation("n1"), None);
 
     // A process without the cluster's secret stops nobody.
@@ -259,7 +262,8 @@ fn a_confirmed_member_wins_until_an_operator_recovers_the_loser() {
     }
     site.wait_until_majority_yields();
 
-    site.command("recover --data-dir prod/n2/data").succeeds();
+    site.command("recover --config-file prod/n2/quorate.yaml")
+        .succeeds();
     site.kill("n2");
     site.kill("n3");
     site.empty("n1");
@@ -269,6 +273,40 @@ fn a_confirmed_member_wins_until_an_operator_recovers_the_loser() {
     }
     assert_eq!(site.value("n1"), "lost");
     assert!(site.token("n2") > restored);
+}
+
+#[test]
+fn no_order_of_starts_undoes_a_confirmed_recovery() {
+    let mut site = Site::new();
+    site.lose_majority();
+    // After these kills, only their logs have the membership.
+    site.kill("n2");
+    site.kill("n3");
+    site.empty("n1");
+    site.restore("n1");
+    site.start("n1", &[]);
+    site.output("n1", &site.confirmation("n1").expect("a warning"));
+    site.output("n1", "put k recovered");
+    for name in ["n2", "n3"] {
+        site.start(name, &[]);
+    }
+    site.wait_until_majority_yields();
+
+    site.kill("n1");
+    for name in ["n2", "n3"] {
+        site.kill(name);
+        site.start(name, &[]);
+    }
+    site.wait_until_majority_yields();
+
+    // An unconfirmed sibling serves first.
+    site.kill("n2");
+    site.kill("n3");
+    site.start("n2", &["--force-new-cluster"]);
+    assert_eq!(site.value("n2"), "lost");
+    site.start("n1", &[]);
+    assert_eq!(site.value("n1"), "recovered");
+    site.until(YIELDED, || site.has_yielded("n2").then_some(()));
 }
 
 #[test]

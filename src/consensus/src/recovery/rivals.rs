@@ -107,9 +107,11 @@ pub(super) async fn rival_of(
     dialer: &dyn Dialer,
 ) -> Result<Option<String>, Error> {
     let cluster = ClusterId::new(own.cluster_id);
+    // Such an ancestor or sibling yields as soon as this member's cluster serves.
+    let loses = |reply: &ProbeResponse| is_confirmed(own, reply) && !is_confirmed(reply, own);
     let (rivals, rest): (Vec<_>, Vec<_>) = responses
         .into_iter()
-        .partition(|reply| are_rivals(own, reply) && !has_replaced(own, reply));
+        .partition(|reply| are_rivals(own, reply) && !loses(reply));
     if rivals.is_empty() || confirmed_leader(cluster, &rest, dialer).await.is_some() {
         return Ok(None);
     }

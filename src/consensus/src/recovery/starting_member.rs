@@ -11,8 +11,7 @@ use tokio::time::sleep;
 use transport::{Absent, Dialer, ProbeResponse};
 
 use super::rivals::{
-    CHECK_INTERVAL, Survey, descends_from, description, outside_addresses, rival_of,
-    serving_member, sole_voter,
+    CHECK_INTERVAL, Survey, descends_from, description, outside_addresses, rival_of, sole_voter,
 };
 use super::yield_mark::YieldMark;
 use super::{Starting, dial_all};
@@ -69,24 +68,35 @@ impl StartingMember {
         let mut revision = machine.reader().revision();
         let is_open =
             |past: &Succession| past.successor == self.identity.cluster && !past.is_confirmed;
-        // After a crash, only the log has the newest records.
-        if self.is_marked || past.iter().any(is_open) {
-            for record in cluster_records(log, first_unapplied)? {
-                match record {
-                    ClusterRecord::Confirmation(former) => {
-                        for succession in &mut past {
-                            succession.is_confirmed |= succession.cluster == former;
-                        }
-                    }
-                    ClusterRecord::RevisionFloor(floor) => revision = revision.max(floor),
-                    ClusterRecord::Removal { .. } | ClusterRecord::Succession(_) => {}
+        let needs_records = self.is_marked || past.iter().any(is_open);
+        let mut membership = decode_stored_membership(membership)?;
+        let mut records = Vec::new();
+        // After a crash, only the log has the newest membership and records.
+        log.read_from(first_unapplied, |entries| {
+            for entry in entries {
+                if let Payload::Membership(newer) = entry.payload {
+                    membership = StoredMembership::new(Some(entry.log_id), newer);
+                } else if needs_records {
+                    records.extend(cluster_record(entry.payload));
                 }
+            }
+            Ok(())
+        })?;
+        for record in records {
+            match record {
+                ClusterRecord::Confirmation(former) => {
+                    for succession in &mut past {
+                        succession.is_confirmed |= succession.cluster == former;
+                    }
+                }
+                ClusterRecord::RevisionFloor(floor) => revision = revision.max(floor),
+                ClusterRecord::Removal { .. } | ClusterRecord::Succession(_) => {}
             }
         }
         // Each other entry adds at most one revision.
         let unapplied = (self.last.index.get() + 1).saturating_sub(first_unapplied);
         self.revision = revision.get().saturating_add_unsigned(unapplied);
-        self.own = description(self.identity, &decode_stored_membership(membership)?, &past);
+        self.own = description(self.identity, &membership, &past);
         Ok(())
     }
 
@@ -171,12 +181,8 @@ impl StartingMember {
             .find(|reply| descends_from(reply, &self.own))
             .cloned();
         let rival = rival_of(&self.own, self.last, responses, dialer).await?;
-        let replacements = survey.replacements(&self.own);
         // The stored membership may be old. If the cluster has a leader, the running member judges.
-        if rival.is_some()
-            && !self.is_marked
-            && serving_member(&replacements, dialer).await.is_some()
-        {
+        if rival.is_some() && !self.is_marked && !survey.replacements(&self.own).is_empty() {
             self.mark.set().await?;
             self.is_marked = true;
         }
@@ -199,19 +205,12 @@ impl StartingMember {
     }
 }
 
-/// The cluster's records in the entries from index `first` on.
-fn cluster_records(log: &OpenedLog, first: u64) -> Result<Vec<ClusterRecord>, Error> {
-    let mut records = Vec::new();
-    log.read_from(first, |entries| {
-        for entry in entries {
-            if let Payload::Normal(encoded) = entry.payload
-                && let Ok(proposal) = Proposal::decode(encoded.0)
-                && let Command::Cluster(record) = proposal.command
-            {
-                records.push(record);
-            }
-        }
-        Ok(())
-    })?;
-    Ok(records)
+fn cluster_record(payload: Payload) -> Option<ClusterRecord> {
+    if let Payload::Normal(encoded) = payload
+        && let Ok(proposal) = Proposal::decode(encoded.0)
+        && let Command::Cluster(record) = proposal.command
+    {
+        return Some(record);
+    }
+    None
 }
