@@ -174,32 +174,32 @@ impl Connections {
 
     /// A KV client for the client with this number.
     pub(crate) fn kv(&self, client: usize) -> KvClient<Connection> {
-        KvClient::with_origin(self.of(client), self.origin.clone())
+        KvClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// A lease client for the client with this number.
     pub(crate) fn lease(&self, client: usize) -> LeaseClient<Connection> {
-        LeaseClient::with_origin(self.of(client), self.origin.clone())
+        LeaseClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// A watch client for the client with this number.
     pub(crate) fn watch(&self, client: usize) -> WatchClient<Connection> {
-        WatchClient::with_origin(self.of(client), self.origin.clone())
+        WatchClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// A lock client for the client with this number.
     pub(crate) fn lock(&self, client: usize) -> LockClient<Connection> {
-        LockClient::with_origin(self.of(client), self.origin.clone())
+        LockClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// A client of the membership for the client with this number.
     pub(crate) fn cluster(&self, client: usize) -> ClusterClient<Connection> {
-        ClusterClient::with_origin(self.of(client), self.origin.clone())
+        ClusterClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// A client of users and roles for the client with this number.
     pub(crate) fn auth(&self, client: usize) -> AuthClient<Connection> {
-        AuthClient::with_origin(self.of(client), self.origin.clone())
+        AuthClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
     /// Returns the same connections with the token of a user.
@@ -216,10 +216,10 @@ impl Connections {
 
     /// A maintenance client for the client with this number.
     pub(crate) fn maintenance(&self, client: usize) -> MaintenanceClient<Connection> {
-        MaintenanceClient::with_origin(self.of(client), self.origin.clone())
+        MaintenanceClient::with_origin(self.for_client(client), self.origin.clone())
     }
 
-    fn of(&self, client: usize) -> Connection {
+    fn for_client(&self, client: usize) -> Connection {
         self.all[client % self.all.len()].clone()
     }
 }

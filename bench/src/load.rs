@@ -314,7 +314,7 @@ async fn cpu_of_window(
 }
 
 fn own_usage() -> Result<Usage, Failure> {
-    Usage::of(std::process::id())
+    Usage::new(std::process::id())
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ impl Usage {
     ///
     /// # Errors
     /// The process is gone, or `/proc` is not there.
-    pub(crate) fn of(pid: u32) -> Result<Self, Failure> {
+    pub(crate) fn new(pid: u32) -> Result<Self, Failure> {
         let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
         Ok(Self {
             cpu: cpu_time(pid)?,
@@ -96,9 +96,9 @@ mod tests {
 
     #[test]
     fn our_own_usage_can_be_read_and_a_missing_process_is_an_error() {
-        let usage = Usage::of(std::process::id()).unwrap();
+        let usage = Usage::new(std::process::id()).unwrap();
         assert!(usage.rss_kib > 0 && usage.peak_rss_kib >= usage.rss_kib);
         assert!(usage.cpu > Duration::ZERO);
-        assert!(Usage::of(u32::MAX).is_err());
+        assert!(Usage::new(u32::MAX).is_err());
     }
 }

@@ -306,7 +306,7 @@ impl Server {
     /// Its process has ended.
     pub(crate) fn usage_of(&self, member: usize) -> Result<Usage, Failure> {
         let pid = self.children[member].id();
-        Usage::of(pid.ok_or_else(|| self.failed("has ended"))?)
+        Usage::new(pid.ok_or_else(|| self.failed("has ended"))?)
     }
 
     /// Kills the processes, as a crash would.

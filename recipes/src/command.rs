@@ -5,7 +5,8 @@
 //! has `permission` instead. The last two columns are its [`Effect`] and its [`Repeat`].
 //!
 //! Tags are never reused. They come in ranges: locks and sessions 1 to 19, elections 20 to 24,
-//! other recipes 25 to 49, configuration 50 to 69, HTTP 70 to 79. The tags of stored outcomes are
+//! other recipes 25 to 49, configuration 50 to 69, HTTP 70 to 79.
+//! A gap within a range is a retired tag, such as 51 and 52. The tags of stored outcomes are
 //! separate, and `stored_outcome.rs` uses 10.
 
 use bytes::Bytes;

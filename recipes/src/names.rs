@@ -20,13 +20,15 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use thiserror::Error;
 
 use crate::lock::contender_key;
-use crate::session::SESSION_RECORDS;
 
 /// Maximum length of a name in bytes, before escaping.
 const NAME_BYTES_MAX: usize = 512;
 
 /// The namespace of paths without one.
 const DEFAULT_NAMESPACE: &str = "default";
+
+/// Common prefix of the keys of session records, before the session's id.
+pub const SESSION_RECORDS: &str = "/_sessions/";
 
 /// The folder of the notices to sessions in a namespace.
 pub const NOTICES: &str = "_notices/";

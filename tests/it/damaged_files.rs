@@ -18,6 +18,7 @@ use proto::etcdserverpb::kv_client::KvClient;
 use rustix::process::Signal;
 use testkit::{Poller, TIMEOUT};
 
+use crate::cluster::http::exchange;
 use crate::cluster::members::Cluster;
 use crate::commands::{Outcome, quorate};
 use crate::import::keys_at;
@@ -293,7 +294,26 @@ async fn k22_a_watch_of_damaged_events_ends_but_a_sole_member_does_not() {
     assert_eq!(end.unwrap().unwrap_err().code(), tonic::Code::Unavailable);
     server.logged(EVENT_TABLES).await;
     client(&server.url).put(put("k", "v")).await.unwrap();
+    assert_damage_is_shown(&server).await;
     server.terminate().await;
+    let server = Server::start(&data, &[]);
+    assert_damage_is_shown(&server).await;
+    server.terminate().await;
+}
+
+async fn assert_damage_is_shown(server: &Server) {
+    for (path, text) in [
+        ("/health", "STORE FAILED"),
+        ("/metrics", "quorate_storage_failed 1"),
+        ("/v1/cluster", "snapshot save --data-dir"),
+    ] {
+        let page = exchange(&server.url, "GET", path, "", "").await;
+        let page = page.expect("a response");
+        assert!(page.contains(text), "{page}");
+    }
+    let hash = client(&server.url).hash_kv(0).await;
+    let error = hash.expect_err("damaged events").to_string();
+    assert!(error.contains("damaged store"), "{error}");
 }
 
 #[tokio::test]
@@ -337,6 +357,8 @@ async fn k22_a_sole_member_with_damaged_events_serves_and_its_live_keys_can_be_s
 
     Damage::MiddleBit.apply_below(&data.join("state/1/keyspaces/1/tables"));
     run("snapshot save --data-dir data none").fails_with("the live keys cannot be saved");
+    fs::remove_dir_all(data.join("wal")).unwrap();
+    run("snapshot save --data-dir data none").fails_with("wal/ is missing");
 
     run("snapshot restore saved --data-dir unused").succeeds();
     let unused = folder.path().join("unused");

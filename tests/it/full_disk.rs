@@ -13,6 +13,7 @@ use testkit::TIMEOUT;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::commands::{Outcome, quorate};
 use crate::server::{Server, fresh, refused};
 use crate::small_disk::SmallDisk;
 
@@ -305,8 +306,11 @@ async fn compact_on_a_full_disk(deletes: usize) {
     }
 
     let mut maintenance = MaintenanceClient::new(server.channel().await);
-    let started = maintenance.defragment(DefragmentRequest::default()).await;
-    started.expect("it runs in the background");
+    let skipped = maintenance.defragment(DefragmentRequest::default()).await;
+    assert_eq!(
+        skipped.expect_err("no space").code(),
+        Code::FailedPrecondition
+    );
     server
         .logged("too little free space to rewrite the store")
         .await;
@@ -318,5 +322,35 @@ async fn compact_on_a_full_disk(deletes: usize) {
     };
     kv.compact(compaction).await.expect("a compaction");
     put_until(&mut kv, false).await;
+    server.terminate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs user namespaces; `make test-all` runs it"]
+async fn k28_a_defragmentation_and_a_backup_fail_while_the_disk_is_full() {
+    if !SmallDisk::is_supported() {
+        return;
+    }
+    let (folder, data) = fresh();
+    let disk = SmallDisk::mount(&data, DISK_MEGABYTES);
+    let server = Server::start(&data, &[]);
+    let mut kv = server.kv().await;
+    overwrite(&mut kv, 1).await;
+    disk.fill();
+    put_until(&mut kv, true).await;
+    let jobs = [
+        "defrag",
+        "snapshot save saved",
+        "snapshot save --consistency=s stale",
+    ];
+    let jobs = jobs.map(|job| format!("{job} --endpoints={}", server.url));
+    for job in &jobs {
+        quorate(folder.path(), job).fails_with("the disk of this member is too full");
+    }
+    disk.empty();
+    put_until(&mut kv, false).await;
+    for job in &jobs {
+        quorate(folder.path(), job).succeeds();
+    }
     server.terminate().await;
 }

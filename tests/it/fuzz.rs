@@ -141,7 +141,7 @@ fn requests_of_the_recipes_fuzzed() {
     ];
     with_member(|server, _| {
         bolero::check!()
-            .with_generator(Edits::of(good))
+            .with_generator(Edits::new(good))
             .for_each(|input| {
                 send_request(&server.url, input);
             });
@@ -170,7 +170,7 @@ fn requests_of_the_gateway_fuzzed() {
     ];
     with_member(|server, _| {
         bolero::check!()
-            .with_generator(Edits::of(good))
+            .with_generator(Edits::new(good))
             .for_each(|input| {
                 send_request(&server.url, input);
             });
@@ -213,7 +213,7 @@ fn requests_over_grpc_fuzzed() {
     with_member(|server, runtime| {
         let kv = AssertUnwindSafe(runtime.block_on(server.kv()));
         bolero::check!()
-            .with_generator(Edits::of([transaction.encode_to_vec()]))
+            .with_generator(Edits::new([transaction.encode_to_vec()]))
             .for_each(|input| {
                 if let Ok(request) = TxnRequest::decode(&input[..])
                     && let Err(status) = runtime.block_on(kv.clone().txn(request))
@@ -250,7 +250,7 @@ fn saved_snapshots_fuzzed() {
             saved
         });
         bolero::check!()
-            .with_generator(Edits::of([saved]))
+            .with_generator(Edits::new([saved]))
             .for_each(|input| {
                 let _ = node::verify(&input[..]);
             });

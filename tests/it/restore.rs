@@ -8,6 +8,7 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use testkit::free_port;
 
+use crate::cluster::http::request;
 use crate::server::{Server, fresh};
 
 /// Time limit for the members to have the same data. It is far longer than necessary.
@@ -201,4 +202,48 @@ async fn what_cannot_be_restored_is_reported_in_one_line() {
     assert!(refusal(&location).contains("it is cut off"));
     assert!(refusal(&["status", name]).contains("it is cut off"));
     assert!(!after.exists());
+}
+
+/// The border of fencing in `docs/concepts/guarantees.md`.
+#[tokio::test]
+async fn a_restore_revives_old_claims_and_new_claims_get_higher_tokens() {
+    let send = async |server: &Server, method: &str, path: &str, body: &str| {
+        let response = request(&server.url, method, path, "", body).await.unwrap();
+        assert!(response.status < 300, "{response:?}");
+        response.body
+    };
+    let token = async |server: &Server, claim: &str| {
+        send(server, "PUT", claim, "{}").await["token"]
+            .as_i64()
+            .unwrap()
+    };
+    let (folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let mut claims = Vec::new();
+    for _ in 0..2 {
+        let session = send(&server, "POST", "/v1/sessions", r#"{"ttl":"10m"}"#).await;
+        claims.push(format!(
+            "/v1/locks/job/claims/{}",
+            session["id"].as_str().unwrap()
+        ));
+    }
+    let saved_token = token(&server, &claims[0]).await;
+    let file = folder.path().join("saved");
+    save(&server, &file).await;
+    send(&server, "DELETE", &claims[0], "").await;
+    let lost_token = token(&server, &claims[1]).await;
+    drop(server);
+
+    let data = folder.path().join("restored");
+    let output = snapshot(&[
+        "restore",
+        file.to_str().unwrap(),
+        "--data-dir",
+        data.to_str().unwrap(),
+    ]);
+    assert!(output.status.success(), "{output:?}");
+    let server = Server::start(&data, &[]);
+    assert_eq!(token(&server, &claims[0]).await, saved_token);
+    send(&server, "DELETE", &claims[0], "").await;
+    assert!(token(&server, &claims[1]).await > lost_token);
 }

@@ -23,11 +23,11 @@ impl StalledDisk {
     }
 
     /// Delays these system calls of a process by five minutes. The stall begins a moment later.
-    pub(crate) fn of(pid: u32, calls: &str) -> Self {
+    pub(crate) fn attach(pid: u32, calls: &str) -> Self {
         Self::with_delay(pid, calls, Duration::from_secs(300))
     }
 
-    /// As [`Self::of`], with this delay for each call.
+    /// As [`Self::attach`], with this delay for each call.
     pub(crate) fn with_delay(pid: u32, calls: &str, delay: Duration) -> Self {
         let delay_ms = delay.as_millis();
         let strace = Command::new("strace")

@@ -70,7 +70,7 @@ async fn k34_a_leader_with_a_stalled_disk_yields_says_why_and_recovers() {
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let member = &cluster.members[leader];
     let url = &member.client_url;
-    let stall = StalledDisk::of(member.pid(), "fdatasync,fsync");
+    let stall = StalledDisk::attach(member.pid(), "fdatasync,fsync");
     let writer = keep_writing(cluster.channel(others[0]));
     let mut kv = KvClient::new(cluster.channel(others[0]));
     for _ in 0..150 {
@@ -123,7 +123,7 @@ async fn k34_a_member_exits_if_a_sync_of_its_log_or_store_does_not_return() {
     let exits = async |call| {
         let (_folder, data) = fresh();
         let mut server = Server::start(&data, &["--disk-stall-timeout=8s", "--snapshot-count=10"]);
-        let stall = StalledDisk::of(server.id(), call);
+        let stall = StalledDisk::attach(server.id(), call);
         let _writer = keep_writing(server.channel().await);
         server.logged("quorate: the disk is stalled").await;
         drop(stall);

@@ -16,7 +16,7 @@ pub(crate) struct Imports {
 
 impl Imports {
     /// Reads the files of the crate that has its `lib.rs` or `main.rs` in `root`.
-    pub(crate) fn of(root: &Path, files: &[PathBuf]) -> Self {
+    pub(crate) fn read(root: &Path, files: &[PathBuf]) -> Self {
         let read = |file: &PathBuf| {
             (
                 module_of(root, file),
@@ -24,7 +24,7 @@ impl Imports {
             )
         };
         let sources: BTreeMap<Module, String> = files.iter().map(read).collect();
-        let names = Names::of(&sources);
+        let names = Names::new(&sources);
         let imported = |(module, source): (&Module, &String)| {
             let paths = paths_in(source)
                 .into_iter()
@@ -81,7 +81,7 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    fn of(sources: &'a BTreeMap<Module, String>) -> Self {
+    fn new(sources: &'a BTreeMap<Module, String>) -> Self {
         let mut names = Self {
             sources,
             re_exports: BTreeMap::new(),

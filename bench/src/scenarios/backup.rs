@@ -106,7 +106,7 @@ async fn command(server: &Server, arguments: &[&str]) -> Result<Cost, Failure> {
         .kill_on_drop(true)
         .spawn()?;
     let mut peak_kib = 0.0;
-    while let Some(Ok(usage)) = child.id().map(Usage::of) {
+    while let Some(Ok(usage)) = child.id().map(Usage::new) {
         peak_kib = usage.peak_rss_kib as f64;
         sleep(POLL_INTERVAL).await;
         child.try_wait()?;

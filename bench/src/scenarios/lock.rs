@@ -46,7 +46,7 @@ pub(crate) enum LockApi {
 /// Measures lock and unlock without contention.
 pub(super) async fn own(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
     let connections = plan.connect(server, OWNERS).await?;
-    let api = Api::of(api, server);
+    let api = Api::new(api, server);
     let mut owners = Vec::new();
     for client in 0..OWNERS {
         owners.push(Owner(
@@ -72,7 +72,7 @@ impl Operation for Owner {
 /// Measures one lock for which all clients compete all the time.
 pub(super) async fn hot(server: &Server, plan: &Plan, api: LockApi) -> Result<Sample, Failure> {
     let connections = plan.connect(server, CONTENDERS).await?;
-    let api = Api::of(api, server);
+    let api = Api::new(api, server);
     let hand_off = HandOff::new();
     let mut contenders = Vec::new();
     for client in 0..CONTENDERS {
@@ -194,7 +194,7 @@ enum Api {
 }
 
 impl Api {
-    fn of(api: LockApi, server: &Server) -> Self {
+    fn new(api: LockApi, server: &Server) -> Self {
         match (api, server.kind()) {
             (LockApi::Native, ServerKind::Quorate) => Self::Rest,
             (LockApi::Native | LockApi::Grpc, _) => Self::Grpc,

@@ -15,10 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::lock::claim_record::{CLAIM_BOUND, ENDED};
 use crate::lock::contender_key;
+use crate::names::SESSION_RECORDS;
 use crate::{RecordBound, ResourceKind};
-
-/// Common prefix of the keys of session records, before the session's id.
-pub const SESSION_RECORDS: &str = "/_sessions/";
 
 /// Bound of a session's record. The largest one has a name and 64 labels, with 256 bytes in each
 /// text.

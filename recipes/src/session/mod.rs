@@ -5,7 +5,8 @@ mod notify;
 mod open;
 
 pub use crate::keys::NoSession;
-pub use crate::lock::delay::{SESSION_BOUND, SESSION_RECORDS, is_session_record};
+pub use crate::lock::delay::{SESSION_BOUND, is_session_record};
+pub use crate::names::SESSION_RECORDS;
 pub(crate) use facts::StoredSession;
 pub use notify::{Notify, NotifyOutcome};
 pub(crate) use open::check_lease;

@@ -49,7 +49,7 @@ pub fn campaign(store: &mut MemoryLedger, campaign: &Campaign) -> ClaimOutcome {
             }
             Session::New(_) if is_new => {}
             _ if store.lease_ttl(lease).is_none() => return ClaimOutcome::SessionExpired,
-            _ => {}
+            Session::Existing(_) | Session::New(_) => {}
         }
         store.put_all([(key.clone(), campaign.value.clone(), lease)]);
     }

@@ -125,14 +125,14 @@ impl Purpose {
 /// An account without a limit.
 impl Default for MemoryAccount {
     fn default() -> Self {
-        Self::of_member(usize::MAX)
+        Self::new_root(usize::MAX)
     }
 }
 
 impl MemoryAccount {
     /// The root of a tree, for `bytes_max` bytes in total.
     #[must_use]
-    pub fn of_member(bytes_max: usize) -> Self {
+    pub fn new_root(bytes_max: usize) -> Self {
         let part = |purpose: Purpose| bytes_max / 16 * purpose.sixteenths();
         Self(Node::new(None, Limit::ClientMemory, part))
     }
@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn each_account_exceeds_its_share_at_most_once() {
-        let member = MemoryAccount::of_member(1600);
+        let member = MemoryAccount::new_root(1600);
         let clients = [("a", "1"), ("a", "1"), ("a", "2"), ("a", "3"), ("b", "1")];
         let taken = clients
             .map(|(tenant, client)| fill(&member.tenant(tenant).client(client, ADDRESS), Requests));
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn purposes_divide_an_account_and_do_not_affect_each_other() {
-        let member = MemoryAccount::of_member(1600);
+        let member = MemoryAccount::new_root(1600);
         let parts = Purpose::ALL.map(|purpose| member.bytes_max(purpose));
         assert_eq!(parts.iter().sum::<usize>(), 1600);
         let _large = Purpose::ALL.map(|purpose| member.reserve(purpose, 1 << 20).unwrap());
@@ -450,7 +450,7 @@ mod tests {
 
     #[test]
     fn waiters_get_memory_in_order_and_delay_no_other_tenant() {
-        let member = MemoryAccount::of_member(1600);
+        let member = MemoryAccount::new_root(1600);
         let tenant = member.tenant("a");
         let full = fill(&tenant, Responses);
         let mut first = pin!(tenant.wait(Responses, 300));

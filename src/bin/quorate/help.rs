@@ -56,11 +56,11 @@ pub(crate) fn overview(program: &Command) -> StyledStr {
     let mut text = INTRODUCTION.to_owned();
     for (heading, names) in GROUPS {
         text += &format!("\n{header}{heading}:{header:#}\n");
-        let width = names.iter().map(|name| name.len()).fold(12, usize::max);
+        let width = names.iter().map(|name| name.len()).fold(11, usize::max);
         for name in *names {
             let about = program.find_subcommand(name).and_then(Command::get_about);
             let about = about.cloned().unwrap_or_default();
-            text += &format!("  {literal}{name:<width$}{literal:#} {about}\n");
+            text += &format!("  {literal}{name:<width$}{literal:#}  {about}\n");
         }
     }
     (text + FOOTER).into()

@@ -10,7 +10,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
-use api::Counter;
+use server::Counter;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Size of the waiting lines in bytes at which the queue is full.

@@ -50,12 +50,15 @@ const STOP_MAX: Duration = Duration::from_millis(4500);
 ///
 /// The reason why the member cannot start, or has stopped.
 pub(crate) fn serve(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
+    let mut runtime = new_runtime()?;
+    // They outlive a runtime, so that a signal between two starts is not lost.
+    let mut signals = runtime.block_on(async { Signals::catch() })?;
     loop {
-        let runtime = new_runtime()?;
-        match runtime.block_on(run(settings, lost_log_lines.clone(), &reload)) {
+        match runtime.block_on(run(settings, lost_log_lines.clone(), &mut signals, &reload)) {
             Err(error) if error.downcast_ref().is_some_and(node::Failure::is_yield) => {
                 // The next start needs the store and the ports, which tasks may still hold.
                 runtime.shutdown_timeout(STOP_MAX);
+                runtime = new_runtime()?;
             }
             result => {
                 runtime.shutdown_timeout(Duration::from_millis(100));
@@ -85,8 +88,12 @@ fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }
 
-async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) -> Result<()> {
-    let mut signals = Signals::catch()?;
+async fn run(
+    settings: &Settings,
+    lost_log_lines: Counter,
+    signals: &mut Signals,
+    reload: impl Fn(),
+) -> Result<()> {
     let (bound, urls): (Vec<_>, Vec<_>) = bind(settings)?.into_iter().unzip();
     let audit = settings.audit.clone().map(open_audit).transpose()?;
     let traces = settings
@@ -106,7 +113,7 @@ async fn run(settings: &Settings, lost_log_lines: Counter, reload: impl Fn()) ->
     let certificates = settings.certificate_expiries()?;
     warn_if_expired(&certificates).await;
     let (stop, stopping) = latest::channel(false);
-    let Some(mut node) = start(settings, &mut signals, &reload).await? else {
+    let Some(mut node) = start(settings, signals, &reload).await? else {
         return Ok(());
     };
     let password_file = settings.initial_root_password_file.as_deref();

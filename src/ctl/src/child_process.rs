@@ -84,7 +84,7 @@ impl ChildProcess {
         if is_terminated {
             self.end_within(GRACE).await;
         }
-        Exit::of_status(status.map_err(|error| Exit::io(&error))?)
+        Exit::from_status(status.map_err(|error| Exit::io(&error))?)
     }
 
     /// Ends the command, because the lock or the message that it needs is lost. Another client can

@@ -10,7 +10,7 @@ pub(crate) async fn discovered(global: Global) -> Result<Global, Exit> {
     if global.discovery_srv.is_empty() {
         return Ok(global);
     }
-    let resolver = Resolver::of_machine().map_err(|error| Exit::failed(error.to_string()))?;
+    let resolver = Resolver::from_system().map_err(|error| Exit::failed(error.to_string()))?;
     let endpoints = endpoints(&global, &resolver).await?;
     Ok(Global {
         endpoints,

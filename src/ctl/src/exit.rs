@@ -148,7 +148,7 @@ impl Exit {
     }
 
     /// Takes over the exit code of a user's program. After a signal, it is that of a shell.
-    pub(crate) fn of_status(status: ExitStatus) -> Result<(), Self> {
+    pub(crate) fn from_status(status: ExitStatus) -> Result<(), Self> {
         let exit = match (status.code(), status.signal()) {
             (Some(0), _) => return Ok(()),
             (Some(code), _) => Self::new(

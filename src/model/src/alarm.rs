@@ -41,7 +41,7 @@ impl AlarmKind {
 
     /// The kind of that number.
     #[must_use]
-    pub fn of_number(number: u8) -> Option<Self> {
+    pub fn from_number(number: u8) -> Option<Self> {
         [
             Self::NoSpace,
             Self::Corrupt,
@@ -117,7 +117,7 @@ impl Wire for AlarmKind {
     }
 
     fn get(from: &mut Bytes) -> Result<Self, CodecError> {
-        Self::of_number(u8::get(from)?).ok_or(CodecError::new("unknown alarm"))
+        Self::from_number(u8::get(from)?).ok_or(CodecError::new("unknown alarm"))
     }
 }
 
@@ -133,10 +133,10 @@ mod tests {
             AlarmKind::DiskPressure,
             AlarmKind::Diverged,
         ] {
-            assert_eq!(AlarmKind::of_number(kind.number()), Some(kind));
+            assert_eq!(AlarmKind::from_number(kind.number()), Some(kind));
         }
         assert_eq!(
-            (AlarmKind::of_number(0), AlarmKind::of_number(3)),
+            (AlarmKind::from_number(0), AlarmKind::from_number(3)),
             (None, None)
         );
         let alarm = Alarm {

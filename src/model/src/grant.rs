@@ -76,7 +76,7 @@ impl Grant {
     /// All rights to all keys.
     #[must_use]
     pub fn everything() -> Self {
-        Self::of(Bytes::from_static(&[EVERYTHING]))
+        Self::from_encoded(Bytes::from_static(&[EVERYTHING]))
     }
 
     /// Rights to the keys that begin with each prefix; `None` if their binary form is too large.
@@ -103,10 +103,10 @@ impl Grant {
             out.put_slice(rest);
             before = prefix;
         }
-        (out.len() <= GRANT_BYTES_MAX).then(|| Self::of(out.freeze()))
+        (out.len() <= GRANT_BYTES_MAX).then(|| Self::from_encoded(out.freeze()))
     }
 
-    const fn of(encoded: Bytes) -> Self {
+    const fn from_encoded(encoded: Bytes) -> Self {
         Self {
             rights: OnceLock::new(),
             encoded,
@@ -131,7 +131,7 @@ impl Grant {
     /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the
     /// token has rights, and its raw key prefixes.
     #[must_use]
-    pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
+    pub fn with_tenant(self, issuer: &str, namespaces: &str) -> Self {
         let tenant = format!("\0{issuer}#{namespaces}");
         let encoded = [
             &[self.encoded[0] | HAS_TENANT],
@@ -211,7 +211,7 @@ impl Grant {
             EVERYTHING if !from.has_remaining() => {}
             _ => return Err(CodecError::new("unknown kind of grant")),
         }
-        Ok(Self::of(encoded))
+        Ok(Self::from_encoded(encoded))
     }
 }
 
@@ -235,7 +235,7 @@ impl GrantCache {
             *self = Self::default();
         }
         self.bytes += encoded.len();
-        let grant = Arc::new(Grant::of(encoded.clone()));
+        let grant = Arc::new(Grant::from_encoded(encoded.clone()));
         self.grants.insert(encoded, Arc::clone(&grant));
         grant
     }
@@ -251,7 +251,7 @@ fn for_each_part(
         let Some((&[rights, shared, low, high], rest)) = from.split_first_chunk() else {
             return Err(CodecError::new("cut short"));
         };
-        let rights = RightSet::of_bits(rights).ok_or(CodecError::new("unknown right"))?;
+        let rights = RightSet::from_bits(rights).ok_or(CodecError::new("unknown right"))?;
         let shared = usize::from(shared);
         let length = usize::from(u16::from_le_bytes([low, high]));
         if shared > prefix.len() {
@@ -273,8 +273,8 @@ mod tests {
     use super::*;
     use crate::{Identity, Right};
 
-    const READ: RightSet = RightSet::of(&[Right::Read]);
-    const BOTH: RightSet = RightSet::of(&[Right::Read, Right::TakePart]);
+    const READ: RightSet = RightSet::from_rights(&[Right::Read]);
+    const BOTH: RightSet = RightSet::from_rights(&[Right::Read, Right::Participate]);
 
     fn to_read(prefix: String) -> Grant {
         Grant::new(vec![(READ, prefix.into())]).unwrap()
@@ -312,9 +312,9 @@ mod tests {
         let arrived = Grant::decode(grant.encoded().clone()).expect("a grant");
         assert_eq!(arrived, grant);
         let may = |right, key: &str| arrived.rights().may_with_key(right, key.as_bytes()).is_ok();
-        assert!(may(Right::Read, "/pay/x") && may(Right::TakePart, "/pay/locks/orders-7/1f"));
+        assert!(may(Right::Read, "/pay/x") && may(Right::Participate, "/pay/locks/orders-7/1f"));
         assert!(
-            !may(Right::TakePart, "/pay/locks/order")
+            !may(Right::Participate, "/pay/locks/order")
                 && !may(Right::Write, "/pay/x")
                 && !may(Right::Read, "/sho")
         );
@@ -336,9 +336,9 @@ mod tests {
         let tenant = |subject: &str, prefix: &'static str, namespace: &str| {
             let grant = Grant::new(vec![(BOTH, prefix.into())])
                 .expect("little")
-                .of_tenant("issuer", namespace);
+                .with_tenant("issuer", namespace);
             let arrived = Grant::decode(grant.encoded().clone()).expect("a grant");
-            let identity = Identity::of_subject(subject.to_owned(), Arc::new(arrived));
+            let identity = Identity::from_subject(subject.to_owned(), Arc::new(arrived));
             assert!(identity.owns(&identity.lease_owner()));
             Identity::tenant_in(&identity.lease_owner()).to_owned()
         };
@@ -348,7 +348,7 @@ mod tests {
         );
         assert_ne!(tenant("a", "/pay/", "pay"), tenant("a", "/shop/", "shop"));
         assert_eq!(Identity::tenant_in("alice"), "alice");
-        let everything = Grant::everything().of_tenant("issuer", "");
+        let everything = Grant::everything().with_tenant("issuer", "");
         assert_eq!(
             Grant::decode(everything.encoded().clone())
                 .expect("a grant")

@@ -26,7 +26,7 @@ impl KeySet {
 
     /// The union of `ranges`.
     #[must_use]
-    pub fn of<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> Self {
+    pub fn from_ranges<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> Self {
         let mut intervals: Vec<Interval> = ranges
             .into_iter()
             .filter(|range| !range.is_empty())
@@ -150,7 +150,7 @@ mod tests {
 
     fn set(ranges: &[(&'static str, &'static str)]) -> KeySet {
         let ranges: Vec<KeyRange> = ranges.iter().copied().map(range).collect();
-        KeySet::of(&ranges)
+        KeySet::from_ranges(&ranges)
     }
 
     #[test]
@@ -200,7 +200,7 @@ mod tests {
         /// keys of at most three.
         #[test]
         fn it_is_the_union(ranges in ranges(), requested in ranges()) {
-            let set = KeySet::of(&ranges);
+            let set = KeySet::from_ranges(&ranges);
             let keys: Vec<Bytes> = (0u32..1024).flat_map(|n| {
                 let bytes = [
                     (n >> 8 & 3) as u8, (n >> 6 & 3) as u8, (n >> 4 & 3) as u8, (n >> 2 & 3) as u8

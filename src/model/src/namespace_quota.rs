@@ -101,7 +101,7 @@ impl Usage {
     /// Usage of a key with `rest` after its namespace. The keys on the cluster's leases are stored
     /// responses. They use nothing, because tenants cannot choose how long they stay.
     #[must_use]
-    pub fn of(kv: &KeyValue, rest: &[u8]) -> Self {
+    pub fn new(kv: &KeyValue, rest: &[u8]) -> Self {
         if kv.lease.is_of_the_cluster() {
             return Self::default();
         }

@@ -125,7 +125,7 @@ impl LeaseId {
 
     /// The lease with this number among those that the cluster grants to itself.
     #[must_use]
-    pub const fn of_the_cluster(number: u32) -> Self {
+    pub const fn from_internal_number(number: u32) -> Self {
         Self((Self::OF_THE_CLUSTER << 32) | number as i64)
     }
 

@@ -122,8 +122,8 @@ impl TxnRequest {
         if self.wide_ranges() > WIDE_RANGES_MAX {
             return Err(Rejection::TooLarge(crate::FixedBound::TxnRanges));
         }
-        Writes::of_branch(&self.success)?;
-        Writes::of_branch(&self.failure)?;
+        Writes::from_branch(&self.success)?;
+        Writes::from_branch(&self.failure)?;
         Ok(())
     }
 
@@ -186,7 +186,7 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    fn of_branch(ops: &'a [Op]) -> Result<Self, Rejection> {
+    fn from_branch(ops: &'a [Op]) -> Result<Self, Rejection> {
         let mut writes = Self::default();
         for op in ops {
             match op {
@@ -202,8 +202,8 @@ impl<'a> Writes<'a> {
             if let Op::Txn(txn) = op {
                 // The two branches of one inner transaction exclude each other, so they may write
                 // the same key; two inner transactions may not.
-                let mut inner = Self::of_branch(&txn.success)?;
-                inner.join(Self::of_branch(&txn.failure)?);
+                let mut inner = Self::from_branch(&txn.success)?;
+                inner.join(Self::from_branch(&txn.failure)?);
                 let puts_again = !inner.puts.is_disjoint(&writes.puts);
                 if puts_again
                     || writes.deletes_one_of(&inner.puts)

@@ -38,7 +38,7 @@ impl ServiceToken {
     /// Its id.
     #[must_use]
     pub fn id(&self) -> ServiceTokenId {
-        ServiceTokenId::of(&self.digest)
+        ServiceTokenId::from_digest(&self.digest)
     }
 
     /// Whether it has expired at `now_ms`, in milliseconds since 1970.
@@ -55,7 +55,7 @@ pub struct ServiceTokenId(u64);
 impl ServiceTokenId {
     /// The id of the token with this hash.
     #[must_use]
-    pub fn of(digest: &TokenDigest) -> Self {
+    pub fn from_digest(digest: &TokenDigest) -> Self {
         Self(digest.0.as_slice().get_u64())
     }
 }

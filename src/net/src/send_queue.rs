@@ -53,7 +53,7 @@ impl SendQueue {
     /// the connection has ended, the process may not use netlink, or the system is not Linux 5.4 or
     /// later.
     #[must_use]
-    pub fn of(local: SocketAddr, peer: SocketAddr) -> Option<Self> {
+    pub fn new(local: SocketAddr, peer: SocketAddr) -> Option<Self> {
         if !cfg!(target_os = "linux") {
             return None;
         }
@@ -152,9 +152,9 @@ mod tests {
         let local = listener.local_addr().unwrap();
         let _client = TcpStream::connect(local).unwrap();
         let (mut server, peer) = listener.accept().unwrap();
-        let queue = || SendQueue::of(local, peer).unwrap();
+        let queue = || SendQueue::new(local, peer).unwrap();
         assert!(queue().is_window_open && queue().bytes == 0);
-        assert!(SendQueue::of(local, local).is_none());
+        assert!(SendQueue::new(local, local).is_none());
 
         server.set_nonblocking(true).unwrap();
         while server.write(&[7; 4096]).is_ok() {}

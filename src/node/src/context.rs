@@ -32,7 +32,7 @@ impl Context {
             if id == self.identity.member {
                 Some(self.proposer.wall_clock_ms())
             } else {
-                self.clocks.of(id)
+                self.clocks.get(id)
             }
         };
         let mut clocks: Vec<Option<u64>> = members

@@ -32,8 +32,8 @@ pub enum Error {
     /// have happened.
     #[error("{0}")]
     Unavailable(#[from] Unavailable),
-    /// The member cannot continue (disk error, corruption), and is about to stop.
-    #[error("etcdserver: server stopped")]
+    /// The member has a local failure (disk error, corruption). Use another member.
+    #[error("etcdserver: this member has a fault, such as a damaged store: run `quorate status`")]
     Fault,
 }
 

@@ -17,7 +17,6 @@ use model::{
 use recipes::lock::Guard;
 use recipes::{InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
-use tokio::sync::Notify;
 use watch::{HubHandle, ReaderId, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
@@ -30,6 +29,7 @@ use crate::keyed_semaphore::KeyedSemaphore;
 use crate::large_values::LargeValues;
 use crate::leases::keeper::KeeperHandle;
 use crate::limiters::Limiters;
+use crate::maintenance::defragmenter::DefragmentRequests;
 use crate::metrics::Metrics;
 use crate::request_size::{self, RESPONSE_BYTES_MAX};
 use crate::slow_requests::{Cause, SlowRequests, describe_range};
@@ -108,7 +108,7 @@ pub(crate) struct Inner {
     pub(crate) lifetime_calls: KeyedSemaphore,
     pub(crate) large_values: LargeValues,
     pub(crate) memory: MemoryAccount,
-    pub(crate) defragment: Arc<Notify>,
+    pub(crate) defragment: Arc<DefragmentRequests>,
 }
 
 impl Handle {

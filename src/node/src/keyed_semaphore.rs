@@ -26,7 +26,7 @@ impl KeyedSemaphore {
 
     /// Returns the semaphore of a key.
     #[must_use]
-    pub fn of(&self, key: &[u8]) -> Arc<Semaphore> {
+    pub fn get(&self, key: &[u8]) -> Arc<Semaphore> {
         self.known
             .get_or_create(key, || Arc::new(Semaphore::new(self.permits)))
     }

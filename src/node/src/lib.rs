@@ -83,7 +83,7 @@ pub use backup::restore::{
 };
 pub use backup::stopped_member::{forget_former_data, request_recovery, save_stopped};
 pub use backup::{Backup, BackupPart};
-pub use cluster_health::{ClusterHealth, MemberHealth};
+pub use cluster_health::{ClusterHealth, MemberHealth, STORE_FAILED};
 pub use config::{
     AutoCompaction, ClusterState, Config, HASH_CHECK_INTERVAL, InitialCluster, MaintenanceConfig,
     PeerListen, PeerTls, QUOTA_BYTES, Tuning,

@@ -136,7 +136,7 @@ impl Traffic {
 
 impl ClusterTraffic {
     /// The sum of the steps that members have counted, up to `now_ms`.
-    pub(crate) fn of(counted: &[(MemberId, Vec<TrafficStep>)], now_ms: u64) -> Self {
+    pub(crate) fn new(counted: &[(MemberId, Vec<TrafficStep>)], now_ms: u64) -> Self {
         let last = now_ms.saturating_sub(SKEW_MS) / STEP_MS;
         let first = (last + 1).saturating_sub(STEPS as u64);
         let mut sums = vec![TrafficStep::default(); STEPS];
@@ -248,7 +248,7 @@ mod tests {
         let counted: Vec<_> = members
             .zip(traffic.iter().map(|traffic| traffic.steps()))
             .collect();
-        ClusterTraffic::of(&counted, now_ms).steps
+        ClusterTraffic::new(&counted, now_ms).steps
     }
 
     #[test]
@@ -316,7 +316,7 @@ mod tests {
         };
         let counted = [(MemberId::new(1), vec![odd.clone(), odd])];
         assert_eq!(
-            ClusterTraffic::of(&counted, 1000 * STEP_MS + SKEW_MS).steps[STEPS - 1].requests,
+            ClusterTraffic::new(&counted, 1000 * STEP_MS + SKEW_MS).steps[STEPS - 1].requests,
             u64::MAX
         );
     }

@@ -50,7 +50,7 @@ fn proposals_fuzzed() {
         id: 7,
         proposed_at_ms: 1,
         budget: Proposal::UNLIMITED,
-        identity: Identity::of_user("someone".to_owned(), 2),
+        identity: Identity::from_user("someone".to_owned(), 2),
         command: model::Command::Recipe(Bytes::new()),
     };
     // Removes the command: an empty recipe has a tag of one byte, and a length of four bytes.
@@ -60,7 +60,7 @@ fn proposals_fuzzed() {
     });
     good.extend(recorded().map(|proposal| proposal.encode().to_vec()));
     bolero::check!()
-        .with_generator(Edits::of(good))
+        .with_generator(Edits::new(good))
         .for_each(|input| {
             let _ = Proposal::id_of(input);
             if let Ok(proposal) = Proposal::decode(Bytes::copy_from_slice(input)) {
@@ -78,7 +78,7 @@ fn commands_of_recipes_fuzzed() {
         }
     }
     bolero::check!()
-        .with_generator(Edits::of(good))
+        .with_generator(Edits::new(good))
         .for_each(|input| {
             let Ok(command) = recipes::Command::decode(Bytes::copy_from_slice(input)) else {
                 return;
@@ -135,7 +135,7 @@ fn segments_of_the_log_fuzzed() {
     let good = fs.bytes(&segment).expect("the segment");
     let fs = AssertUnwindSafe(fs);
     bolero::check!()
-        .with_generator(Edits::of([good]))
+        .with_generator(Edits::new([good]))
         .for_each(|input| {
             let fs = fs.fork();
             fs.edit(&segment, |bytes| *bytes = input.to_vec());
@@ -175,7 +175,7 @@ fn frames_of_a_snapshot_fuzzed() {
             .expect("a vector grows");
     }
     bolero::check!()
-        .with_generator(Edits::of([good]))
+        .with_generator(Edits::new([good]))
         .for_each(|input| {
             let mut rest = Bytes::copy_from_slice(input);
             let mut chunks = Vec::new();

@@ -44,13 +44,13 @@ impl DataSize {
 
     /// The size of one key with its value.
     #[must_use]
-    pub fn of(kv: &KeyValue) -> Self {
-        Self::of_put(&kv.key, &kv.value)
+    pub fn from_kv(kv: &KeyValue) -> Self {
+        Self::from_put(&kv.key, &kv.value)
     }
 
     /// The size of a key once it has this value.
     #[must_use]
-    pub const fn of_put(key: &[u8], value: &[u8]) -> Self {
+    pub const fn from_put(key: &[u8], value: &[u8]) -> Self {
         let surcharge = key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1);
         Self {
             keys: 1,
@@ -62,11 +62,16 @@ impl DataSize {
     #[must_use]
     pub fn step(event: &Event) -> Self {
         let after = if event.kind == EventKind::Put {
-            Self::of(&event.kv)
+            Self::from_kv(&event.kv)
         } else {
             Self::default()
         };
-        after - event.previous.as_ref().map(Self::of).unwrap_or_default()
+        after
+            - event
+                .previous
+                .as_ref()
+                .map(Self::from_kv)
+                .unwrap_or_default()
     }
 }
 

@@ -27,7 +27,7 @@ pub struct HistoryBounds {
 impl HistoryBounds {
     /// The default limits for a quota of this many bytes.
     #[must_use]
-    pub const fn of_quota(quota_bytes: u64) -> Self {
+    pub const fn from_quota(quota_bytes: u64) -> Self {
         Self {
             bytes_max: quota_bytes,
             versions_max: 1_000_000,

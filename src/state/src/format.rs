@@ -9,7 +9,7 @@
 //! 10 lease:u64                             lease                                                 a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
 //! 12 name                                  value, opaque                                         a metadata entry
-//! 13 name                                  tenant, see tenants.rs                                a namespace with a quota
+//! 13 name                                  account, see quota_accounts.rs                        a namespace with a quota
 //! 14 start                                 keys:u64 kib:u64                                      a block of keys from start on, see key_counts.rs
 //! 20 key                                   version                                               newest version, if live
 //! 21                                                                                             reserved, see storage/large_values.rs
@@ -63,7 +63,7 @@ use crate::{DataSize, Fault};
 const TAG_LEASE: u8 = 0x10;
 const TAG_ATTACHMENT: u8 = 0x11;
 const TAG_METADATA: u8 = 0x12;
-const TAG_TENANT: u8 = 0x13;
+const TAG_QUOTA_ACCOUNT: u8 = 0x13;
 const TAG_KEY_COUNT: u8 = 0x14;
 const TAG_CURRENT: u8 = 0x20;
 const TAG_HISTORY: u8 = 0x30;
@@ -334,19 +334,19 @@ pub(crate) fn decode_metadata_key(key: &[u8]) -> Result<Bytes, Fault> {
         .ok_or(Fault::Damaged("metadata record"))
 }
 
-pub(crate) fn is_tenant(key: &[u8]) -> bool {
-    key.first() == Some(&TAG_TENANT)
+pub(crate) fn is_quota_account(key: &[u8]) -> bool {
+    key.first() == Some(&TAG_QUOTA_ACCOUNT)
 }
 
-pub(crate) fn tenant_key(name: &[u8]) -> Bytes {
-    [&[TAG_TENANT], name].concat().into()
+pub(crate) fn quota_account_key(name: &[u8]) -> Bytes {
+    [&[TAG_QUOTA_ACCOUNT], name].concat().into()
 }
 
 /// The name of a namespace, in memory of its own.
-pub(crate) fn decode_tenant_key(key: &[u8]) -> Result<Bytes, Fault> {
+pub(crate) fn decode_quota_account_key(key: &[u8]) -> Result<Bytes, Fault> {
     key.get(1..)
         .map(Bytes::copy_from_slice)
-        .ok_or(Fault::Damaged("tenant"))
+        .ok_or(Fault::Damaged("quota account"))
 }
 
 pub(crate) fn is_key_count(key: &[u8]) -> bool {

@@ -164,7 +164,7 @@ impl<'a> LaterEvents<'a> {
                     changed.filter_map(|(key, first)| Some(format::history_key(&key, first?)));
                 return Ok(Matches::Known(keys.collect()));
             };
-            self.credit -= DataSize::of(&event.kv).weight();
+            self.credit -= DataSize::from_kv(&event.kv).weight();
             if range.contains(&event.kv.key) {
                 self.record(&event);
             }

@@ -35,10 +35,10 @@ mod snapshot;
 mod storage;
 
 pub use apply::forwarded_proposal_check::{ForwardError, check_forwarded};
+pub use apply::frees::{frees, proposal_frees};
 pub use apply::long_work::LongWork;
 pub use apply::machine::Machine;
 pub use apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
-pub use apply::frees::{frees, proposal_frees};
 pub use compaction::CleanupJob;
 pub use data_size::DataSize;
 pub use default_compaction::{DefaultCompaction, HistoryBounds};

@@ -66,7 +66,7 @@ pub fn end_of_lease(size: DataSize) -> u64 {
 /// Price of a put or a delete, with the move of its key between leases.
 pub(crate) fn event(Event { kv, previous, .. }: &Event) -> u64 {
     let (old, old_lease) = match previous {
-        Some(previous) => (write(DataSize::of(previous)), previous.lease),
+        Some(previous) => (write(DataSize::from_kv(previous)), previous.lease),
         None => (0, LeaseId::NONE),
     };
     let moves = if old_lease == kv.lease {
@@ -74,5 +74,5 @@ pub(crate) fn event(Event { kv, previous, .. }: &Event) -> u64 {
     } else {
         u64::from(old_lease.is_some()) + u64::from(kv.lease.is_some())
     };
-    write(DataSize::of(kv)).max(old) + ATTACH * moves
+    write(DataSize::from_kv(kv)).max(old) + ATTACH * moves
 }

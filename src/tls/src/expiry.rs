@@ -22,7 +22,7 @@ impl Expiry {
     /// # Errors
     ///
     /// The file has no readable certificate. Show the error, which names it, to the operator.
-    pub fn of_chain(path: &Path) -> Result<Self, TlsError> {
+    pub fn from_chain(path: &Path) -> Result<Self, TlsError> {
         Self::new(path, i64::min)
     }
 
@@ -31,7 +31,7 @@ impl Expiry {
     /// # Errors
     ///
     /// The file has no readable certificate. Show the error, which names it, to the operator.
-    pub fn of_ca_bundle(path: &Path) -> Result<Self, TlsError> {
+    pub fn from_ca_bundle(path: &Path) -> Result<Self, TlsError> {
         Self::new(path, i64::max)
     }
 

@@ -201,7 +201,7 @@ impl TrustStore {
             Purpose::Serving => KeyUsage::server_auth(),
             Purpose::Calling => KeyUsage::client_auth(),
         };
-        let end = EndEntityCert::try_from(certificate).map_err(of_webpki)?;
+        let end = EndEntityCert::try_from(certificate).map_err(from_webpki)?;
         let path = end.verify_for_usage(
             algorithms.all,
             &self.anchors,
@@ -212,7 +212,7 @@ impl TrustStore {
             Some(&accepts),
         );
         path.map(|_| ())
-            .map_err(|error| refusal.take().unwrap_or_else(|| of_webpki(error)))
+            .map_err(|error| refusal.take().unwrap_or_else(|| from_webpki(error)))
     }
 
     /// As [`Self::check_issuer`], for one of several certificates. A renewed CA can be in
@@ -286,7 +286,7 @@ impl TrustStore {
 }
 
 /// Converts an error of webpki. The variant selects the alert for the other side.
-fn of_webpki(error: webpki::Error) -> CertificateError {
+fn from_webpki(error: webpki::Error) -> CertificateError {
     match error {
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,

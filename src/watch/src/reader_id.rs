@@ -13,7 +13,7 @@ pub struct ReaderId {
 impl ReaderId {
     /// A user at any address. The name is empty without authentication.
     #[must_use]
-    pub fn of_user(user: &str) -> Self {
+    pub fn from_user(user: &str) -> Self {
         Self {
             user: user.into(),
             address: None,

@@ -115,7 +115,7 @@ mod tests {
             let mut queue = ScanQueue::default();
             for address in 0..2 {
                 queue.insert(
-                    Some(ReaderId::of_user(user).at_address([10, 0, 0, address].into())),
+                    Some(ReaderId::from_user(user).at_address([10, 0, 0, address].into())),
                     (Revision::FIRST, WatcherKey::default()),
                 );
             }

@@ -40,13 +40,13 @@ mod tests {
     #[test]
     fn a_reader_gets_no_more_history_until_it_has_read() {
         let store = Arc::<TestStore>::default();
-        let member = MemoryAccount::of_member(3_200_000);
+        let member = MemoryAccount::new_root(3_200_000);
         let large = "v".repeat(member.tenant("slow").bytes_max(Purpose::History));
         store.write(&[("a", Some(large.as_str()))]);
         let mut harness = Harness::new(&store, 100);
         let [unread, waiting, other] = ["slow", "slow", "other"].map(|reader| {
             let stream = harness.handle.open_stream(8);
-            stream.set_reader(ReaderId::of_user(reader), member.tenant(reader));
+            stream.set_reader(ReaderId::from_user(reader), member.tenant(reader));
             now(stream.create(WatchRequest::new(single("a")).starting_at(revision(2)))).unwrap();
             harness.settle();
             stream

@@ -45,7 +45,7 @@ fn main() -> Result<()> {
         bail!(USAGE);
     };
     let bounds = match compaction.as_str() {
-        "default" => Some(HistoryBounds::of_quota(QUOTA_BYTES)),
+        "default" => Some(HistoryBounds::from_quota(QUOTA_BYTES)),
         "off" => None,
         _ => bail!(USAGE),
     };
@@ -85,7 +85,7 @@ mod tests {
         let bounds = HistoryBounds {
             versions_max: 4_000,
             retention_min: Duration::from_secs(2),
-            ..HistoryBounds::of_quota(QUOTA_BYTES)
+            ..HistoryBounds::from_quota(QUOTA_BYTES)
         };
         let directory = tempfile::tempdir().unwrap();
         let mut member = Member::open(directory.path(), Some(bounds)).unwrap();

@@ -5,11 +5,10 @@
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use model::{Command, LeaseId};
-use recipes::sync::{Increment, Send, Settle, Take, TakeOutcome, Verdict};
-use recipes::{
-    Claim, ClaimOutcome, ClaimTarget, Enqueue, OpenSession, Release, Session, SessionRecord,
-    contender_key,
-};
+use recipes::counter::Increment;
+use recipes::lock::{Claim, ClaimOutcome, ClaimTarget, Enqueue, Unlock, contender_key};
+use recipes::queue::{Send, Settle, Take, TakeOutcome, Verdict};
+use recipes::session::{OpenSession, Session, SessionRecord};
 use state::Outcome;
 
 use crate::member::Member;
@@ -130,7 +129,7 @@ fn take(lease: LeaseId) -> Command {
 fn release(outcome: Outcome) -> Result<Command> {
     use recipes::Outcome as Recipe;
     Ok(match outcome {
-        Outcome::Recipe(Recipe::Claim(ClaimOutcome::Claimed { claim, .. })) => recipe(Release {
+        Outcome::Recipe(Recipe::Claim(ClaimOutcome::Claimed { claim, .. })) => recipe(Unlock {
             key: claim.key,
             token: Some(claim.token),
         }),

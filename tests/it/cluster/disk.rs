@@ -92,7 +92,7 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     );
     (0..3).for_each(|number| cluster.start_member(number));
     cluster.leader().await;
-    let mut run = Run::of("full disk", cluster).await;
+    let mut run = Run::from_cluster("full disk", cluster).await;
     disk.fill();
     run.flood_until_ended(1).await;
     run.progress(50).await;

@@ -26,7 +26,7 @@ async fn replicas_serve_a_load_and_never_vote() {
     let mut cluster = Cluster::start(1, 2, &[]).await;
     start_replica(&mut cluster, 1).await;
     start_replica(&mut cluster, 2).await;
-    let mut run = Run::of("replicas", cluster).await;
+    let mut run = Run::from_cluster("replicas", cluster).await;
 
     run.cluster.members[1].signal(Signal::STOP);
     run.cluster.lose(2);

@@ -34,11 +34,11 @@ impl Run {
         flags: &[&str],
     ) -> Self {
         let cluster = Cluster::start(size, spare, flags).await;
-        Self::of(name, cluster).await
+        Self::from_cluster(name, cluster).await
     }
 
     /// Starts all clients on a running cluster, and waits until it serves them.
-    pub(crate) async fn of(name: &'static str, cluster: Cluster) -> Self {
+    pub(crate) async fn from_cluster(name: &'static str, cluster: Cluster) -> Self {
         let load = Load::start(cluster.client_urls(), 20_261_124);
         let term = term(&cluster).await;
         let run = Self {

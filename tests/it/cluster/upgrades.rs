@@ -40,7 +40,7 @@ async fn a_cluster_is_upgraded_member_by_member_and_can_go_back_until_its_cluste
         cluster.start_member(number);
     }
     cluster.leader().await;
-    let mut run = Run::of("update", cluster).await;
+    let mut run = Run::from_cluster("update", cluster).await;
     for program in [None, previous(), None] {
         for number in 0..3 {
             exchange(&mut run, number, program.clone()).await;

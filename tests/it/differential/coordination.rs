@@ -59,7 +59,7 @@ pub(crate) fn cases(head: i64) -> Vec<Case> {
 const LOCKS_WRITE: i64 = 7;
 
 /// Returns the cases of locks. One is missing: the holder requests its lock again. Quorate records
-/// that in the claim's key with a new revision (`recipes/src/claim.rs`), and etcd does not.
+/// that in the claim's key with a new revision (`recipes/src/lock/claim.rs`), and etcd does not.
 fn locks() -> Vec<Case> {
     vec![
         ("lock: leases", grant(0x51)),

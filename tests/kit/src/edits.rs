@@ -48,7 +48,7 @@ pub struct EditedInput(Vec<u8>);
 
 impl Edits {
     /// Returns a generator that starts from these inputs. There must be at least one.
-    pub fn of(valid: impl IntoIterator<Item = impl Into<Vec<u8>>>) -> Self {
+    pub fn new(valid: impl IntoIterator<Item = impl Into<Vec<u8>>>) -> Self {
         let valid: Vec<_> = valid.into_iter().map(Into::into).collect();
         assert!(!valid.is_empty(), "a fuzz test needs a valid input");
         Self { valid }
@@ -136,7 +136,7 @@ mod tests {
     #[should_panic(expected = "test failed")]
     fn edits_find_a_bad_length_behind_a_magic_number() {
         bolero::check!()
-            .with_generator(Edits::of([b"magic number\0\0\0\x04body"]))
+            .with_generator(Edits::new([b"magic number\0\0\0\x04body"]))
             .with_iterations(1_000_000)
             .for_each(|input| assert_ne!(**input, *b"magic number\xff\xff\xff\xffbody"));
     }

@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use api::ServedApis;
 use node::unix_path;
+use server::ServedApis;
 use tls::Callers;
 
 /// A URL of the form `http://HOST:PORT` or `https://HOST:PORT`.

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use api::{AuditScope, AuditTarget};
 use clap::{Args, ValueEnum};
+use server::{AuditScope, AuditTarget};
 
 /// Flags of the audit log.
 #[derive(Clone, Debug, Args)]

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use api::AccessTokens;
 use clap::Args;
 use node::{AuthConfig, BcryptCost, TokenKind};
+use server::AccessTokens;
 
 /// Default of `--auth-token-ttl`. As in etcd, 0 means the default.
 const TOKEN_TTL_SECONDS: u64 = 300;
@@ -38,7 +38,7 @@ impl AuthFlags {
     pub(crate) fn access_tokens(&self) -> Result<AccessTokens> {
         self.jwt_issuers
             .as_deref()
-            .map(AccessTokens::of_file)
+            .map(AccessTokens::from_file)
             .transpose()
             .map(Option::unwrap_or_default)
             .context("--jwt-issuers")

@@ -80,7 +80,7 @@ impl Discovery for InitialMembers {
         &self,
     ) -> std::pin::Pin<Box<dyn Future<Output = Result<Members, String>> + Send + '_>> {
         Box::pin(async {
-            let resolver = Resolver::of_machine().map_err(|error| error.to_string())?;
+            let resolver = Resolver::from_system().map_err(|error| error.to_string())?;
             self.found_by(&resolver).await
         })
     }

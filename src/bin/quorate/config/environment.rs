@@ -38,7 +38,7 @@ pub(crate) fn variables(
 
 /// Converts variables to flags, except flags that the command line has. If several variables of a
 /// flag are set, the first of [`names`] counts.
-pub(crate) fn of_environment(variables: &Variables, command_line: &ArgMatches) -> Vec<OsString> {
+pub(crate) fn environment_flags(variables: &Variables, command_line: &ArgMatches) -> Vec<OsString> {
     let command = Cli::command();
     let is_given = |flag: &Arg| {
         command_line.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
@@ -88,7 +88,7 @@ mod tests {
             let given = given
                 .iter()
                 .map(|(name, value)| ((*name).into(), (*value).into()));
-            of_environment(
+            environment_flags(
                 &variables(given).unwrap(),
                 &Cli::command().get_matches_from(arguments),
             )
@@ -132,7 +132,7 @@ mod tests {
                 (format!("QUORATE_{name}"), "8".to_owned()),
             ]);
             assert_eq!(
-                of_environment(&variables, &command_line),
+                environment_flags(&variables, &command_line),
                 [format!("--{flag}=8").as_str()]
             );
         }

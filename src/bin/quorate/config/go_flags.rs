@@ -43,7 +43,7 @@ pub(crate) fn with_optional_value(flag: Arg) -> Arg {
 /// Converts a value of `flag` for clap. Empty if `text` has no value.
 pub(crate) fn value(flag: &Arg, text: &str) -> String {
     let text = text.trim();
-    match Kind::of(flag) {
+    match Kind::new(flag) {
         Kind::List => text
             .split(',')
             .map(str::trim)
@@ -58,7 +58,7 @@ pub(crate) fn value(flag: &Arg, text: &str) -> String {
 
 /// Whether Go refuses an empty value of `flag` on the command line.
 pub(crate) fn needs_value(flag: &Arg) -> bool {
-    matches!(Kind::of(flag), Kind::Switch | Kind::Number)
+    matches!(Kind::new(flag), Kind::Switch | Kind::Number)
 }
 
 enum Kind {
@@ -69,7 +69,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(flag: &Arg) -> Self {
+    fn new(flag: &Arg) -> Self {
         let parsed = flag.get_value_parser().type_id();
         let numbers = [
             TypeId::of::<u32>(),

@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 
 use anyhow::{Context, Result, ensure};
-use api::{Names, Options};
 use clap::{ArgAction, Args};
 use model::go_duration;
+use server::{Names, Options};
 
 /// Maximum overhead of a message above the maximum size of a write, in bytes. The value is etcd's.
 const REQUEST_OVERHEAD_BYTES: usize = 512 * 1024;
@@ -103,8 +103,8 @@ impl PortFlags {
             ping_after,
             ping_timeout,
             serves_gateway: self.enable_grpc_gateway,
-            hosts: Names::of(&self.host_whitelist),
-            origins: Names::of(&self.cors),
+            hosts: Names::new(&self.host_whitelist),
+            origins: Names::new(&self.cors),
             ..defaults
         })
     }

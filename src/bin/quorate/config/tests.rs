@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use api::TraceOptions;
 use clap::CommandFactory;
 use node::{AutoCompaction, PeerListen};
+use server::TraceOptions;
 
 use super::*;
 use crate::command_line::Cli;
@@ -441,7 +441,7 @@ fn http_is_open_as_etcds_by_default() {
     assert!(open.serves_gateway);
     assert_eq!(
         (open.hosts, open.origins),
-        (api::Names::Any, api::Names::Any)
+        (server::Names::Any, server::Names::Any)
     );
     let closed = api(&[
         "--enable-grpc-gateway=false",
@@ -450,16 +450,16 @@ fn http_is_open_as_etcds_by_default() {
         "a",
     ]);
     assert!(!closed.serves_gateway);
-    assert_eq!(closed.hosts, api::Names::of(&["a".to_owned()]));
+    assert_eq!(closed.hosts, server::Names::new(&["a".to_owned()]));
     assert_eq!(
         closed.origins,
-        api::Names::of(&["https://b".to_owned(), "https://a".to_owned()])
+        server::Names::new(&["https://b".to_owned(), "https://a".to_owned()])
     );
 }
 
 #[test]
 fn sockets_of_their_own_serve_parts() {
-    use api::ServedApis;
+    use server::ServedApis;
     let offers = |flags: &[&str]| -> Vec<_> {
         settings(flags)
             .unwrap()

@@ -2,8 +2,8 @@
 //! earlier versions.
 
 use anyhow::{Result, ensure};
-use api::TraceOptions;
 use clap::Args;
+use server::TraceOptions;
 
 /// Denominator of the sampling rate.
 const MILLION: u32 = 1_000_000;

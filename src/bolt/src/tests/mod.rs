@@ -208,7 +208,7 @@ proptest! {
 #[test]
 fn snapshots_of_etcd_fuzzed() {
     bolero::check!()
-        .with_generator(Edits::of([whole(), FileBuilder::new().finish()]))
+        .with_generator(Edits::new([whole(), FileBuilder::new().finish()]))
         .for_each(|input| {
             let mut file = input.to_vec();
             // The reader ignores a head with a wrong checksum, and then reads nothing else.

@@ -89,7 +89,7 @@ impl LogStore {
         fault: FaultReport,
     ) -> Result<(Self, LogThread), Error> {
         let execution = opened.execution();
-        let (log, recovered) = opened.of(identity)?;
+        let (log, recovered) = opened.into_parts(identity)?;
         if let Some(torn) = recovered.torn {
             tracing::warn!(
                 ?torn,

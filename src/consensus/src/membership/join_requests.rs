@@ -157,7 +157,7 @@ fn decide(
     health: &Health,
     context: &JoinContext<'_>,
 ) -> Result<Step, NotAdmitted> {
-    let mut members = Draft::of(observed);
+    let mut members = Draft::new(observed);
     let Member { id, info, .. } = &joining.member;
     let name = &info.name;
     let urls = info.peer_urls.join(",");

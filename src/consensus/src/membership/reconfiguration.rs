@@ -128,7 +128,7 @@ pub(crate) fn plan(
     change: &MemberChange,
     health: &Health,
 ) -> Result<Step, MembersError> {
-    let members = Draft::of(observed);
+    let members = Draft::new(observed);
     // A leader that removed itself continues until the others have the entry. The next change is
     // made by its successor.
     if !members.infos.contains_key(&health.leader) {
@@ -167,11 +167,11 @@ pub(crate) fn plan_promotion(
     id: MemberId,
     health: &Health,
 ) -> Result<Step, MembersError> {
-    let members = Draft::of(observed);
+    let members = Draft::new(observed);
     if members.voters.contains(&id.get()) {
         return Err(MembersError::NotLearner);
     }
-    Draft::of(observed).promote(id.get(), health)?;
+    Draft::new(observed).promote(id.get(), health)?;
     members.describe(id, |info| info.voting_role = VotingRole::Voter)
 }
 
@@ -182,7 +182,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    pub(crate) fn of(observed: &StoredMembership) -> Self {
+    pub(crate) fn new(observed: &StoredMembership) -> Self {
         let infos = observed
             .nodes()
             .map(|(id, info)| (*id, info.clone()))

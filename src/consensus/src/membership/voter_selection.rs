@@ -126,7 +126,7 @@ impl VotesTask {
     async fn check(&self) {
         let observed = self.handle.effective_membership();
         let health = self.handle.health();
-        let mut draft = Draft::of(&observed);
+        let mut draft = Draft::new(&observed);
         self.handle
             .silent_members
             .count(draft.infos.keys().copied(), &self.handle.responding());

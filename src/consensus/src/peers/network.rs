@@ -301,7 +301,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let delivery = SnapshotSender::new(self.network.peers.header(self.target), snapshot);
-        let delivery = delivery.of_leader(&vote, self.network.peers.count_snapshot());
+        let delivery = delivery.with_leader(&vote, self.network.peers.count_snapshot());
         let peer = self.peer();
         let reply = tokio::select! {
             biased;

@@ -50,7 +50,7 @@ impl Handle {
             leader_priority: self.config.leader_priority,
             slow_parts: self.slow_parts(),
             revisions: self.applied.revisions.all(),
-            stall: self.stall().map(|stall| stall.to_string()),
+            stall: self.stall().map(|stall| stall.to_string()).or(report.stall),
             ..report
         }
     }

@@ -87,7 +87,7 @@ impl Flushed {
 /// # Errors
 ///
 /// The store's membership cannot be decoded.
-pub(crate) fn of_export(
+pub(crate) fn from_export(
     export: Export,
     execution: Execution,
 ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, crate::Error> {

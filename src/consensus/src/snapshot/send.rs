@@ -63,7 +63,7 @@ impl SnapshotSender {
     }
 
     /// A leader's snapshot, with a number that is unique in its term.
-    pub(crate) fn of_leader(self, vote: &Vote, number: u64) -> Self {
+    pub(crate) fn with_leader(self, vote: &Vote, number: u64) -> Self {
         Self {
             head: pb::SnapshotHead {
                 vote: Some(frames::vote(vote)),

@@ -51,7 +51,7 @@ async fn one_member_of_a_lost_cluster_goes_on_with_all_that_it_had() {
         peer_urls: vec![url(9)],
         ..MemberInfo::default()
     };
-    let salvaged = RecoveredState::of(
+    let salvaged = RecoveredState::new(
         &log,
         Arc::new(disks.location.clone()),
         Arc::new(new.location.clone()),

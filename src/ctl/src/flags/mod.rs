@@ -326,7 +326,7 @@ pub fn commands(name: &str) -> clap::Command {
 
 impl Ctl {
     /// Reads the command and its flags from arguments that clap has parsed with [`commands`].
-    pub(crate) fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+    pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut global = Global::from_arg_matches(matches)?;
         // A flag overrides the environment, also the variable of the other flag.
         let is_flag = |name| matches.value_source(name) == Some(ValueSource::CommandLine);

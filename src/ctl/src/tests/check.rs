@@ -1,9 +1,9 @@
 //! Tests `check datascale` with a real member, with and without TLS.
 
 use ::tls::{Acceptor, Callers, Policy, Server, self_signed};
-use api::ServedApis;
 use etcd_client::request::{get_prefix, put};
 use etcd_client::{Client, Config, Tls};
+use server::ServedApis;
 use testkit_member::Member;
 
 use crate::cluster::check::{Load, growth};

@@ -30,7 +30,7 @@ async fn a_domain_names_the_endpoints_and_those_without_tls_are_left_out_on_requ
             .split(' ')
             .map(Into::into)
             .collect();
-        Ctl::of(&parsed(&commands("etcdctl"), words).unwrap()).unwrap()
+        Ctl::from_matches(&parsed(&commands("etcdctl"), words).unwrap()).unwrap()
     };
     let found = async |words: &str| {
         endpoints(&flags(words).global, &resolver)

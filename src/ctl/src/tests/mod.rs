@@ -289,7 +289,7 @@ fn a_token_stands_for_a_user_and_stays_in_its_cluster() {
 fn ctl(line: &str) -> Ctl {
     let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
     let all = commands(arguments[0].to_str().unwrap());
-    Ctl::of(&parsed(&all, arguments).expect(line)).expect(line)
+    Ctl::from_matches(&parsed(&all, arguments).expect(line)).expect(line)
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn a_flag_counts_instead_of_the_variable_of_another_one() {
         let all = ["user", "auth_jwt_token"]
             .into_iter()
             .fold(commands("quorate"), by_variable);
-        let global = Ctl::of(&all.try_get_matches_from(words.split(' ')).unwrap())
+        let global = Ctl::from_matches(&all.try_get_matches_from(words.split(' ')).unwrap())
             .unwrap()
             .global;
         (global.user.is_some(), global.auth_jwt_token.is_some())
@@ -366,7 +366,8 @@ fn the_exit_codes_of_a_program_differ_from_those_of_quorate() {
         assert_eq!(ctl(line).passes_on_exit_code(), passes_on, "{line}");
     }
     let code_of = |status| {
-        Exit::of_status(ExitStatus::from_raw(status)).map_err(|exit| exit.with_child_process().code)
+        Exit::from_status(ExitStatus::from_raw(status))
+            .map_err(|exit| exit.with_child_process().code)
     };
     assert_eq!(
         [0, 7 << 8, 9].map(code_of),

@@ -55,7 +55,7 @@ impl KeySet {
         if keys.len() > KEYS_MAX {
             return Err(format!("there are more than {KEYS_MAX} keys"));
         }
-        let keys: Vec<Key> = keys.into_iter().filter_map(Key::of).collect();
+        let keys: Vec<Key> = keys.into_iter().filter_map(Key::parse).collect();
         Ok(Self { document, keys })
     }
 
@@ -96,7 +96,7 @@ impl KeySet {
 
 impl Key {
     /// Returns the key that `value` describes, if it can verify signatures.
-    fn of(value: Value) -> Option<Self> {
+    fn parse(value: Value) -> Option<Self> {
         let text = value.to_string();
         let jwk: Jwk = serde_json::from_value(value).ok()?;
         let common = &jwk.common;

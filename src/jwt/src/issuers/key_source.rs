@@ -43,7 +43,7 @@ impl KeySource {
     /// # Errors
     ///
     /// The unusable setting, as a message.
-    pub(crate) fn of(settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn new(settings: &Settings) -> Result<Self, String> {
         if let Some(path) = &settings.jwks_file {
             return Ok(Self::File(path.clone()));
         }

@@ -6,7 +6,7 @@
 //! token names itself are ignored. Keys are read when they are needed, and kept while their issuer
 //! is unreachable. Without keys, no token is accepted.
 //!
-//! The meaning of scopes and key scopes belongs to the crate `api`.
+//! The meaning of scopes and key scopes belongs to the crate `server`.
 
 mod settings;
 

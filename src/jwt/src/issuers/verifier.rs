@@ -175,7 +175,7 @@ impl<T> Shared<T> {
 
 impl Issuer {
     fn new(settings: Settings) -> Result<Self, SettingsError> {
-        let source = KeySource::of(&settings).map_err(|reason| SettingsError::Issuer {
+        let source = KeySource::new(&settings).map_err(|reason| SettingsError::Issuer {
             issuer: settings.issuer.clone(),
             reason,
         })?;

@@ -52,7 +52,7 @@ impl Resolver {
     /// # Errors
     ///
     /// The machine's settings cannot be read.
-    pub fn of_machine() -> Result<Self, LookupError> {
+    pub fn from_system() -> Result<Self, LookupError> {
         let failed = |reason: String| LookupError {
             name: SETTINGS.to_owned(),
             reason,

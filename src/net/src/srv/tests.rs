@@ -136,7 +136,7 @@ fn responses_of_name_servers_fuzzed() {
         read(&responded, 7)
     );
     bolero::check!()
-        .with_generator(Edits::of([query, responded]))
+        .with_generator(Edits::new([query, responded]))
         .for_each(|input| {
             let _ = read(input, 7);
         });

@@ -17,6 +17,7 @@ use model::{Identity, Rejection, Rights, Succession};
 
 use crate::backup::backup_file::{BackupOrigin, CHECKSUM_BYTES, Encoder, Pieces, pieces};
 use crate::error::{Error, Unavailable};
+use crate::maintenance::disk_space::try_flush;
 use crate::metrics::BackupHealth;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Maintenance;
@@ -64,7 +65,7 @@ impl Maintenance<'_> {
     ///
     /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: no leader
     /// confirms this member's data, or it cannot read them; retry with backoff, or at another
-    /// member.
+    /// member. [`Rejection::NoSpace`]: its disk is too full for a flush.
     pub async fn backup(self, identity: &Identity) -> Result<Backup, Error> {
         self.handle
             .auth()
@@ -79,16 +80,13 @@ impl Maintenance<'_> {
     /// # Errors
     ///
     /// A rejection: the client is not root. [`Error::Unavailable`] or [`Error::Fault`]: this member
-    /// cannot serve the read; retry with backoff, or at another member.
+    /// cannot serve the read; retry with backoff, or at another member. [`Rejection::NoSpace`]: its
+    /// disk is too full for a flush.
     pub async fn serializable_backup(self, identity: &Identity) -> Result<Backup, Error> {
         let context = self.handle.context();
         let mut permission = self.handle.auth().watch_permission(identity);
         permission.check(is_root)?;
-        context
-            .consensus
-            .flush()
-            .await
-            .map_err(|_stopped| Unavailable::Stopped)?;
+        try_flush(context).await?;
         let export = context.reader.export().map_err(state::ReadError::from)?;
         let bytes_estimate = export.bytes_estimate();
         tracing::info!(last = ?export.applied(), bytes_estimate, "a backup begins");

@@ -28,10 +28,6 @@ pub fn save_stopped(
     data_dir: &Path,
     file: &Path,
 ) -> Result<(BackupStatus, Option<PathBuf>), RestoreError> {
-    let failed = |source| RestoreError::DataDir {
-        path: data_dir.to_owned(),
-        source,
-    };
     let mut found = None;
     for folder in DataDir(data_dir).generations() {
         if folder.join(LOG).exists() {
@@ -39,7 +35,7 @@ pub fn save_stopped(
             found = found.or((!log.is_blank()).then_some((folder, log)));
         }
     }
-    let (folder, log) = found.ok_or_else(|| failed(std::io::ErrorKind::NotFound.into()))?;
+    let (folder, log) = found.ok_or_else(|| no_log(data_dir))?;
     let unwritable = |source: std::io::Error| RestoreError::Backup {
         path: file.to_owned(),
         source: source.into(),
@@ -80,6 +76,17 @@ pub fn save_stopped(
     saved.and_then(|damaged| Ok((inspect(file)?, damaged)))
 }
 
+fn no_log(data_dir: &Path) -> RestoreError {
+    let reason = format!(
+        "there is no member's log in it: {LOG}/ is missing or empty. Check the path. If the log is \
+         lost, use another member or restore a backup"
+    );
+    RestoreError::DataDir {
+        path: data_dir.to_owned(),
+        source: std::io::Error::new(std::io::ErrorKind::NotFound, reason),
+    }
+}
+
 /// Copies a state into the folder `scratch`, and applies the log. Also returns the damaged file
 /// because of which the copy has no history.
 fn recover(
@@ -90,10 +97,10 @@ fn recover(
     let original = FjallLocation::at(state)?;
     let copy = Arc::new(FjallLocation::at(scratch)?);
     match original.verify() {
-        Ok(()) => Ok((RecoveredState::of(log, Arc::new(original), copy)?, None)),
+        Ok(()) => Ok((RecoveredState::new(log, Arc::new(original), copy)?, None)),
         Err(Fault::DamagedFile(path)) => {
             let live = original.salvage(&scratch.join("live"))?;
-            let recovered = RecoveredState::of(log, Arc::new(live), copy)?;
+            let recovered = RecoveredState::new(log, Arc::new(live), copy)?;
             Ok((recovered.without_history()?, Some(path)))
         }
         Err(fault) => Err(fault.into()),
@@ -120,10 +127,7 @@ pub fn request_recovery(data_dir: &Path) -> Result<(), RestoreError> {
         source,
     };
     if !data_dir.join(LOG).exists() {
-        return Err(failed(std::io::Error::new(
-            std::io::ErrorKind::NotFound,
-            "there is no member's log in it",
-        )));
+        return Err(no_log(data_dir));
     }
     DataDir(data_dir).request_recovery().map_err(failed)
 }

@@ -47,7 +47,7 @@ pub(crate) async fn force_new_cluster(
     let open = move || {
         location
             .open()
-            .and_then(|log| Ok((LostMajority::of(&log)?, log)))
+            .and_then(|log| Ok((LostMajority::from_log(&log)?, log)))
     };
     let (claim, log) = Execution::Threads.blocking(open).await??;
     let is_lost = match claim {
@@ -95,7 +95,7 @@ fn begin_next(config: &Config, log: &OpenedLog) -> Result<(), Failure> {
         );
         return Err(failed(io::Error::new(io::ErrorKind::StorageFull, full)));
     }
-    let salvaged = RecoveredState::of(log, state, location(&next)?)?;
+    let salvaged = RecoveredState::new(log, state, location(&next)?)?;
     let member = MemberId::new(consensus::secret()[0].max(1));
     let info = MemberInfo {
         name: config.name.clone(),

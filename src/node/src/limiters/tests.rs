@@ -25,7 +25,7 @@ async fn a_scan_waits_only_for_its_tenant_and_runs_although_nobody_polls_it() {
     let (run, mut has_run) = oneshot::channel();
     let mut unpolled = Box::pin(handle.read_blocking(&eve, |_| Ok(run.send(()))));
     assert!((&mut unpolled).now_or_never().is_none());
-    let other = Identity::of_user("other".to_owned(), 1);
+    let other = Identity::from_user("other".to_owned(), 1);
     handle.read_blocking(&other, |_| Ok(())).await.unwrap();
     assert!(has_run.try_recv().is_err());
     drop(taken);

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use model::Revision;
+use model::{Rejection, Revision};
+use parking_lot::Mutex;
 use state::Fault;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch as latest};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
-use crate::maintenance::disk_space::kept_bytes;
+use crate::error::{Error, Unavailable};
+use crate::maintenance::disk_space::{kept_bytes, try_flush};
 use crate::sub_handles::Maintenance;
 
 /// Interval of the checks for garbage.
@@ -25,11 +27,37 @@ const NO_SPACE_BACKOFF: Duration = Duration::from_secs(5);
 /// Size of the memtable from which a compaction flushes it. Scans have to pass its deleted keys.
 const FLUSH_BYTES_MIN: usize = 1 << 20;
 
+/// Free space in bytes, beyond a copy of the store, with which no part of a rewrite is skipped.
+const AMPLE_BYTES: u64 = 512 << 20;
+
+/// The requests for the next defragmentation.
+#[derive(Debug, Default)]
+pub(crate) struct DefragmentRequests {
+    wanted: Notify,
+    next_outcome: Mutex<latest::Sender<Option<Result<(), Error>>>>,
+}
+
 impl Maintenance<'_> {
-    /// Starts to rewrite the store, and does not wait for it. A request during a run starts the
-    /// next run.
-    pub fn defragment(self) {
-        self.handle.inner().defragment.notify_one();
+    /// Starts to rewrite the store. Waits for the outcome only if the disk may be too full, or the
+    /// store has failed. A request during a run starts the next run.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::NoSpace`]: free disk space, and retry. [`Error::Fault`]: the store is damaged.
+    /// [`Error::Unavailable`]: the member stops.
+    pub async fn defragment(self) -> Result<(), Error> {
+        let reader = &self.handle.context().reader;
+        let ample = reader.size().total + AMPLE_BYTES;
+        let has_space = reader.disk_space().is_none_or(|space| space.free >= ample);
+        let requests = &self.handle.inner().defragment;
+        let mut outcome = requests.next_outcome.lock().subscribe();
+        requests.wanted.notify_one();
+        if has_space && !reader.has_failed() {
+            return Ok(());
+        }
+        let ended = outcome.wait_for(Option::is_some).await;
+        let ended = ended.ok().and_then(|ended| (*ended).clone());
+        ended.ok_or(Unavailable::Stopped)?
     }
 }
 
@@ -62,7 +90,7 @@ async fn reclaim_space(context: &Context, reclaimed: &mut Revision) -> Duration 
         .disk_space()
         .is_none_or(|space| space.free >= kept_bytes(space));
     let should_flush = has_space && reader.unflushed_bytes() >= FLUSH_BYTES_MIN;
-    if should_flush && context.consensus.flush().await.is_err() {
+    if should_flush && try_flush(context).await.is_err() {
         return CHECK_INTERVAL;
     }
     let freed = context.execution.blocking(move || reader.reclaim_space());
@@ -80,16 +108,16 @@ async fn reclaim_space(context: &Context, reclaimed: &mut Revision) -> Duration 
 
 /// Rewrites the store after each request. The end of the process aborts a rewrite in progress,
 /// which loses no data.
-pub(crate) async fn run(context: Context, wanted: Arc<Notify>, garbage_max: i64) {
+pub(crate) async fn run(context: Context, requests: Arc<DefragmentRequests>, garbage_max: i64) {
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reclaimed = Revision::ZERO;
     loop {
         tokio::select! {
-            () = wanted.notified() => {}
+            () = requests.wanted.notified() => {}
             () = context.writer.merge_wanted.notified() => {
                 // A part of the garbage can still be in memory.
-                if context.consensus.flush().await.is_ok() {
+                if try_flush(&context).await.is_ok() {
                     remove_garbage(&context).await;
                 }
                 continue;
@@ -102,31 +130,35 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>, garbage_max: i64)
                 continue;
             }
         }
-        tracing::info!("defragmenting");
-        let started = Instant::now();
-        context
-            .metrics
-            .defragmentations_in_progress
-            .fetch_add(1, Ordering::Relaxed);
-        // The memory is flushed first, so that the versions that it supersedes on disk can be
-        // removed.
-        let flushed = context.consensus.flush().await;
-        let reader = context.reader.clone();
-        let rewritten = context
-            .execution
-            .blocking(move || reader.compact_storage())
-            .await;
-        context
-            .metrics
-            .defragmentations_in_progress
-            .fetch_sub(1, Ordering::Relaxed);
-        context.metrics.defragmentations.observe(started.elapsed());
-        match (flushed, rewritten) {
-            (Ok(()), Ok(Ok(()))) => {
-                tracing::info!(took = ?started.elapsed(), "finished defragmenting")
-            }
-            (Err(error), _) | (_, Err(error)) => tracing::warn!(%error, "could not defragment"),
-            (_, Ok(Err(fault))) => tracing::error!(%fault, "could not defragment"),
-        }
+        let outcome = std::mem::take(&mut *requests.next_outcome.lock());
+        outcome.send_replace(Some(rewrite(&context).await));
     }
+}
+
+async fn rewrite(context: &Context) -> Result<(), Error> {
+    tracing::info!("defragmenting");
+    let started = Instant::now();
+    let in_progress = &context.metrics.defragmentations_in_progress;
+    in_progress.fetch_add(1, Ordering::Relaxed);
+    // The memory is flushed first, so that the versions that it supersedes on disk can be removed.
+    let flushed = try_flush(context).await;
+    let reader = context.reader.clone();
+    let rewritten = context
+        .execution
+        .blocking(move || reader.compact_storage())
+        .await;
+    in_progress.fetch_sub(1, Ordering::Relaxed);
+    context.metrics.defragmentations.observe(started.elapsed());
+    if let Err(fault) = rewritten.map_err(|_stopped| Unavailable::Stopped)? {
+        tracing::error!(%fault, "could not defragment");
+        return Err(match fault {
+            Fault::NoSpace => Rejection::NoSpace.into(),
+            _ => Error::Fault,
+        });
+    }
+    match &flushed {
+        Ok(()) => tracing::info!(took = ?started.elapsed(), "finished defragmenting"),
+        Err(error) => tracing::warn!(%error, "could not defragment"),
+    }
+    flushed
 }

@@ -7,8 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use disk::Space;
+use model::Rejection;
 use tokio::sync::watch as latest;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::context::Context;
+use crate::error::{Error, Unavailable};
 
 /// Interval of the checks. A busy member writes some tens of megabytes in that time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,6 +60,23 @@ impl DiskSpaceWatch {
             None => tracing::warn!("the disks have free space again"),
         }
         self.has_capacity.send_replace(full.is_none());
+    }
+}
+
+/// Flushes all applied entries. Fails with [`Rejection::NoSpace`] instead of waiting for space.
+pub(crate) async fn try_flush(context: &Context) -> Result<(), Error> {
+    let lacks_space = async {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if context.consensus.lacks_capacity() {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        flushed = context.consensus.flush() => flushed.map_err(|_| Unavailable::Stopped.into()),
+        () = lacks_space => Err(Rejection::NoSpace.into()),
     }
 }
 

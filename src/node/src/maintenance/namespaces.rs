@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{Command, Identity, KeyRange, Revision, SetQuota, namespace_of};
-use state::{Outcome, PageBounds, ReadError, Reader, Tenant};
+use state::{Outcome, PageBounds, QuotaAccount, ReadError, Reader};
 
 use crate::error::Error;
 use crate::sub_handles::Namespaces;
@@ -25,8 +25,11 @@ pub struct NamePage {
 impl Namespaces<'_> {
     /// Quota and usage of a namespace in the local state; `None` without a quota.
     #[must_use]
-    pub fn tenant(self, namespace: &str) -> Option<Tenant> {
-        self.handle.context().reader.tenant(namespace.as_bytes())
+    pub fn quota_account(self, namespace: &str) -> Option<QuotaAccount> {
+        self.handle
+            .context()
+            .reader
+            .quota_account(namespace.as_bytes())
     }
 
     /// The namespaces after `after`, at most `limit`: those that have keys at a revision (zero:
@@ -95,7 +98,7 @@ fn names(
         names.push(name);
     }
     let with_quotas = reader
-        .tenants()
+        .quota_accounts()
         .into_iter()
         .map(|(name, _)| String::from_utf8_lossy(&name).into_owned());
     names.extend(with_quotas.filter(|name| keys_of(name) > keys_of(after)));

@@ -18,9 +18,18 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::context::Context;
+use crate::sub_handles::Maintenance;
 
 /// Interval of the checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Maintenance<'_> {
+    /// Whether the local store is damaged, or has failed to read or write since it was opened.
+    #[must_use]
+    pub fn has_store_failed(self) -> bool {
+        self.handle.context().reader.has_failed()
+    }
+}
 
 /// Watches the store until it is dropped. A fault that it sends to `report` ends the process. The
 /// other members see `is_exiting` in this member's reports. `had_failed` says whether the start has

@@ -23,7 +23,7 @@ pub(crate) struct Clocks {
 impl Clocks {
     /// The time that the clock of another voter has reached, in milliseconds since 1970; `None`
     /// until that voter has responded. It does not depend on this member's wall clock.
-    pub(crate) fn of(&self, voter: MemberId) -> Option<u64> {
+    pub(crate) fn get(&self, voter: MemberId) -> Option<u64> {
         let (time_ms, arrival) = *self.readings.lock().get(&voter)?;
         time_ms.checked_add(u64::try_from(arrival.elapsed().as_millis()).ok()?)
     }

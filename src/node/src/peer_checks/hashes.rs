@@ -166,8 +166,8 @@ fn judge(voters: &BTreeSet<MemberId>, hashes: &BTreeMap<MemberId, KeysHash>) -> 
     }
     histories
         .values()
-        .map(|history| Verdict::of(voters, history))
-        .fold(Verdict::of(voters, &live), Verdict::max)
+        .map(|history| Verdict::new(voters, history))
+        .fold(Verdict::new(voters, &live), Verdict::max)
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub(super) fn judge(
     by_index
         .values()
         .filter(|revisions| revisions.contains_key(&own))
-        .map(|revisions| Verdict::of(voters, revisions))
+        .map(|revisions| Verdict::new(voters, revisions))
         .max()
         .unwrap_or(Verdict::Unknown)
 }

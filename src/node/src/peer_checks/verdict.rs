@@ -30,7 +30,7 @@ pub(super) enum Verdict {
 
 impl Verdict {
     /// Compares `values` that must be equal. Members without a vote are judged, but do not count.
-    pub(super) fn of<T: PartialEq>(
+    pub(super) fn new<T: PartialEq>(
         voters: &BTreeSet<MemberId>,
         values: &BTreeMap<MemberId, T>,
     ) -> Self {
@@ -142,7 +142,7 @@ mod tests {
     /// The verdict on the values of members 1, 2 and so on, of which the first `voters` vote.
     fn verdict(voters: u64, values: &[u32]) -> Verdict {
         let values = (1..).map(MemberId::new).zip(values).collect();
-        Verdict::of(&(1..=voters).map(MemberId::new).collect(), &values)
+        Verdict::new(&(1..=voters).map(MemberId::new).collect(), &values)
     }
 
     fn outvoted(members: &[u64]) -> Verdict {

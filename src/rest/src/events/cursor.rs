@@ -17,7 +17,7 @@ pub(crate) struct Epoch(u64);
 
 impl Epoch {
     /// The history of a cluster.
-    pub(crate) const fn of(cluster: ClusterId) -> Self {
+    pub(crate) const fn new(cluster: ClusterId) -> Self {
         Self(cluster.get())
     }
 }
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn cursors_fuzzed() {
         bolero::check!()
-            .with_generator(testkit::Edits::of(["cdf818194e3a8c32.18421"]))
+            .with_generator(testkit::Edits::new(["cdf818194e3a8c32.18421"]))
             .for_each(|input| {
                 if let Some(cursor) = std::str::from_utf8(input).ok().and_then(Cursor::parse) {
                     assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));

@@ -2,7 +2,7 @@
 
 pub(crate) mod cursor;
 pub(crate) mod framing;
-pub(crate) mod queue_front;
 pub(crate) mod resource_stream;
 pub(crate) mod resume;
 pub(crate) mod subscription;
+pub(crate) mod wait_queue_front;

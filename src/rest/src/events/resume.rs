@@ -2,15 +2,21 @@
 
 use axum::http::{HeaderMap, HeaderName};
 use model::Revision;
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::events::cursor::{Cursor, Epoch};
-use crate::problem::Problem;
-use crate::request::query::Query;
 
 /// The header in which a browser's event source sends the last id.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// The parameter of a stream that can be resumed.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CursorParams {
+    /// Id of the last received event, or the `cursor` of a response
+    cursor: Option<String>,
+}
 
 /// Start of a stream: at the present state, or after a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,17 +61,14 @@ pub(crate) struct Progress {
 
 impl StreamStart {
     /// Reads the cursor of a request. The header takes precedence over the parameter.
-    pub(crate) fn of_request(headers: &HeaderMap, query: &mut Query) -> Result<Self, Problem> {
-        let parameter = query.text("cursor")?;
+    pub(crate) fn from_request(headers: &HeaderMap, params: CursorParams) -> Self {
         let header = headers
             .get(LAST_EVENT_ID)
             .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Ok(Self::of(
-            header.or(parameter).filter(|cursor| !cursor.is_empty()),
-        ))
+        Self::new(header.or(params.cursor).filter(|cursor| !cursor.is_empty()))
     }
 
-    fn of(cursor: Option<String>) -> Self {
+    fn new(cursor: Option<String>) -> Self {
         match cursor {
             None => Self::Now,
             Some(text) => Cursor::parse(&text).map_or_else(|| Self::Unknown(text), Self::Cursor),
@@ -102,9 +105,9 @@ mod tests {
 
     #[test]
     fn a_cursor_that_is_not_of_this_history_is_never_used() {
-        let epoch = Epoch::of(ClusterId::new(7));
+        let epoch = Epoch::new(ClusterId::new(7));
         let check =
-            |text: &str| StreamStart::of(Some(text.to_owned())).check(epoch, Revision::new(9));
+            |text: &str| StreamStart::new(Some(text.to_owned())).check(epoch, Revision::new(9));
         let reason = |text: &str| check(text).unwrap_err().unwrap().reason;
         assert_eq!(check("7.9").unwrap().revision, Revision::new(9));
         assert_eq!(reason("7.10"), ResetReason::Future);
@@ -112,7 +115,7 @@ mod tests {
         assert_eq!(reason("9"), ResetReason::Unknown);
         assert_eq!(reason("7.0"), ResetReason::Unknown);
         assert_eq!(
-            StreamStart::of(None).check(epoch, Revision::new(9)),
+            StreamStart::new(None).check(epoch, Revision::new(9)),
             Err(None)
         );
     }

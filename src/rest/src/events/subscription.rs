@@ -29,9 +29,8 @@ impl FromRequestParts<Rest> for Subscription {
 
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
         let caller = Caller::from_request_parts(parts, rest).await?;
-        let mut query = Query::from_request_parts(parts, rest).await?;
-        let since = StreamStart::of_request(&parts.headers, &mut query)?;
-        query.finish()?;
+        let Query(cursor) = Query::from_request_parts(parts, rest).await?;
+        let since = StreamStart::from_request(&parts.headers, cursor);
         let request_id = *parts
             .extensions
             .get::<RequestId>()

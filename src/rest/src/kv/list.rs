@@ -74,7 +74,7 @@ pub(crate) struct KeyFolder {
 pub(crate) struct KeyListParams {
     /// Prefix of the keys; empty for all keys
     #[param(value_type = String, example = "app/")]
-    prefix: Binary,
+    prefix: Option<Binary>,
     /// Groups keys with this text behind the prefix into folders, which count as entries of the
     /// page: 1 to 16 bytes, such as `/`
     #[param(value_type = Option<String>)]
@@ -111,7 +111,9 @@ pub(crate) async fn list(
         EncodingParams,
     )>,
 ) -> Result<Response, Problem> {
-    let Binary(prefix) = keys.prefix;
+    let Binary(prefix) = keys
+        .prefix
+        .ok_or_else(|| Problem::invalid("parameter \"prefix\" is missing; it may be empty"))?;
     let page = Page::new(page, &prefix)?;
     let consistency = ReadConsistency::new(&read);
     let wanted = values.encoding;

@@ -7,17 +7,31 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use model::KeyRange;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::events::framing::{Framing, respond};
-use crate::events::resume::StreamStart;
+use crate::events::resume::{CursorParams, StreamStart};
 use crate::kv::snapshot::WatchOptions;
 use crate::kv::watch_stream::KeyStream;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::query::Query;
+use crate::request::query::{Binary, Query};
 use crate::request::request_id::RequestId;
-use crate::request::value::RequestedEncoding;
+use crate::request::value::EncodingParams;
 use crate::state::Rest;
+
+/// The parameters that select the keys.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WatchParams {
+    /// Watches all keys with this prefix; empty for all keys
+    #[param(value_type = Option<String>)]
+    prefix: Option<Binary>,
+    /// Watches this key; instead of `prefix`
+    #[param(value_type = Option<String>)]
+    key: Option<Binary>,
+}
 
 /// Watches a key, or all keys of a prefix: sends a snapshot, and then one event for each revision
 /// that changes them.
@@ -34,19 +48,9 @@ use crate::state::Rest;
     operation_id = "watchKeys",
     tag = "watch",
     params(
-        (
-            "prefix" = Option<String>,
-            Query,
-            description = "Watches all keys with this prefix; empty for all keys",
-            example = "app/"
-        ),
-        ("key" = Option<String>, Query, description = "Watches this key; instead of `prefix`"),
-        (
-            "cursor" = Option<String>,
-            Query,
-            description = "The id of the last event, or the `cursor` of a list of keys"
-        ),
-        ("encoding" = Option<String>, Query, description = "`auto`, `base64` or `json`"),
+        WatchParams,
+        CursorParams,
+        EncodingParams,
     ),
     responses((status = 413, description = "`snapshot-too-large`"))
 )]
@@ -54,13 +58,12 @@ pub(crate) async fn watch(
     State(rest): State<Rest>,
     caller: Caller,
     Extension(request_id): Extension<RequestId>,
-    mut query: Query,
+    Query((keys, cursor, values)): Query<(WatchParams, CursorParams, EncodingParams)>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let range = range(&mut query)?;
-    let wanted = RequestedEncoding::of(&mut query)?;
-    let since = StreamStart::of_request(&headers, &mut query)?;
-    query.finish()?;
+    let range = range(keys)?;
+    let wanted = values.encoding;
+    let since = StreamStart::from_request(&headers, cursor);
     let options = WatchOptions {
         caller,
         range,
@@ -74,11 +77,11 @@ pub(crate) async fn watch(
     Ok(respond(framing, stream))
 }
 
-fn range(query: &mut Query) -> Result<KeyRange, Problem> {
-    match (query.bytes("prefix"), query.bytes("key")) {
-        (Some(prefix), None) => Ok(KeyRange::prefix(prefix)),
-        (None, Some(key)) if key.is_empty() => Err(Problem::invalid("the key is empty")),
-        (None, Some(key)) => Ok(KeyRange::Single(key)),
+fn range(keys: WatchParams) -> Result<KeyRange, Problem> {
+    match (keys.prefix, keys.key) {
+        (Some(Binary(prefix)), None) => Ok(KeyRange::prefix(prefix)),
+        (None, Some(Binary(key))) if key.is_empty() => Err(Problem::invalid("the key is empty")),
+        (None, Some(Binary(key))) => Ok(KeyRange::Single(key)),
         (None, None) | (Some(_), Some(_)) => {
             Err(Problem::invalid("give either \"prefix\" or \"key\""))
         }
@@ -91,7 +94,7 @@ mod tests {
 
     #[test]
     fn one_thing_is_followed() {
-        let range = |query: &str| range(&mut Query::parse(query).unwrap());
+        let range = |query: &str| range(crate::request::query::parse(query).unwrap());
         assert_eq!(range("key=a").unwrap(), KeyRange::Single("a".into()));
         assert_eq!(range("prefix=a").unwrap(), KeyRange::prefix("a".into()));
         assert_eq!(range("prefix=").unwrap(), KeyRange::prefix("".into()));

@@ -121,7 +121,7 @@ pub(crate) struct ListChange {
 pub(crate) struct ListParams {
     /// `locks`, `elections` or `sessions`
     #[param(value_type = String, example = "locks")]
-    pub(crate) kind: ListKind,
+    kind: Option<ListKind>,
 }
 
 /// Follows the locks, the elections or the sessions of the namespace: sends the list, and then its
@@ -154,7 +154,9 @@ pub(crate) async fn follow(
     Query((params, cursor)): Query<(ListParams, CursorParams)>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let kind = params.kind.resource_kind();
+    let missing =
+        || Problem::invalid("parameter \"kind\" is missing: locks, elections or sessions");
+    let kind = params.kind.ok_or_else(missing)?.resource_kind();
     let since = StreamStart::from_request(&headers, cursor);
     let prefix = match kind {
         Some(kind) => kind.names_in(&namespace).into(),

@@ -50,7 +50,7 @@ impl Drop for Slot {
 impl QuotaUsage {
     /// The usage of a namespace. Callers ask only for namespaces with quotas, so administrators
     /// bound the size of the map.
-    pub(crate) fn of(&self, namespace: &str) -> Arc<NamespaceUsage> {
+    pub(crate) fn get(&self, namespace: &str) -> Arc<NamespaceUsage> {
         let mut all = self.0.lock();
         if let Some(share) = all.get(namespace) {
             return Arc::clone(share);

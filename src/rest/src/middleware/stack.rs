@@ -183,7 +183,10 @@ fn admit(rest: &Rest, operation: Option<&Operation>, request: &mut Request) -> R
     if !operation.is_some_and(|operation| operation.facts.effect.is_exempt()) {
         rate_limit::enforce(request)?;
     }
-    if operation.is_some_and(|operation| operation.facts.holds == Holds::Stream) {
+    // HEAD must not use up a ticket.
+    if operation.is_some_and(|operation| {
+        operation.facts.holds == Holds::Stream && operation.method == request.method()
+    }) {
         rest.tickets.redeem(request)?;
     }
     Ok(())

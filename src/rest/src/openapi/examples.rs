@@ -63,7 +63,7 @@ pub(crate) struct TypeExamples(Value);
 
 /// Adds an example to every request, response and required parameter that has none.
 pub(crate) fn add(api: &mut OpenApi) {
-    let types = TypeExamples::of(api);
+    let types = TypeExamples::new(api);
     let mut referenced = BTreeSet::new();
     for operation in api
         .paths
@@ -212,7 +212,7 @@ fn kind_in(description: &str) -> Kind {
     description
         .split('`')
         .nth(1)
-        .and_then(Kind::of_slug)
+        .and_then(Kind::from_slug)
         .unwrap_or(Kind::NoQuorum)
 }
 
@@ -235,7 +235,7 @@ fn set(schema: &mut Schema, example: Option<Value>) {
 }
 
 impl TypeExamples {
-    fn of(api: &OpenApi) -> Self {
+    fn new(api: &OpenApi) -> Self {
         let schemas = api
             .components
             .as_ref()
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn every_operation_has_examples() {
         let mut api = document();
-        let types = TypeExamples::of(&api);
+        let types = TypeExamples::new(&api);
         let mut missing = BTreeSet::new();
         for (path, item) in &mut api.paths.paths {
             for (method, operation) in operations(item) {

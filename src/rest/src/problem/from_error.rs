@@ -19,12 +19,12 @@ const HOW_TO_AUTHENTICATE: &str = "send `Authorization: Bearer TOKEN`; POST /v3/
 
 impl Problem {
     /// The problem of a read that failed.
-    pub(crate) fn of_read(error: impl Into<Error>) -> Self {
-        Self::of_error(&error.into())
+    pub(crate) fn from_read_error(error: impl Into<Error>) -> Self {
+        Self::from_error(&error.into())
     }
 
     /// The problem of a write that failed. It shows whether the write may have happened.
-    pub(crate) fn of_write(error: impl Into<Error>) -> Self {
+    pub(crate) fn from_write_error(error: impl Into<Error>) -> Self {
         let error = error.into();
         let outcome_unknown = match error {
             Error::Unavailable(unavailable) => unavailable.outcome_unknown(),
@@ -36,7 +36,7 @@ impl Problem {
             | Error::PasswordTooLong
             | Error::VerifyOnly => false,
         };
-        let problem = Self::of_error(&error);
+        let problem = Self::from_error(&error);
         if outcome_unknown {
             problem.with(ProblemExtensions {
                 outcome: Some("unknown"),
@@ -47,7 +47,7 @@ impl Problem {
         }
     }
 
-    fn of_limit(limit: Limit, error: &Error) -> Self {
+    fn from_limit(limit: Limit, error: &Error) -> Self {
         let problem = |kind| Self::new(kind, error.to_string()).by_limit(limit);
         match limit {
             Limit::TxnOps | Limit::NestedTxnOps | Limit::NameDepth => problem(Kind::InvalidRequest),
@@ -57,9 +57,9 @@ impl Problem {
         }
     }
 
-    fn of_error(error: &Error) -> Self {
+    fn from_error(error: &Error) -> Self {
         if let Some(limit) = error.limit() {
-            return Self::of_limit(limit, error);
+            return Self::from_limit(limit, error);
         }
         match error {
             Error::Rejected(Rejection::ClaimNotHeld { guard, current }) => {
@@ -91,7 +91,7 @@ impl Problem {
                 Self::invalid(error.to_string())
             }
             Error::KeyReused => Self::new(Kind::IdempotencyKeyReused, error.to_string()),
-            Error::LimitReached(limit) => Self::of_limit(*limit, error),
+            Error::LimitReached(limit) => Self::from_limit(*limit, error),
             Error::Unavailable(unavailable) => {
                 Self::new(kind_of_unavailable(*unavailable), error.to_string())
                     .retry_after(RETRY_DELAY)
@@ -269,7 +269,7 @@ mod tests {
         for (error, slug, status, outcome_unknown) in table {
             let document =
                 |problem: Problem| problem.into_document("id".to_owned(), Revision::new(7));
-            let of_write = document(Problem::of_write(error.clone()));
+            let of_write = document(Problem::from_write_error(error.clone()));
             assert_eq!((of_write.code, of_write.status), (slug, status), "{error}");
             assert_eq!(
                 of_write.extensions.outcome.is_some(),
@@ -283,7 +283,7 @@ mod tests {
             }
             assert_eq!(of_write.revision, 7);
             assert_eq!(
-                document(Problem::of_read(error)).extensions.outcome,
+                document(Problem::from_read_error(error)).extensions.outcome,
                 None,
                 "a read changes nothing"
             );
@@ -293,11 +293,11 @@ mod tests {
     #[test]
     fn a_long_queue_is_not_a_large_value() {
         assert_eq!(
-            Problem::of_read(Limit::WaitQueueSize).kind(),
+            Problem::from_read_error(Limit::WaitQueueSize).kind(),
             Kind::QueueFull
         );
         assert_eq!(
-            Problem::of_read(Limit::NameDepth).kind(),
+            Problem::from_read_error(Limit::NameDepth).kind(),
             Kind::InvalidRequest
         );
     }
@@ -310,7 +310,7 @@ mod tests {
             Rejection::AuthOldRevision,
         ] {
             let problem =
-                Problem::of_write(rejection).into_document(String::new(), Revision::FIRST);
+                Problem::from_write_error(rejection).into_document(String::new(), Revision::FIRST);
             assert_eq!((problem.code, problem.status), ("unauthenticated", 401));
             assert_eq!(problem.extensions.outcome, None);
             assert_eq!(
@@ -322,8 +322,8 @@ mod tests {
 
     #[test]
     fn a_temporary_problem_has_a_delay_for_the_next_try() {
-        let problem =
-            Problem::of_read(Unavailable::NoLeader).into_document(String::new(), Revision::FIRST);
+        let problem = Problem::from_read_error(Unavailable::NoLeader)
+            .into_document(String::new(), Revision::FIRST);
         assert!(problem.retryable);
         for (kind, is_retryable) in [
             (Kind::TooManyRequests, false),

@@ -119,7 +119,7 @@ problems! {
          follow. Nothing was written.";
     InUse("in-use", CONFLICT, "The resource is in use"):
         "A semaphore with claims, a barrier with parties, and a configuration with clients cannot \
-         be deleted. Neither can the newest release, or one that a label or a rollout needs. GET \
+         be deleted. Neither can the newest release of a configuration, or the live one. GET \
          shows the users of the resource. Try again when they are gone.";
     RevisionCompacted("revision-compacted", GONE, "The revision was compacted"):
         "The store has no history before the compact revision. Read at the latest revision, and \
@@ -230,7 +230,7 @@ problems! {
         "Only the draft that was read and checked can be published, and other clients changed it \
          in the meantime. Nothing was written. Try again.";
     RolloutActive("rollout-active", CONFLICT, "A rollout is in progress"):
-        "A rollout moves this label, so no other request may move it. `current_version` is the \
+        "During a rollout, no other release may become live. `current_version` is the \
          release of the rollout. Wait, promote that release to give it to all clients, or abort \
          the rollout to withdraw it.";
     RolloutEnded("rollout-ended", CONFLICT, "The rollout has ended"):
@@ -253,7 +253,7 @@ problems! {
 
 impl Kind {
     /// The kind with this name.
-    pub(crate) fn of_slug(slug: &str) -> Option<Self> {
+    pub(crate) fn from_slug(slug: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.slug() == slug)
     }
 
@@ -313,9 +313,9 @@ mod tests {
                 "{}",
                 kind.slug()
             );
-            assert_eq!(Kind::of_slug(kind.slug()), Some(kind));
+            assert_eq!(Kind::from_slug(kind.slug()), Some(kind));
             assert!(kind.status().is_client_error() || kind.status().is_server_error());
         }
-        assert_eq!(Kind::of_slug("no-such-kind"), None);
+        assert_eq!(Kind::from_slug("no-such-kind"), None);
     }
 }

@@ -164,7 +164,7 @@ impl Problem {
 
     /// Names the limit that caused this refusal, and reports it.
     pub(crate) fn by_limit(mut self, limit: node::Limit) -> Self {
-        let refusal = api::report_refusal(limit);
+        let refusal = server::report_refusal(limit);
         self.0.detail = format!("{}; {refusal}", self.0.detail);
         self.0.extensions.limit = Some(refusal.name);
         self

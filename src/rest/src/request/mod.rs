@@ -17,6 +17,5 @@ pub(crate) mod reply;
 pub(crate) mod request_id;
 pub(crate) mod resource;
 pub(crate) mod timestamp;
-pub(crate) mod url;
 pub(crate) mod value;
 pub(crate) mod wait;

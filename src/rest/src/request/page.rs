@@ -12,11 +12,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut, Bytes};
 use model::Revision;
 use recipes::json_memory;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
-use crate::request::query::Query;
+use crate::request::query::Positive;
 
 const FORMAT: u8 = 1;
 
@@ -54,14 +54,14 @@ pub(crate) struct PageToken {
     pub(crate) after: Bytes,
 }
 
-/// The parameters of a list, for the descriptions of operations.
-#[derive(IntoParams)]
+/// The parameters of a list.
+#[derive(Default, PartialEq, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-#[expect(dead_code, reason = "it is only described")]
 pub(crate) struct PageParams {
     /// Maximum number of entries of the page: 1 to 1000, 100 by default. A page may have fewer,
     /// even if more follow
-    limit: Option<i64>,
+    #[param(value_type = Option<i64>)]
+    limit: Option<Positive>,
     /// `next_page_token` of the previous page
     page_token: Option<String>,
 }
@@ -81,14 +81,14 @@ impl PageSize {
 
 impl Page {
     /// The page of the list `prefix` that the parameters `limit` and `page_token` request.
-    pub(crate) fn of(query: &mut Query, prefix: &Bytes) -> Result<Self, Problem> {
-        let limit = query.positive("limit")?.unwrap_or(LIMIT_DEFAULT);
+    pub(crate) fn new(params: PageParams, prefix: &Bytes) -> Result<Self, Problem> {
+        let limit = params.limit.map_or(LIMIT_DEFAULT, |limit| limit.0);
         if limit > LIMIT_MAX {
             return Err(Problem::invalid(format!(
                 "limit must be between 1 and {LIMIT_MAX}"
             )));
         }
-        let Some(token) = query.text("page_token")? else {
+        let Some(token) = params.page_token else {
             return Ok(Self { limit, from: None });
         };
         let cursor = PageToken::parse(&token).filter(|cursor| cursor.prefix == *prefix);
@@ -108,7 +108,7 @@ impl Page {
 
     /// The problem of a failed read. Compaction can make the next page unavailable.
     pub(crate) fn problem(&self, error: impl Into<node::Error>) -> Problem {
-        let problem = Problem::of_read(error);
+        let problem = Problem::from_read_error(error);
         if self.from.is_some() && problem.kind() == Kind::RevisionCompacted {
             return Problem::new(
                 Kind::PageExpired,
@@ -165,8 +165,8 @@ mod tests {
     }
 
     fn page(query: &str, prefix: &'static str) -> Result<Page, Problem> {
-        Page::of(
-            &mut Query::parse(query).unwrap(),
+        Page::new(
+            crate::request::query::parse(query)?,
             &Bytes::from_static(prefix.as_bytes()),
         )
     }

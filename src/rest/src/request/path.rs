@@ -86,9 +86,9 @@ impl Params {
 
     /// The namespace of the path.
     pub(crate) fn namespace(&self) -> Result<Namespace, Problem> {
-        match self.part("ns") {
-            "" => Ok(self.home.clone()),
-            text => Ok(Namespace::parse(text)?),
+        match self.parts.iter().find(|(name, _)| *name == "ns") {
+            None => Ok(self.home.clone()),
+            Some((_, text)) => Ok(Namespace::parse(text)?),
         }
     }
 

@@ -1,134 +1,249 @@
-//! Query parameters. An unknown or repeated parameter is an error, because a mistyped filter would
-//! otherwise have no effect: see [`Query::finish`].
+//! Query parameters as typed structs.
 //!
-//! Values are bytes, because keys are.
+//! A struct derives `Deserialize` and `IntoParams`, so it both parses and describes its parameters:
+//! see [`PageParams`](crate::request::page::PageParams). An unknown or repeated parameter is an
+//! error, because a mistyped filter would otherwise have no effect.
+//!
+//! `serde_urlencoded` does not fit: it replaces bytes that are not UTF-8, and keys are bytes.
+
+use std::fmt;
+use std::str::FromStr;
 
 use axum::extract::FromRequestParts;
+use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use percent_encoding::percent_decode;
+use serde::de::value::{Error, MapDeserializer};
+use serde::de::{self, DeserializeOwned, Error as _, IntoDeserializer, Visitor};
+use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 
 use crate::problem::Problem;
-use crate::request::duration::ApiDuration;
 
 /// Maximum number of parameters of a request.
 const PARAMETERS_MAX: usize = 32;
 
-/// The parameters that the handler has not read yet.
-#[derive(Debug, Default)]
-pub(crate) struct Query {
-    pairs: Vec<(String, Bytes)>,
+/// All parameters of a request. `T` is a struct, a tuple of structs that share the parameters, or
+/// `()` for none. A field is text, `bool`, an enum of words, [`Positive`], [`Binary`], or a type
+/// that deserializes from text.
+#[derive(Debug)]
+pub(crate) struct Query<T>(pub(crate) T);
+
+/// A whole number from 1 to `i64::MAX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Positive(pub(crate) i64);
+
+/// A value that need not be UTF-8.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Binary(pub(crate) Bytes);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        parse(parts.uri.query().unwrap_or_default()).map(Self)
+    }
 }
 
-impl Query {
-    /// Parses `text`, the part of a URL after the question mark.
-    pub(crate) fn parse(text: &str) -> Result<Self, Problem> {
-        let mut pairs: Vec<(String, Bytes)> = Vec::new();
+/// Parses `text`, the part of a URL after the question mark.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
+    let mut unread = Parameters::parse(text)?;
+    let parsed = T::deserialize(&mut unread)
+        .map_err(|error| Problem::invalid(format!("in the query: {error}")))?;
+    match unread.0.first() {
+        None => Ok(parsed),
+        Some(Parameter { name, .. }) => Err(Problem::invalid(format!(
+            "there is no parameter {name:?} here"
+        ))),
+    }
+}
+
+/// Parses the parameters of `T`, and ignores others. For middleware: if this returns `None`, the
+/// handler will refuse the request.
+pub(crate) fn peek<T: DeserializeOwned>(uri: &Uri) -> Option<T> {
+    let mut parameters = Parameters::parse(uri.query().unwrap_or_default()).ok()?;
+    T::deserialize(&mut parameters).ok()
+}
+
+/// The parameters that no struct has taken yet.
+struct Parameters(Vec<Parameter>);
+
+struct Parameter {
+    name: String,
+    value: Vec<u8>,
+}
+
+impl Parameters {
+    fn parse(text: &str) -> Result<Self, Problem> {
+        let mut parameters: Vec<Parameter> = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = String::from_utf8_lossy(&decode(name)).into_owned();
-            if pairs.len() == PARAMETERS_MAX {
+            if parameters.len() == PARAMETERS_MAX {
                 return Err(Problem::invalid(format!(
                     "a request has at most {PARAMETERS_MAX} parameters"
                 )));
             }
-            if pairs.iter().any(|(known, _)| *known == name) {
+            if parameters.iter().any(|known| known.name == name) {
                 return Err(Problem::invalid(format!(
                     "parameter {name:?} is given twice"
                 )));
             }
-            pairs.push((name, decode(value)));
+            let value = decode(value);
+            parameters.push(Parameter { name, value });
         }
-        Ok(Self { pairs })
+        Ok(Self(parameters))
     }
 
-    /// Takes the value of `name`, if it is present.
-    pub(crate) fn bytes(&mut self, name: &str) -> Option<Bytes> {
-        let at = self.pairs.iter().position(|(known, _)| known == name)?;
-        Some(self.pairs.swap_remove(at).1)
-    }
-
-    /// Takes the value of the first parameter that is present, as text for people.
-    pub(crate) fn either(&mut self, first: &str, second: &str) -> Option<String> {
-        let value = self.bytes(first).or_else(|| self.bytes(second))?;
-        Some(String::from_utf8_lossy(&value).into_owned())
-    }
-
-    /// Takes the value of `name` as text, if it is present.
-    pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Problem> {
-        let value = self
-            .bytes(name)
-            .map(|value| String::from_utf8(value.into()));
-        value
-            .transpose()
-            .map_err(|_| Problem::invalid(format!("parameter {name:?} is not UTF-8")))
-    }
-
-    /// Takes the value of `name` as a number of at least 1, if it is present.
-    pub(crate) fn positive(&mut self, name: &str) -> Result<Option<i64>, Problem> {
-        let Some(text) = self.text(name)? else {
-            return Ok(None);
+    fn take(&mut self, names: &[&'static str]) -> Vec<(&'static str, Parameter)> {
+        let take = |&name| {
+            let at = self.0.iter().position(|known| known.name == name)?;
+            Some((name, self.0.remove(at)))
         };
-        let number = text.parse().ok().filter(|number| *number > 0);
-        number.map(Some).ok_or_else(|| {
-            Problem::invalid(format!("parameter {name:?} must be a whole number above 0"))
-        })
-    }
-
-    /// Takes the value of `name` as a duration, if it is present.
-    pub(crate) fn span(&mut self, name: &str) -> Result<Option<ApiDuration>, Problem> {
-        let span = self
-            .text(name)?
-            .map(|text| ApiDuration::parse(&text))
-            .transpose();
-        span.map_err(|malformed| Problem::invalid(format!("{name}: {malformed}")))
-    }
-
-    /// Takes the value of `name` as one of `choices`, if it is present.
-    pub(crate) fn choice<T: Copy>(
-        &mut self,
-        name: &str,
-        choices: &[(&str, T)],
-    ) -> Result<Option<T>, Problem> {
-        let Some(text) = self.text(name)? else {
-            return Ok(None);
-        };
-        let chosen = choices
-            .iter()
-            .find(|(word, _)| *word == text)
-            .map(|(_, choice)| *choice);
-        chosen.map(Some).ok_or_else(|| {
-            let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-            Problem::invalid(format!(
-                "parameter {name:?} must be one of: {}",
-                words.join(", ")
-            ))
-        })
-    }
-
-    /// Fails if there are parameters that the handler has not read.
-    pub(crate) fn finish(self) -> Result<(), Problem> {
-        match self.pairs.into_iter().next() {
-            None => Ok(()),
-            Some((name, _)) => Err(Problem::invalid(format!(
-                "there is no parameter {name:?} here"
-            ))),
-        }
+        names.iter().filter_map(take).collect()
     }
 }
 
 /// Decodes a part in the format of forms, in which a plus is a blank.
-fn decode(text: &str) -> Bytes {
-    percent_decode(text.replace('+', " ").as_bytes())
-        .collect::<Vec<u8>>()
-        .into()
+fn decode(text: &str) -> Vec<u8> {
+    percent_decode(text.replace('+', " ").as_bytes()).collect()
 }
 
-impl<S: Sync> FromRequestParts<S> for Query {
-    type Rejection = Problem;
+impl<'de> Deserializer<'de> for &mut Parameters {
+    type Error = Error;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        Self::parse(parts.uri.query().unwrap_or_default())
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_map(MapDeserializer::new(self.take(fields).into_iter()))
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_seq(self)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple_struct map enum identifier ignored_any
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for Parameters {
+    type Error = Error;
+
+    fn next_element_seed<T: de::DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
+        seed.deserialize(self).map(Some)
+    }
+}
+
+impl Parameter {
+    /// Passes the value to `read` as text. An error names the parameter.
+    fn read<T>(&self, read: impl FnOnce(&str) -> Result<T, Error>) -> Result<T, Error> {
+        str::from_utf8(&self.value)
+            .map_err(Error::custom)
+            .and_then(read)
+            .map_err(|error| Error::custom(format_args!("parameter {:?}: {error}", self.name)))
+    }
+}
+
+impl IntoDeserializer<'_> for Parameter {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> Deserializer<'de> for Parameter {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.read(|text| visitor.visit_str(text))
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.read(|text| visitor.visit_bool(bool::from_str(text).map_err(Error::custom)?))
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_bytes(&self.value)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.read(|text| visitor.visit_enum(text.into_deserializer()))
+    }
+
+    forward_to_deserialize_any! {
+        i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string byte_buf unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}
+
+impl Positive {
+    pub(crate) const fn unsigned(self) -> u64 {
+        self.0.cast_unsigned()
+    }
+}
+
+impl<'de> Deserialize<'de> for Positive {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_str(PositiveVisitor)
+    }
+}
+
+struct PositiveVisitor;
+
+impl Visitor<'_> for PositiveVisitor {
+    type Value = Positive;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number above 0")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Positive, E> {
+        match text.parse() {
+            Ok(number @ 1..) => Ok(Positive(number)),
+            _ => Err(E::invalid_value(de::Unexpected::Str(text), &self)),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Binary {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_bytes(BinaryVisitor)
+    }
+}
+
+struct BinaryVisitor;
+
+impl Visitor<'_> for BinaryVisitor {
+    type Value = Binary;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("bytes")
+    }
+
+    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Binary, E> {
+        Ok(Binary(Bytes::copy_from_slice(bytes)))
     }
 }
 
@@ -136,60 +251,65 @@ impl<S: Sync> FromRequestParts<S> for Query {
 mod tests {
     use super::*;
 
-    #[test]
-    fn values_are_bytes() {
-        let mut query = Query::parse("prefix=%2Fa%ff+b&limit=10&empty=&bare&&").unwrap();
-        assert_eq!(query.bytes("prefix").unwrap().as_ref(), b"/a\xff b");
-        assert_eq!(query.positive("limit").unwrap(), Some(10));
-        assert_eq!(query.text("empty").unwrap().as_deref(), Some(""));
-        assert_eq!(query.text("bare").unwrap().as_deref(), Some(""));
-        assert_eq!(query.text("absent").unwrap(), None);
-        query.finish().unwrap();
+    #[derive(Debug, Deserialize)]
+    struct Keys {
+        prefix: Binary,
+        limit: Option<Positive>,
+    }
+
+    #[derive(Debug, Deserialize)]
+    struct Options {
+        name: Option<String>,
+        force: Option<bool>,
+        order: Option<Order>,
+    }
+
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Order {
+        Up,
+        Down,
     }
 
     #[test]
-    fn invalid_parameters_are_refused() {
-        assert!(
-            Query::parse("a=1&%61=2")
-                .unwrap_err()
-                .detail()
-                .contains("twice")
-        );
-        assert!(
-            Query::parse("a=1")
-                .unwrap()
-                .finish()
-                .unwrap_err()
-                .detail()
-                .contains("\"a\"")
-        );
-        assert!(Query::parse("a=%ff").unwrap().text("a").is_err());
-        for limit in ["0", "-1", "ten", "", "1.5", "9223372036854775808"] {
-            assert!(
-                Query::parse(&format!("limit={limit}"))
-                    .unwrap()
-                    .positive("limit")
-                    .is_err(),
-                "{limit}"
-            );
+    fn the_structs_of_a_tuple_share_the_parameters() {
+        let text = "order=down&prefix=%2Fa%ff+b&limit=10&name&force=%74rue&&";
+        let (keys, options): (Keys, Options) = parse(text).unwrap();
+        assert_eq!(keys.prefix.0.as_ref(), b"/a\xff b");
+        assert_eq!(keys.limit, Some(Positive(10)));
+        assert_eq!(options.name.as_deref(), Some(""));
+        assert_eq!(options.force, Some(true));
+        assert_eq!(options.order, Some(Order::Down));
+    }
+
+    #[test]
+    fn an_error_names_its_parameter() {
+        for (text, expected) in [
+            ("", "missing field `prefix`"),
+            ("prefix&%70refix", "\"prefix\" is given twice"),
+            ("prefix&a=1", "no parameter \"a\""),
+            ("prefix&name=%ff", "\"name\": invalid utf-8"),
+            ("prefix&force=1", "\"force\""),
+            ("prefix&order=Up", "`up` or `down`"),
+            ("prefix&limit=0", "\"limit\""),
+            ("prefix&limit=1.5", "\"limit\""),
+            ("prefix&limit=9223372036854775808", "\"limit\""),
+        ] {
+            let problem = parse::<(Keys, Options)>(text).unwrap_err();
+            assert!(problem.detail().contains(expected), "{text}: {problem:?}");
         }
-        let many: String = (0..=PARAMETERS_MAX)
-            .map(|number| format!("p{number}=&"))
-            .collect();
-        assert!(Query::parse(&many).is_err());
     }
 
     #[test]
-    fn a_choice_is_one_of_the_words() {
-        let choices = [("stale", 1), ("linearizable", 2)];
-        let choose = |text: &str| Query::parse(text).unwrap().choice("consistency", &choices);
-        assert_eq!(choose("consistency=stale").unwrap(), Some(1));
-        assert_eq!(choose("").unwrap(), None);
-        assert!(
-            choose("consistency=Stale")
-                .unwrap_err()
-                .detail()
-                .contains("stale, linearizable")
-        );
+    fn the_number_of_parameters_is_bounded() {
+        let many: Vec<_> = (0..=PARAMETERS_MAX).map(|n| format!("p{n}")).collect();
+        let problem = parse::<()>(&many.join("&")).unwrap_err();
+        assert!(problem.detail().contains("at most"));
+    }
+
+    #[test]
+    fn middleware_ignores_other_parameters() {
+        let options: Options = peek(&Uri::from_static("/?a=1&force=true")).unwrap();
+        assert_eq!(options.force, Some(true));
     }
 }

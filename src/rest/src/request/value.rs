@@ -11,11 +11,10 @@ use model::{KeyValue, RangeResponse};
 use recipes::{is_managed, json_memory};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::problem::Problem;
 use crate::request::duration::ApiDuration;
-use crate::request::query::Query;
 
 /// Memory in bytes that the parsed JSON of one page may need.
 const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -33,7 +32,8 @@ pub(crate) enum Encoding {
 }
 
 /// Requested encoding of values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum RequestedEncoding {
     /// Text for UTF-8, base64 for other bytes.
     #[default]
@@ -42,6 +42,16 @@ pub(crate) enum RequestedEncoding {
     Base64,
     /// JSON for valid JSON, else like `Auto`.
     Json,
+}
+
+/// The parameter of a request that reads values.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct EncodingParams {
+    /// Encoding of values in a document: `auto`, `base64` or `json`
+    #[serde(default)]
+    #[param(value_type = Option<String>)]
+    pub(crate) encoding: RequestedEncoding,
 }
 
 /// Bytes in the form for a document.
@@ -85,16 +95,6 @@ pub(crate) struct KeyDocument {
 }
 
 impl RequestedEncoding {
-    /// Takes the parameter `encoding`.
-    pub(crate) fn of(query: &mut Query) -> Result<Self, Problem> {
-        let choices = [
-            ("auto", Self::Auto),
-            ("base64", Self::Base64),
-            ("json", Self::Json),
-        ];
-        Ok(query.choice("encoding", &choices)?.unwrap_or_default())
-    }
-
     /// Encodes bytes.
     pub(crate) fn show(self, bytes: &[u8]) -> EncodedValue {
         if self == Self::Json

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use recipes::Session;
 use recipes::names::SessionId;
-use recipes::sync::NoSession;
+use recipes::session::NoSession;
+use recipes::session::Session;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
 use crate::request::duration::ApiDuration;
-use crate::request::query::Query;
 
 /// Longest wait of a request. Proxies rarely allow more than a minute; a client behind a proxy
 /// repeats its request.
@@ -21,15 +22,26 @@ pub(crate) fn in_body(wait: Option<ApiDuration>) -> Result<Duration, Problem> {
     })
 }
 
-/// Takes the parameter `wait`.
-pub(crate) fn in_query(query: &mut Query) -> Result<Duration, Problem> {
-    in_body(query.span("wait")?)
+/// The parameter of a request that can wait.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct WaitParams {
+    /// Longest wait, such as `30s`: up to `10m`
+    #[param(value_type = Option<String>)]
+    wait: Option<ApiDuration>,
+}
+
+impl WaitParams {
+    /// The checked duration. Zero if the request does not wait.
+    pub(crate) fn duration(&self) -> Result<Duration, Problem> {
+        in_body(self.wait)
+    }
 }
 
 /// The problem of a session that cannot take part. If the request itself was to open the session,
 /// and the session has expired, then an earlier arrival of the same request opened it.
 pub(crate) fn absent(session: &Session, why: NoSession) -> Problem {
-    let id = SessionId::of(session.lease());
+    let id = SessionId::from_lease(session.lease());
     match (why, session) {
         (NoSession::Expired, Session::Existing(_)) => crate::session::not_found(id),
         (NoSession::Expired, Session::New(_)) => Problem::new(

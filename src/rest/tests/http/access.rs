@@ -257,6 +257,10 @@ async fn a_ticket_opens_a_stream_without_a_token() {
         .call(Method::GET, stream, &accept, "")
         .await
         .problem(401, "unauthenticated");
+    assert_eq!(
+        client.call(Method::HEAD, url, &accept, "").await.status,
+        401
+    );
     client
         .events(Method::GET, url, &accept)
         .await

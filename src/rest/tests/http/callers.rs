@@ -4,7 +4,6 @@
 //! Requests have the examples of the API's description as their bodies, and are for resources in
 //! the namespace `default`.
 
-use api::{Callers, methods};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use http::Method;
 use http_body_util::BodyExt;
 use model::{AuthCommand, Identity, ROOT};
 use serde_json::{Value, json};
+use server::{Callers, methods};
 use testkit::TIMEOUT;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -92,7 +92,7 @@ struct Trial {
 
 impl Trial {
     /// Every operation of the REST API, as a request of `who`.
-    fn of_rest(&self, who: CallerKind) -> Vec<Attempt> {
+    fn rest_attempts(&self, who: CallerKind) -> Vec<Attempt> {
         self.operations
             .iter()
             .map(|Operation { method, path, spec }| self.request(who, path, method.clone(), spec))
@@ -181,7 +181,7 @@ impl Trial {
 
     /// Every gRPC method with a JSON form. All requests have the same fields, and each method
     /// ignores the fields of other methods.
-    fn of_grpc(&self, who: CallerKind) -> Vec<Attempt> {
+    fn grpc_attempts(&self, who: CallerKind) -> Vec<Attempt> {
         let attempts = methods::Method::ALL.into_iter().filter_map(|method| {
             let path = method.json_paths().first()?;
             let key = STANDARD.encode(KEY);
@@ -276,7 +276,8 @@ async fn revoked(member: &RestMember) -> String {
     let user = "nobody".to_owned();
     let role = "svc".to_owned();
     let change = async |command| {
-        let root = Identity::of_user(ROOT.to_owned(), member.handle().auth().current().revision());
+        let root =
+            Identity::from_user(ROOT.to_owned(), member.handle().auth().current().revision());
         member
             .handle()
             .auth()
@@ -302,7 +303,7 @@ async fn create_and_revoke_a_token(member: &RestMember) {
         user: "nobody".to_owned(),
         role: ROOT.to_owned(),
     };
-    let identity = Identity::of_user(ROOT.to_owned(), auth.current().revision());
+    let identity = Identity::from_user(ROOT.to_owned(), auth.current().revision());
     auth.change(identity, grant).await.expect("root may");
     let root = log_in(member, "nobody").await;
     let send = async |method, path: &str, document| {
@@ -315,7 +316,7 @@ async fn create_and_revoke_a_token(member: &RestMember) {
 
 #[tokio::test]
 async fn every_operation_is_for_the_callers_that_it_names() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
     let revoked = revoked(&member).await;
     let owner = log_in(&member, "svc").await;
@@ -350,7 +351,7 @@ async fn every_operation_is_for_the_callers_that_it_names() {
     };
 
     let all = |trial: &Trial, who| {
-        [trial.of_rest(who), trial.of_grpc(who)]
+        [trial.rest_attempts(who), trial.grpc_attempts(who)]
             .into_iter()
             .flatten()
     };

@@ -277,7 +277,7 @@ async fn a_cursor_that_is_of_no_use_begins_the_list_again() {
 
 #[tokio::test]
 async fn a_list_requires_the_permission_to_read_it() {
-    let issuer = Issuer::of("default");
+    let issuer = Issuer::new("default");
     let member = secured(issuer.access_tokens()).await;
     let client = member.client;
     let get = async |token: &str, path: &str| {

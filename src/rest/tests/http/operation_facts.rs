@@ -81,6 +81,17 @@ async fn a_waiter_counts_whatever_it_accepts() {
     member.stop().await;
 }
 
+/// It would otherwise reach the caller's own namespace without its quotas.
+#[tokio::test]
+async fn an_empty_namespace_is_refused() {
+    let member = RestMember::start().await;
+    for path in ["locks", "locks/a", "locks/a/events", "configs/a/b"] {
+        let response = member.client.get(&format!("/v1/ns//{path}")).await;
+        assert_eq!(response.status, 400, "{path}");
+    }
+    member.stop().await;
+}
+
 #[tokio::test]
 async fn only_streams_get_tickets() {
     let member = RestMember::start().await;

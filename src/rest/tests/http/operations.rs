@@ -1,8 +1,8 @@
 //! The operations of the OpenAPI document that a member serves, for tests that call all of them.
 
-use api::Callers;
 use http::Method;
 use serde_json::Value;
+use server::Callers;
 
 use crate::support::Client;
 

@@ -275,7 +275,7 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
         .expect("the cluster may");
     let count = r#"{"value":1}"#;
     for name in ["svc", "reader", "nobody"] {
-        let outsider = User::of(&member, name).await;
+        let outsider = User::create(&member, name).await;
         for _ in 0..3 {
             outsider
                 .call(Method::PUT, "/v1/ns/alice/counters/a", count)
@@ -283,7 +283,7 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
                 .problem(403, "permission-denied");
         }
     }
-    User::of(&member, "alice")
+    User::create(&member, "alice")
         .await
         .call(Method::PUT, "/v1/ns/alice/counters/a", count)
         .await
@@ -295,7 +295,7 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
 /// namespace.
 #[tokio::test]
 async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
-    let issuer = Issuer::of("pay");
+    let issuer = Issuer::new("pay");
     let member = secured(issuer.access_tokens()).await;
     let quota = Quota {
         writes_per_second: Some(1),

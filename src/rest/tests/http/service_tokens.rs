@@ -298,7 +298,7 @@ async fn an_invalid_request_creates_no_token() {
 #[tokio::test]
 async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
     const BILLING: &str = "system:serviceaccount:prod:billing";
-    let issuer = Issuer::of("shop")
+    let issuer = Issuer::new("shop")
         .with("plain_jwt", json!(true))
         .with("subjects", json!({BILLING: {"namespace": "pay"}}));
     let member = secured(issuer.access_tokens()).await;

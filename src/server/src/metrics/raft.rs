@@ -92,6 +92,12 @@ fn encode_storage_waits(
         help,
         i64::from(handle.stall().is_some()),
     )?;
+    gauge(
+        encoder,
+        "quorate_storage_failed",
+        "Whether the store is damaged, or has failed to read or write.",
+        i64::from(handle.maintenance().has_store_failed()),
+    )?;
     let described = (
         "quorate_storage_wait_seconds",
         "Time without progress. For the log, the age of the running sync.",

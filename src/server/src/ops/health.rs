@@ -94,6 +94,9 @@ async fn failure(member: &impl Member, request: &CheckRequest) -> Option<String>
     {
         return Some(format!("STALLED: {stall}"));
     }
+    if request.consistency == Consistency::Linearizable && member.has_store_failed() {
+        return Some(format!("STORE FAILED: {}", node::STORE_FAILED));
+    }
     if request.consistency == Consistency::Linearizable && !member.has_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }

@@ -34,6 +34,9 @@ pub(crate) trait Member: Clone + Send + Sync + 'static {
     /// The reason why the member makes no progress, if it is stalled.
     fn stall(&self) -> Option<Stall>;
 
+    /// Whether the store is damaged, or its disk has failed.
+    fn has_store_failed(&self) -> bool;
+
     /// All alarms.
     fn alarms(&self) -> Result<Vec<Alarm>, Error>;
 
@@ -71,6 +74,10 @@ impl Member for Handle {
 
     fn stall(&self) -> Option<Stall> {
         Handle::stall(self)
+    }
+
+    fn has_store_failed(&self) -> bool {
+        self.maintenance().has_store_failed()
     }
 
     fn alarms(&self) -> Result<Vec<Alarm>, Error> {

@@ -65,6 +65,10 @@ impl Member for Fake {
         self.stall
     }
 
+    fn has_store_failed(&self) -> bool {
+        false
+    }
+
     fn has_leader(&self) -> bool {
         self.has_leader
     }

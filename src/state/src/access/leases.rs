@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use model::{Identity, LeaseId, Rejection, Right};
 use parking_lot::RwLock;
-use recipes::is_session_record;
 use recipes::names::notified_session;
+use recipes::session::is_session_record;
 
 use super::{Caller, permit_if};
 use crate::metadata::lease::{Lease, LeaseTable};
@@ -15,7 +15,7 @@ use crate::{DataSize, price};
 const EXEMPT_KEYS_MAX: usize = 100;
 
 /// The rights by which a client attaches keys to its own lease.
-const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
+const OWN_KEYS: [Right; 3] = [Right::Write, Right::Participate, Right::Acknowledge];
 
 /// What a caller does with a lease.
 #[derive(Clone, Copy)]
@@ -141,7 +141,7 @@ impl Check<'_> {
     }
 
     fn examine(&self, key: &[u8]) {
-        self.meter.record(price::read(DataSize::of_put(key, b"")));
+        self.meter.record(price::read(DataSize::from_put(key, b"")));
     }
 }
 

@@ -43,12 +43,12 @@ pub(crate) fn admit(
             return Err(Rejection::TooLarge(FixedBound::KeySize));
         }
         // Members attach notices and responses, whoever causes them.
-        if !kv.lease.is_some() || matches!(Role::of(kv), Role::Notice | Role::Response) {
+        if !kv.lease.is_some() || matches!(Role::from_kv(kv), Role::Notice | Role::Response) {
             continue;
         }
         let sum = growth.entry(kv.lease).or_default();
         if attaches_key(event) {
-            *sum = *sum + DataSize::of(kv);
+            *sum = *sum + DataSize::from_kv(kv);
             if leases.needs_charge(kv.lease, client) {
                 charged.insert(kv.lease);
             }

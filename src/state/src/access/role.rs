@@ -4,8 +4,9 @@
 //! have a key `/app/_sessions/abc123`, and a mirror copies all keys without their leases.
 
 use model::{KeyValue, namespace_of};
+use recipes::ResourceKind;
 use recipes::names::notified_session;
-use recipes::{ResourceKind, is_session_record};
+use recipes::session::is_session_record;
 
 /// What a key is. The names are those below `/NAMESPACE/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub(super) enum Role {
 }
 
 impl Role {
-    pub(super) fn of(KeyValue { key, lease, .. }: &KeyValue) -> Self {
+    pub(super) fn from_kv(KeyValue { key, lease, .. }: &KeyValue) -> Self {
         if !lease.is_some() {
             Self::Ordinary
         } else if lease.is_of_the_cluster() {
@@ -42,5 +43,5 @@ fn kind_of_metadata(key: &[u8]) -> Option<ResourceKind> {
     let (_, rest) = namespace_of(key)?;
     let rest = rest.strip_prefix(b"_meta/")?;
     let folder = &rest[..rest.iter().position(|byte| *byte == b'/')?];
-    ResourceKind::of_folder(std::str::from_utf8(folder).ok()?)
+    ResourceKind::from_folder(std::str::from_utf8(folder).ok()?)
 }

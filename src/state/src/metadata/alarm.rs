@@ -19,7 +19,7 @@ pub(crate) struct Alarms {
 
 impl Alarms {
     /// The alarms in `metadata`.
-    pub(crate) fn of(metadata: &Metadata) -> Result<Self, Fault> {
+    pub(crate) fn read(metadata: &Metadata) -> Result<Self, Fault> {
         let alarms = list(metadata)?;
         let has = |kind| alarms.iter().any(|alarm| alarm.kind == kind);
         Ok(Self {
@@ -135,7 +135,7 @@ fn decode(name: &[u8], value: &[u8]) -> Result<Alarm, Fault> {
         [1] => AlarmCause::Watch,
         _ => return Err(DAMAGED),
     };
-    let kind = AlarmKind::of_number(*kind).ok_or(DAMAGED)?;
+    let kind = AlarmKind::from_number(*kind).ok_or(DAMAGED)?;
     Ok(Alarm {
         kind,
         member: MemberId::new(member),

@@ -14,7 +14,7 @@ use model::{
     Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, ServiceToken,
     ServiceTokenId, namespace_of,
 };
-use recipes::SESSION_RECORDS;
+use recipes::session::SESSION_RECORDS;
 
 use crate::Fault;
 use crate::metadata::service_tokens::ServiceTokens;
@@ -239,8 +239,8 @@ impl Auth {
 
     /// The union of the rights of these roles.
     pub(crate) fn rights_of(&self, roles: &BTreeSet<String>) -> Rights {
-        const WRITE: RightSet = RightSet::of(&[Right::Write]);
-        const READ: RightSet = RightSet::of(&[Right::Read]);
+        const WRITE: RightSet = RightSet::from_rights(&[Right::Write]);
+        const READ: RightSet = RightSet::from_rights(&[Right::Read]);
         let permissions = roles
             .iter()
             .filter_map(|role| self.role(role))
@@ -267,24 +267,18 @@ impl Auth {
 /// report there, with sessions of its own. The right to write sessions and reports directly would
 /// let it change those of other clients.
 fn rights_to_report(key: &Bytes) -> Option<[(RightSet, KeyRange); 2]> {
-    let (namespace, rest) = namespace_of(key)?;
-    let parts: Vec<&[u8]> = rest.splitn(5, |byte| *byte == b'/').collect();
-    let [b"config", app, env, b"clients", _] = parts[..] else {
-        return None;
-    };
+    let (namespace, _) = namespace_of(key)?;
+    let set = recipes::config::set_of_client_key(key)?;
     let below = |right, parts: &[&[u8]]| {
         (
-            RightSet::of(&[right]),
+            RightSet::from_rights(&[right]),
             KeyRange::prefix(parts.concat().into()),
         )
     };
     Some([
+        below(Right::Acknowledge, &[set]),
         below(
-            Right::Acknowledge,
-            &[b"/", namespace, b"/config/", app, b"/", env, b"/"],
-        ),
-        below(
-            Right::TakePart,
+            Right::Participate,
             &[b"/", namespace, SESSION_RECORDS.as_bytes()],
         ),
     ])

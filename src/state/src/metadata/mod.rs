@@ -21,8 +21,8 @@ pub(crate) mod auth_record;
 pub(crate) mod cluster_record;
 pub(crate) mod downgrade;
 pub(crate) mod lease;
+pub(crate) mod quota_accounts;
 mod service_tokens;
-pub(crate) mod tenants;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -70,9 +70,9 @@ pub(crate) fn hash_all(shared: &Arc<Shared>) -> Result<u32, Fault> {
         digest.bytes(name);
         digest.bytes(value);
     }
-    for (name, tenant) in shared.tenants.read().all() {
+    for (name, account) in shared.quota_accounts.read().all() {
         digest.bytes(name);
-        digest.bytes(&tenant.encode());
+        digest.bytes(&account.encode());
     }
     Ok(digest.0)
 }

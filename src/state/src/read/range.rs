@@ -49,7 +49,7 @@ impl KeysAt<'_> {
     /// The keys of `range`, if it is a short wait queue whose summary has them.
     fn contenders(&self, range: &KeyRange) -> Option<BTreeSet<Bytes>> {
         let prefix = range.start();
-        let summaries = &self.view.shared.queue_summaries;
+        let summaries = &self.view.shared.wait_queue_summaries;
         let keys = summaries.with_keys(prefix, self.at, BTreeSet::clone)?;
         (*range == KeyRange::prefix(prefix.clone())).then_some(keys)
     }
@@ -87,7 +87,7 @@ pub(crate) struct CostedResponse {
 
 /// The price of reading a key.
 pub(crate) fn cost(kv: &KeyValue) -> u64 {
-    price::read(DataSize::of(kv))
+    price::read(DataSize::from_kv(kv))
 }
 
 /// Bounds of a read.

@@ -245,7 +245,7 @@ impl Versions {
         if self.leases.contains(&kv.lease) {
             self.records.push(
                 &format::attachment_key(kv.lease, &kv.key),
-                &format::attachment_record(DataSize::of(kv)),
+                &format::attachment_record(DataSize::from_kv(kv)),
             )?;
         }
         self.records

@@ -14,7 +14,7 @@ use crate::format::{self, Cursor, Head};
 use crate::history_bytes::HistoryBytes;
 use crate::metadata::Metadata;
 use crate::metadata::lease::LeaseTable;
-use crate::metadata::tenants::Tenants;
+use crate::metadata::quota_accounts::QuotaAccounts;
 use crate::read::key_counts::KeyCounts;
 use crate::storage::{Storage, View};
 
@@ -27,7 +27,7 @@ pub(crate) struct Resident {
     pub(crate) cursor: Cursor,
     pub(crate) leases: LeaseTable,
     pub(crate) metadata: Metadata,
-    pub(crate) tenants: Tenants,
+    pub(crate) quota_accounts: QuotaAccounts,
     pub(crate) key_counts: KeyCounts,
 }
 
@@ -67,7 +67,7 @@ impl Resident {
             cursor: Cursor::default(),
             leases: LeaseTable::default(),
             metadata: Metadata::default(),
-            tenants: Tenants::default(),
+            quota_accounts: QuotaAccounts::default(),
             key_counts: KeyCounts::default(),
         })
     }
@@ -98,7 +98,7 @@ pub(crate) struct ResidentLoader {
     cursor: Cursor,
     leases: LeaseTable,
     metadata: Metadata,
-    tenants: Tenants,
+    quota_accounts: QuotaAccounts,
     key_counts: KeyCounts,
 }
 
@@ -121,8 +121,8 @@ impl ResidentLoader {
             self.keys += 1;
         } else if format::is_metadata(key) {
             self.metadata.load(key, record)?;
-        } else if format::is_tenant(key) {
-            self.tenants.load(key, record)?;
+        } else if format::is_quota_account(key) {
+            self.quota_accounts.load(key, record)?;
         } else if format::is_key_count(key) {
             self.key_counts.load(key, record)?;
         } else {
@@ -151,7 +151,7 @@ impl ResidentLoader {
             cursor,
             leases,
             metadata,
-            tenants,
+            quota_accounts,
             key_counts,
         } = self;
         let head = head.ok_or(Fault::Damaged("no head"))?;
@@ -164,7 +164,7 @@ impl ResidentLoader {
             cursor,
             leases,
             metadata,
-            tenants,
+            quota_accounts,
             key_counts,
         })
     }

@@ -70,7 +70,7 @@ impl SnapshotCheck {
             keys,
             leases: leases.map(|(id, ttl, _remaining)| (id, ttl)).collect(),
             auth: Auth::load(&resident.metadata)?,
-            quotas: resident.tenants.all().count(),
+            quotas: resident.quota_accounts.all().count(),
             successions: cluster_record::successions(&resident.metadata)?,
         })
     }

@@ -136,7 +136,11 @@ impl FjallStorage {
                 found: "it is a database with other keyspaces",
             });
         }
-        Self::over(database, compactions, directory)
+        let storage = Self::over(database, compactions, directory)?;
+        for (number, partition) in storage.partitions.iter().enumerate() {
+            fjall_internals::check_table_places(partition, number)?;
+        }
+        Ok(storage)
     }
 
     /// Creates an empty store in a new directory.

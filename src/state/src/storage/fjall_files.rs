@@ -57,6 +57,9 @@ pub(super) fn prepare(store: &Path) -> Result<(), Fault> {
     for table in tables(store)? {
         read(&table.path, check_table_of_contents)?;
     }
+    // fjall's own tables are small, and list the keyspaces that it keeps.
+    let (_, catalog) = read_manifest(&keyspace(store, 0))?;
+    catalog.iter().try_for_each(TableFile::verify)?;
     // Without its journal, fjall would begin its sequence numbers again. Old records would then
     // hide new ones.
     for name in ["0.jnl", "lock"] {

@@ -17,6 +17,7 @@ use lsm_tree::{AbstractTree, InternalValue, SeqNo, Tree};
 
 use crate::Fault;
 use crate::storage::fjall_files::TableFile;
+use crate::storage::partition_of;
 
 /// Size of the tables that [`merge_all`] writes. It is fjall's own choice.
 const TABLE_BYTES: u64 = 64_000_000;
@@ -217,6 +218,22 @@ pub(super) fn verify_tables(keyspace: &Keyspace) -> Result<(), Fault> {
         let checksum = table.checksum().into_u128();
         TableFile { path, checksum }.verify()
     })
+}
+
+/// Fails if a table has another number than its file, or keys of another partition. The checksums
+/// of its blocks do not show that. Reads nothing from the disk.
+pub(super) fn check_table_places(keyspace: &Keyspace, partition: usize) -> Result<(), Fault> {
+    let tables = keyspace.tree.current_version();
+    for table in tables.iter_tables() {
+        let keys = &table.metadata.key_range;
+        if partition_of(keys.min()) != partition
+            || partition_of(keys.max()) != partition
+            || !table.path.ends_with(table.id().to_string())
+        {
+            return Err(Fault::DamagedFile(table.path.to_path_buf()));
+        }
+    }
+    Ok(())
 }
 
 /// Number of data blocks in the tables of a keyspace.

@@ -93,7 +93,7 @@ impl Directory {
         if !mark.exists() {
             return Ok(());
         }
-        examine()?;
+        examine().inspect_err(|_| self.has_failed.store(true, Ordering::Release))?;
         fs::remove_file(mark).map_err(Fault::storage)
     }
 

@@ -111,7 +111,7 @@ fn the_default_compaction_halves_many_versions_but_keeps_ten_minutes() {
     let mut harness = Harness::in_memory();
     let mut policy = DefaultCompaction::new(HistoryBounds {
         versions_max: 60,
-        ..HistoryBounds::of_quota(1 << 30)
+        ..HistoryBounds::from_quota(1 << 30)
     });
     harness.apply((0..=100).map(|_| put("k", "")));
     harness.flush();
@@ -130,7 +130,7 @@ fn the_default_compaction_respects_the_quota_and_the_free_space() {
     harness.repeat(put("k", &"v".repeat((1 << 20) - 1)), 41);
     let reader = harness.reader();
     let kept_mib = |quota_mib: u64, spare_mib: u64| {
-        let mut policy = DefaultCompaction::new(HistoryBounds::of_quota(quota_mib << 20));
+        let mut policy = DefaultCompaction::new(HistoryBounds::from_quota(quota_mib << 20));
         let target = policy.check(&reader, Duration::ZERO, spare_mib << 20)?;
         Some(reader.revision().get() - target.get())
     };

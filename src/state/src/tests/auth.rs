@@ -7,8 +7,9 @@ use model::{
     KeyRange, LeaseId, Op, Operand, Permission, PutRequest, ROOT, RangeRequest, Rejection,
     TokenDigest, TxnRequest,
 };
-use recipes::sync::Increment;
-use recipes::{Enqueue, OpenSession, Session, SessionRecord, contender_key};
+use recipes::counter::Increment;
+use recipes::lock::{Enqueue, contender_key};
+use recipes::session::{OpenSession, Session, SessionRecord};
 
 use super::harness::{
     Harness, bytes, compact, delete, grant, lock, put, put_leased, put_request, revoke, txn,
@@ -80,7 +81,7 @@ fn with_users(harness: &mut Harness) {
 }
 
 fn user(harness: &Harness, name: &str) -> Identity {
-    Identity::of_user(name.to_owned(), harness.reader().auth().revision())
+    Identity::from_user(name.to_owned(), harness.reader().auth().revision())
 }
 
 fn as_user(harness: &mut Harness, name: &str, command: Command) -> Result<Outcome, Rejection> {
@@ -713,7 +714,7 @@ fn a_transaction_checks_each_lease() {
 #[test]
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
     let mut harness = Harness::in_memory();
-    let lease = LeaseId::of_the_cluster(7);
+    let lease = LeaseId::from_internal_number(7);
     harness
         .reply_to(
             Identity::cluster(),
@@ -817,7 +818,7 @@ fn increment_once(key: &str) -> Command {
     };
     let command = Some(Box::new(recipes::Command::Increment(increment)));
     let record = bytes("z/response");
-    let lease = LeaseId::of_the_cluster(90);
+    let lease = LeaseId::from_internal_number(90);
     let once = recipes::Idempotent {
         record,
         fingerprint: [1; 16],
@@ -836,7 +837,7 @@ fn a_response_is_kept_where_its_user_may_not_write() {
     denied(&mut harness, "writer", increment_once("z"));
     allowed(&mut harness, "writer", increment_once("b"));
     assert_eq!(
-        harness.keys_of(LeaseId::of_the_cluster(90)),
+        harness.keys_of(LeaseId::from_internal_number(90)),
         [bytes("z/response")]
     );
 }

@@ -324,7 +324,7 @@ proptest! {
                 }
             };
             let result =
-                harness.reply_to(Identity::of_user((*user).to_owned(), revision), command).result;
+                harness.reply_to(Identity::from_user((*user).to_owned(), revision), command).result;
             // A transaction that writes a key twice is refused after the check of permissions.
             let result = result.map(drop).or_else(|rejection| match rejection {
                 Rejection::DuplicateKey => Ok(()),

@@ -96,6 +96,26 @@ fn k22_a_truncated_or_missing_file_is_named_and_nothing_else_is_deleted() {
 }
 
 #[test]
+fn k22_a_table_of_another_partition_is_refused() {
+    let mut harness = Harness::on_disk();
+    // One flush gives the tables of old versions and of events the same number.
+    harness.put("k", "1");
+    harness.put("k", "2");
+    harness.flush();
+    harness.close();
+    let tables = keyspaces(&harness).map(|keyspace| files_in(&keyspace.join("tables")).remove(0));
+    assert_eq!(tables[2].file_name(), tables[3].file_name());
+    for target in &tables {
+        let content = fs::read(target).unwrap();
+        for source in tables[1..].iter().filter(|source| *source != target) {
+            fs::copy(source, target).unwrap();
+            assert_refused(&harness, target);
+        }
+        fs::write(target, content).unwrap();
+    }
+}
+
+#[test]
 fn k22_a_wrong_number_of_sections_in_a_table_allocates_nothing() {
     let harness = closed();
     let table = &harness.tables()[0];

@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use model::{Command, FixedBound, Identity, LeaseId, PutRequest, Rejection, Revision, Right};
-use recipes::{
-    Enqueue, GiveUp, GiveUpExtent, IdempotentOutcome, Notice, Proclaim, Session, ValueMetadata,
-};
+use recipes::IdempotentOutcome;
+use recipes::election::{Proclaim, ValueMetadata};
+use recipes::lock::{Enqueue, GiveUp, GiveUpExtent, Notice};
+use recipes::session::Session;
 
 use super::grants::{secured, subject, writer_of};
 use super::harness::{
@@ -198,16 +199,16 @@ fn no_user_rewrites_the_record_of_a_claim() {
 }
 
 #[test]
-fn the_right_to_take_part_replaces_no_key_of_another_lease() {
+fn the_right_to_participate_replaces_no_key_of_another_lease() {
     let mut harness = secured();
     let owner = subject("owner", &READ_WRITE, "/a/");
-    let guest = subject("guest", &[Right::Read, Right::TakePart], "/a/");
+    let guest = subject("guest", &[Right::Read, Right::Participate], "/a/");
     run(&mut harness, &owner, grant(1)).unwrap();
     run(&mut harness, &owner, put_leased("/a/groups/taken/db", 1)).unwrap();
     run(&mut harness, &guest, grant(0xdb)).unwrap();
     let join = |prefix| {
         let session = Session::Existing(LeaseId::new(0xdb));
-        let join = recipes::sync::Join {
+        let join = recipes::group::Join {
             prefix: bytes(prefix),
             session,
             value: bytes("mine"),
@@ -294,7 +295,7 @@ fn a_planted_record_blocks_its_id() {
     let mut harness = secured();
     let user = subject("u", &READ_WRITE, "/a/");
     let open = Command::Recipe(
-        recipes::Command::from(recipes::OpenChosenSession {
+        recipes::Command::from(recipes::session::OpenChosenSession {
             open: session("a", 1),
         })
         .encode(),
@@ -312,7 +313,7 @@ fn a_planted_record_blocks_its_id() {
 #[test]
 fn only_the_owner_and_root_change_the_ttl_of_a_session() {
     let mut harness = secured();
-    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
+    let root = Identity::from_user("root".to_owned(), harness.reader().auth().revision());
     let owner = subject("owner", &READ_WRITE, "/");
     let other = subject("other", &READ_WRITE, "");
     run(

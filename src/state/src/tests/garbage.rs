@@ -98,13 +98,13 @@ fn garbage_counts_for_the_users_that_may_change_its_keys() {
     let garbage = |right, ranges: &[(&str, &str)]| {
         let granted: Vec<_> = ranges
             .iter()
-            .map(|(start, end)| (RightSet::of(&[right]), span(start, end)))
+            .map(|(start, end)| (RightSet::from_rights(&[right]), span(start, end)))
             .collect();
         Rights::new(false, &granted)
             .measure_changeable(|range| harness.reader().garbage_within(range))
     };
     assert_eq!(garbage(Right::Write, &[("a", "b"), ("c", "d")]), 20);
-    assert_eq!(garbage(Right::TakePart, &[("a", "b")]), 10);
+    assert_eq!(garbage(Right::Participate, &[("a", "b")]), 10);
     assert_eq!(
         [
             garbage(Right::Read, &[("a", "d")]),

@@ -8,12 +8,14 @@ use model::{
     Command, FixedBound, Grant, Identity, LeaseId, Op, PutRequest, Rejection, Revision, Right,
     RightSet,
 };
+use recipes::barrier::Arrive;
 use recipes::config::{EditDraft, Write};
-use recipes::sync::{Arrive, Increment};
-use recipes::{
-    Amend, Amendment, Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession,
-    Proclaim, Release, Session, SessionRecord, contender_key,
+use recipes::counter::Increment;
+use recipes::election::{Campaign, Proclaim};
+use recipes::lock::{
+    Amend, Amendment, Enqueue, GiveUp, GiveUpExtent, Notice, Unlock, contender_key,
 };
+use recipes::session::{Notify, OpenSession, Session, SessionRecord};
 
 use super::auth::{add_role, add_user, allow, grant_role};
 use super::harness::{
@@ -25,12 +27,12 @@ const LOCK: &str = "/pay/locks/orders/";
 
 /// A subject with the rights to take part below `/pay/` and to read there.
 fn member(name: &str) -> Identity {
-    subject(name, &[Right::Read, Right::TakePart], "/pay/")
+    subject(name, &[Right::Read, Right::Participate], "/pay/")
 }
 
 pub(super) fn subject(name: &str, rights: &[Right], prefix: &str) -> Identity {
-    let grant = Grant::new(vec![(RightSet::of(rights), bytes(prefix))]).unwrap();
-    Identity::of_subject(format!("https://issuer#{name}"), Arc::new(grant))
+    let grant = Grant::new(vec![(RightSet::from_rights(rights), bytes(prefix))]).unwrap();
+    Identity::from_subject(format!("https://issuer#{name}"), Arc::new(grant))
 }
 
 /// A subject that may read and write the keys with these prefixes.
@@ -40,11 +42,11 @@ pub(super) fn writer_of(
 ) -> Identity {
     let parts = prefixes.into_iter().map(|prefix| {
         (
-            RightSet::of(&[Right::Read, Right::Write]),
+            RightSet::from_rights(&[Right::Read, Right::Write]),
             bytes(prefix.as_ref()),
         )
     });
-    Identity::of_subject(
+    Identity::from_subject(
         format!("https://issuer#{name}"),
         Arc::new(Grant::new(parts.collect()).unwrap()),
     )
@@ -86,7 +88,7 @@ fn acquire(session: Session) -> Command {
 
 fn release(session: i64) -> Command {
     let key = contender_key(&bytes(LOCK), LeaseId::new(session));
-    recipe(&recipes::Command::Release(Release { key, token: None }))
+    recipe(&recipes::Command::Unlock(Unlock { key, token: None }))
 }
 
 #[track_caller]
@@ -111,7 +113,7 @@ pub(super) fn denied(harness: &mut Harness, who: &Identity, command: Command) {
     );
 }
 
-/// The purpose of the right to take part: its owner can join a wait queue without being able to
+/// The purpose of the right to participate: its owner can join a wait queue without being able to
 /// clear it.
 #[test]
 fn the_right_to_take_a_lock_is_no_right_to_take_it_from_others() {
@@ -260,7 +262,7 @@ fn administration_needs_everything() {
     let mut harness = secured();
     let admin = subject("admin", &[Right::Read, Right::Write], "/");
     denied(&mut harness, &admin, super::harness::compact(2));
-    let everything = Identity::of_subject(
+    let everything = Identity::from_subject(
         "root of another kind".to_owned(),
         Arc::new(Grant::everything()),
     );
@@ -311,7 +313,7 @@ fn a_forged_response_gives_no_access_to_the_session_of_another_tenant() {
         let once = recipes::Idempotent {
             record,
             fingerprint: [1; 16],
-            lease: LeaseId::of_the_cluster(90),
+            lease: LeaseId::from_internal_number(90),
             ttl: 60,
             command,
         };
@@ -388,7 +390,7 @@ fn a_session_needs_a_token_for_its_scope_and_no_user_of_the_same_name_owns_it() 
         .reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user)))
         .result
         .unwrap();
-    let namesake = Identity::of_user(owner.user.clone(), harness.reader().auth().revision());
+    let namesake = Identity::from_user(owner.user.clone(), harness.reader().auth().revision());
     ok(&mut harness, &owner, acquire(new_session(1)));
     ok(&mut harness, &owner, grant(2));
     denied(&mut harness, &elsewhere, revoke(1));
@@ -480,7 +482,7 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
     ] {
         ok(
             &mut harness,
-            &subject("b", &[Right::Read, Right::TakePart], LOCK),
+            &subject("b", &[Right::Read, Right::Participate], LOCK),
             notify(key),
         );
     }
@@ -488,9 +490,9 @@ fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
         harness.keys_of(LeaseId::new(1)),
         ["/pay/_notices/1", "/pay/_sessions/1", "/pay/locks/orders/1"]
     );
-    let parts =
-        [LOCK, "/pay/_sessions/"].map(|prefix| (RightSet::of(&[Right::Write]), bytes(prefix)));
-    let admin = Identity::of_subject(
+    let parts = [LOCK, "/pay/_sessions/"]
+        .map(|prefix| (RightSet::from_rights(&[Right::Write]), bytes(prefix)));
+    let admin = Identity::from_subject(
         "https://issuer#admin".to_owned(),
         Arc::new(Grant::new(parts.into()).unwrap()),
     );
@@ -520,7 +522,7 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
         ok(&mut harness, &Identity::cluster(), Command::Auth(command));
     }
     let [a, b] = [("a", 1), ("b", 2)].map(|(name, session)| {
-        let user = Identity::of_user(name.to_owned(), harness.reader().auth().revision());
+        let user = Identity::from_user(name.to_owned(), harness.reader().auth().revision());
         let Session::New(open) = new_session(session) else {
             panic!("it is new")
         };
@@ -550,7 +552,7 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
         ["/pay/_sessions/1", "/pay/config/a/b/clients/web"]
     );
     let release = recipe(
-        &Release {
+        &Unlock {
             key: bytes("/pay/_sessions/1"),
             token: None,
         }
@@ -759,7 +761,7 @@ fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
     let once = recipes::Idempotent {
         record,
         fingerprint: [1; 16],
-        lease: LeaseId::of_the_cluster(90),
+        lease: LeaseId::from_internal_number(90),
         ttl: 60,
         command,
     };
@@ -792,7 +794,7 @@ fn a_lease_without_own_keys_needs_a_token_with_the_rights_of_the_granting_one() 
     );
     ok(
         &mut harness,
-        &subject("a", &[Right::TakePart], "/"),
+        &subject("a", &[Right::Participate], "/"),
         revoke(1),
     );
 }
@@ -810,7 +812,7 @@ fn claim_and_campaign(prefix: &str, lease: i64) -> [Command; 2] {
 }
 
 #[test]
-fn the_right_to_take_part_creates_claims_only_in_wait_queues_of_their_kind() {
+fn the_right_to_participate_creates_claims_only_in_wait_queues_of_their_kind() {
     let mut harness = secured();
     let who = member("a");
     ok(&mut harness, &who, grant(0xdb));
@@ -840,7 +842,7 @@ fn the_right_to_take_part_creates_claims_only_in_wait_queues_of_their_kind() {
 }
 
 #[test]
-fn the_right_to_take_part_makes_no_claim_of_another_key() {
+fn the_right_to_participate_makes_no_claim_of_another_key() {
     let mut harness = secured();
     let who = member("a");
     ok(&mut harness, &who, grant(0xdb));
@@ -849,7 +851,7 @@ fn the_right_to_take_part_makes_no_claim_of_another_key() {
         &Identity::cluster(),
         put("/pay/data/db", "kept"),
     );
-    let resign = Release {
+    let resign = Unlock {
         key: bytes("/pay/data/db"),
         token: Some(harness.reader().revision()),
     };
@@ -860,7 +862,7 @@ fn the_right_to_take_part_makes_no_claim_of_another_key() {
 }
 
 #[test]
-fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
+fn the_right_to_participate_changes_no_key_without_a_lease_but_a_barrier() {
     let mut harness = secured();
     let who = member("a");
     let key = || bytes("/pay/schedules/db");
@@ -882,7 +884,7 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
             token: None,
             change: Amendment::Meta(bytes("{}")),
         }),
-        recipes::Command::Release(Release {
+        recipes::Command::Unlock(Unlock {
             key: key(),
             token: None,
         }),
@@ -904,7 +906,7 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
         &mut harness,
         &who,
         recipe(
-            &Release {
+            &Unlock {
                 key: bytes("/pay/barriers/b"),
                 token: None,
             }
@@ -914,14 +916,14 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
 }
 
 #[test]
-fn the_right_to_take_part_ends_only_whole_claims() {
+fn the_right_to_participate_ends_only_whole_claims() {
     let mut harness = secured();
     let who = member("a");
     ok(&mut harness, &who, grant(1));
     let commands = |key: &str| {
         [
             recipe(
-                &Release {
+                &Unlock {
                     key: bytes(key),
                     token: None,
                 }
@@ -985,7 +987,7 @@ fn the_right_to_take_part_ends_only_whole_claims() {
 /// A member takes back the claim of a request that loses its rights. So a request without them must
 /// get no claim.
 #[test]
-fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
+fn a_repeated_claim_that_writes_nothing_needs_the_right_to_participate() {
     let mut harness = secured();
     let may_read = allow("read", model::Access::Read, "/pay/", "/pay0");
     for command in [
@@ -996,7 +998,7 @@ fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
     ] {
         ok(&mut harness, &Identity::cluster(), Command::Auth(command));
     }
-    let reader = Identity::of_user("reader".to_owned(), harness.reader().auth().revision());
+    let reader = Identity::from_user("reader".to_owned(), harness.reader().auth().revision());
     ok(&mut harness, &member("a"), grant(1));
     for command in claim_and_campaign("/pay/line/", 1) {
         ok(&mut harness, &member("a"), command.clone());
@@ -1007,14 +1009,14 @@ fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
 
 /// A subject that may write `/own/`, and has narrow rights in `/pay/`.
 fn guest() -> Identity {
-    let take_part = RightSet::of(&[Right::Read, Right::TakePart]);
-    let write = RightSet::of(&[Right::Read, Right::Write]);
+    let participate = RightSet::from_rights(&[Right::Read, Right::Participate]);
+    let write = RightSet::from_rights(&[Right::Read, Right::Write]);
     let parts = vec![
-        (take_part, bytes("/pay/")),
+        (participate, bytes("/pay/")),
         (write, bytes("/pay/_sessions/")),
         (write, bytes("/own/")),
     ];
-    Identity::of_subject(
+    Identity::from_subject(
         "https://issuer#guest".to_owned(),
         Arc::new(Grant::new(parts).unwrap()),
     )
@@ -1108,7 +1110,7 @@ fn a_writer_of_the_namespace_forges_no_notice() {
 #[test]
 fn a_subject_has_a_limited_number_of_leases_with_all_its_tokens() {
     let mut harness = secured();
-    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
+    let root = Identity::from_user("root".to_owned(), harness.reader().auth().revision());
     for lease in 1..=200 {
         ok(
             &mut harness,

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use model::{Command, Identity, KeyValue, LeaseId, Op, PutRequest, Rejection};
-use recipes::sync::{Send, Settle, Verdict};
-use recipes::{
-    Amend, Amendment, Campaign, Claim, ClaimTarget, Enqueue, GiveUp, GiveUpExtent, Notice, Notify,
-    OpenSession, Proclaim, PutExpiring, Session, ValueMetadata,
-};
+use recipes::PutExpiring;
+use recipes::election::{Campaign, Proclaim, ValueMetadata};
+use recipes::lock::{Amend, Amendment, Claim, ClaimTarget, Enqueue, GiveUp, GiveUpExtent, Notice};
+use recipes::queue::{Send, Settle, Verdict};
+use recipes::session::{Notify, OpenSession, Session};
 
 use super::grants::{denied, ok, secured, writer_of};
 use super::harness::{
@@ -162,7 +162,7 @@ fn no_user_puts_a_record_directly_or_by_another_recipe() {
 #[test]
 fn no_user_overwrites_a_record_directly_or_by_another_recipe() {
     let mut harness = with_records();
-    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
+    let root = Identity::from_user("root".to_owned(), harness.reader().auth().revision());
     ok(&mut harness, &owner(), grant(2));
     for key in RECORDS {
         let rewrite = Command::Put(PutRequest {
@@ -230,7 +230,7 @@ fn the_responsible_recipes_overwrite_their_records() {
         value: Bytes::new(),
         delay: Some(plain_lease(3)),
     };
-    let unreadable = put_leased(response, LeaseId::of_the_cluster(1).get());
+    let unreadable = put_leased(response, LeaseId::from_internal_number(1).get());
     ok(&mut harness, &Identity::cluster(), unreadable);
     for (key, command) in [
         (CLAIM, claim("second")),
@@ -357,7 +357,7 @@ fn a_session_record_and_its_notice_do_not_keep_a_lease_whose_own_key_is_deleted(
 #[test]
 fn root_is_not_told_that_a_foreign_lease_does_not_exist() {
     let mut harness = secured();
-    let root = Identity::of_user("root".to_owned(), harness.reader().auth().revision());
+    let root = Identity::from_user("root".to_owned(), harness.reader().auth().revision());
     let id = LeaseId::new(1);
     ok(
         &mut harness,

@@ -5,8 +5,10 @@ use model::{
     Command, Compare, CompareResult, Identity, LeaseId, Op, Operand, PutRequest, RangeRequest,
     Rejection, Revision, SortOrder, TxnRequest,
 };
-use recipes::sync::Increment;
-use recipes::{Enqueue, Guard, Remove, Session};
+use recipes::Remove;
+use recipes::counter::Increment;
+use recipes::lock::{Enqueue, Guard};
+use recipes::session::Session;
 
 use super::grants::{ok, secured, writer_of};
 use super::harness::{
@@ -34,7 +36,7 @@ fn guarded(prefix: &str, command: Command) -> Command {
         token: Revision::new(2),
     };
     Command::Guarded {
-        guards: recipes::encode_guards(&[guard]).unwrap(),
+        guards: recipes::lock::encode_guards(&[guard]).unwrap(),
         command: Box::new(command),
     }
 }

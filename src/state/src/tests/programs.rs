@@ -13,8 +13,9 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
-use recipes::sync::{Send, Take};
-use recipes::{Enqueue, Guard, OpenSession, Release, Session, contender_key};
+use recipes::lock::{Enqueue, Guard, Unlock, contender_key};
+use recipes::queue::{Send, Take};
+use recipes::session::{OpenSession, Session};
 
 use super::grants::{secured, writer_of};
 use super::harness::{Harness, lock, without_previous};
@@ -123,7 +124,9 @@ fn value() -> impl Strategy<Value = Bytes> {
         Just(Bytes::new()),
         "[xyz]{1,3}".prop_map(Bytes::from),
         Just(Bytes::from(vec![7; 700])),
-        Just(Bytes::from(vec![7; 2500]))
+        Just(Bytes::from(vec![7; 2500])),
+        // The storage keeps a value of this size apart from its key.
+        Just(Bytes::from(vec![7; 17_000]))
     ]
 }
 
@@ -272,7 +275,7 @@ fn recipe() -> impl Strategy<Value = recipes::Command> {
             recipes::Command::Claim(lock(prefix, session, enqueue))
         });
     let release = (prefix(), lease()).prop_map(|(prefix, lease)| {
-        recipes::Command::Release(Release {
+        recipes::Command::Unlock(Unlock {
             key: contender_key(prefix.as_bytes(), lease),
             token: None,
         })
@@ -401,7 +404,7 @@ fn compare_states(harness: &Harness, reference: &Reference) {
             .filter_map(|key| reference.get(&key, reference.revision));
         assert_eq!(
             reader.size_on_lease(id),
-            attached.map(|kv| DataSize::of(&kv)).sum()
+            attached.map(|kv| DataSize::from_kv(&kv)).sum()
         );
     }
     let first = reference.compact_revision.max(Revision::FIRST);
@@ -434,7 +437,7 @@ fn compare_states(harness: &Harness, reference: &Reference) {
     assert_eq!(reader.size().in_use, bytes as u64);
     assert_eq!(
         reader.size_within(&KeyRange::From(Bytes::from_static(b"\0"))),
-        live.iter().map(DataSize::of).sum()
+        live.iter().map(DataSize::from_kv).sum()
     );
 }
 
@@ -552,7 +555,7 @@ fn budgeted() -> impl Strategy<Value = (Command, bool, u32, bool)> {
             token: Revision::new(token),
         });
     let guarded = (vec(guard, 1..3), command()).prop_map(|(guards, command)| Command::Guarded {
-        guards: recipes::encode_guards(&guards).unwrap(),
+        guards: recipes::lock::encode_guards(&guards).unwrap(),
         command: Box::new(command),
     });
     let recipe = recipe().prop_map(|recipe| Command::Recipe(recipe.encode()));

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use model::{
     Command, EventKind, Identity, KeyRange, KeyValue, LeaseChange, LeaseId, PutRequest, Rejection,
 };
-use recipes::{
-    Claim, ClaimOutcome, ClaimStatus, ClaimTarget, Enqueue, OpenSession, Session, SessionRecord,
-};
+use recipes::lock::{Claim, ClaimOutcome, ClaimStatus, ClaimTarget, Enqueue};
+use recipes::session::{OpenSession, Session, SessionRecord};
 
 use super::harness::{Harness, grant, put, put_leased, put_request, revoke};
 use crate::{DataSize, Outcome};
@@ -254,9 +253,12 @@ fn locks_stay_without_their_values_beyond_a_limited_size() {
     let [kept, bare] = [511, 512].map(|number| key(&harness, &name(number)).unwrap());
     assert_eq!(
         (kept.lease, kept.value),
-        (id(99), recipes::ended(value.as_bytes()))
+        (id(99), recipes::lock::ended(value.as_bytes()))
     );
-    assert_eq!((bare.lease, bare.value), (id(99), recipes::ended(b"")));
+    assert_eq!(
+        (bare.lease, bare.value),
+        (id(99), recipes::lock::ended(b""))
+    );
 }
 
 #[test]

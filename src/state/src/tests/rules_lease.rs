@@ -7,10 +7,11 @@ use model::{
 };
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
-use recipes::{
-    ClaimOutcome, ClaimStatus, Enqueue, GiveUp, GiveUpExtent, InUse, OpenSession, PutExpiring,
-    Release, Session, TakeBack, contender_key,
+use recipes::lock::{
+    CancelClaim, ClaimOutcome, ClaimStatus, Enqueue, GiveUp, GiveUpExtent, Unlock, contender_key,
 };
+use recipes::session::{OpenSession, Session};
+use recipes::{InUse, PutExpiring};
 
 use super::harness::{
     Harness, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request,
@@ -302,7 +303,7 @@ fn acquire(lease: i64) -> Command {
 
 fn release(lease: i64) -> Command {
     let key = contender_key(b"lock/", id(lease));
-    Command::Recipe(recipes::Command::Release(Release { key, token: None }).encode())
+    Command::Recipe(recipes::Command::Unlock(Unlock { key, token: None }).encode())
 }
 
 fn ahead(outcome: Outcome) -> usize {
@@ -494,7 +495,7 @@ proptest! {
     ) {
         let writable = ranges
             .into_iter()
-            .map(|(key, end)| (RightSet::of(&[Right::Write]), KeyRange::from_wire(key, end)));
+            .map(|(key, end)| (RightSet::from_rights(&[Right::Write]), KeyRange::from_wire(key, end)));
         let granted: Vec<_> = writable.collect();
         let rights = Rights::new(false, &granted);
         let may = |key: &Bytes| granted.iter().any(|(_, range)| range.contains(key));
@@ -522,7 +523,7 @@ fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
         expect: Vec::new(),
     };
     harness.ok(Command::Recipe(recipes::Command::from(put).encode()));
-    let value = recipes::ClaimRecord {
+    let value = recipes::lock::ClaimRecord {
         keys: vec!["/ns/locks/a/2".to_owned()],
         ..Default::default()
     }
@@ -539,13 +540,13 @@ fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
             token: None,
             extent: GiveUpExtent::Whole,
         };
-        let take_back = recipes::Command::from(TakeBack {
+        let cancel_claim = recipes::Command::from(CancelClaim {
             give_up,
             lease: own,
             may_end_lease,
         });
         harness
-            .reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+            .reply_to(Identity::cluster(), Command::Recipe(cancel_claim.encode()))
             .result
             .unwrap();
         assert_eq!(harness.reader().has_lease(own), !may_end_lease);
@@ -575,13 +576,13 @@ fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
             token: None,
             extent: GiveUpExtent::Whole,
         };
-        let take_back = recipes::Command::from(TakeBack {
+        let cancel_claim = recipes::Command::from(CancelClaim {
             give_up,
             lease,
             may_end_lease,
         });
         harness
-            .reply_to(Identity::cluster(), Command::Recipe(take_back.encode()))
+            .reply_to(Identity::cluster(), Command::Recipe(cancel_claim.encode()))
             .result
             .unwrap();
         harness.reader().has_lease(own)

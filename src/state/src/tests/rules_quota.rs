@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 use model::{Command, LeaseId, LimitedResource, Op, Quota, Rejection, SetQuota, Usage};
-use recipes::{Enqueue, OpenSession, Release, Session, SessionRecord, contender_key};
+use recipes::lock::{Enqueue, Unlock, contender_key};
+use recipes::session::{OpenSession, Session, SessionRecord};
 
 use super::harness::{
     Harness, bytes, delete, grant, lock, put, put_leased, put_request, revoke, txn,
@@ -27,7 +28,7 @@ fn keys(limit: u64) -> Option<Quota> {
 fn usage(harness: &Harness, namespace: &str) -> Usage {
     harness
         .reader()
-        .tenant(namespace.as_bytes())
+        .quota_account(namespace.as_bytes())
         .expect("it is counted")
         .usage
 }
@@ -81,7 +82,7 @@ fn a_namespace_takes_no_more_than_it_may() {
     );
     harness.ok(delete("/a/2", ""));
     harness.ok(set("a", None));
-    assert_eq!(harness.reader().tenants(), []);
+    assert_eq!(harness.reader().quota_accounts(), []);
     harness.ok(put("/a/4", ""));
 }
 
@@ -159,11 +160,11 @@ fn a_quota_refuses_sessions_and_never_their_end() {
             ..Quota::default()
         }),
     ));
-    let release = Release {
+    let release = Unlock {
         key: contender_key(&prefix, session),
         token: None,
     };
-    harness.ok(Command::Recipe(recipes::Command::Release(release).encode()));
+    harness.ok(Command::Recipe(recipes::Command::Unlock(release).encode()));
     harness.ok(revoke(1));
     assert_eq!(usage(&harness, "a"), Usage::default());
 }
@@ -180,14 +181,23 @@ fn every_restart_and_every_member_counts_the_same() {
         ]);
         harness.flush();
         harness.apply([put("/a/3", "three"), set("b", None), delete("/a/1", "")]);
-        let before = (harness.reader().tenants(), harness.everything());
+        let before = (harness.reader().quota_accounts(), harness.everything());
         harness.crash();
-        assert_eq!((harness.reader().tenants(), harness.everything()), before);
+        assert_eq!(
+            (harness.reader().quota_accounts(), harness.everything()),
+            before
+        );
         harness.flush();
         harness.restart();
-        assert_eq!((harness.reader().tenants(), harness.everything()), before);
+        assert_eq!(
+            (harness.reader().quota_accounts(), harness.everything()),
+            before
+        );
         other.take_over(&harness);
-        assert_eq!((other.reader().tenants(), other.everything()), before);
+        assert_eq!(
+            (other.reader().quota_accounts(), other.everything()),
+            before
+        );
         // A new count gives the same result.
         let counted = usage(&harness, "a");
         harness.apply([set("a", None), set("a", keys(9))]);

@@ -5,7 +5,7 @@ use model::{
     Command, Compare, CompareResult, Op, OpResponse, Operand, PutRequest, RangeRequest, Rejection,
     Revision, SortOrder, TxnRequest, TxnResponse,
 };
-use recipes::Guard;
+use recipes::lock::Guard;
 
 use super::harness::{
     Harness, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read,
@@ -429,7 +429,7 @@ fn a_guarded_command_is_executed_only_while_its_claims_hold() {
     let first = token(&harness, "lk/1");
     let second = token(&harness, "lk/2");
     let under = |prefix: &'static str, token| {
-        let guards = recipes::encode_guards(&[Guard {
+        let guards = recipes::lock::encode_guards(&[Guard {
             prefix: prefix.into(),
             token,
         }])

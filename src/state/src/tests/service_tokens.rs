@@ -30,7 +30,7 @@ fn add_token(harness: &mut Harness, number: u8) -> (ServiceToken, Identity) {
     change(harness, AuthCommand::ServiceTokenAdd(token.clone().into())).unwrap();
     let identity = Identity {
         auth_revision: harness.reader().auth().service_token(token.id()).unwrap().0,
-        ..Identity::of_subject("quorate#billing".to_owned(), Arc::new(Grant::everything()))
+        ..Identity::from_subject("quorate#billing".to_owned(), Arc::new(Grant::everything()))
     };
     (token, identity)
 }

@@ -402,8 +402,8 @@ impl World {
                 .handle
                 .open_stream(self.rng.pick(&[1, 2, 5, 50]));
             stream.set_reader(
-                ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]),
-                MemoryAccount::of_member(1_600_000),
+                ReaderId::from_user(["a", "b", "c"][self.clients.len() % 3]),
+                MemoryAccount::new_root(1_600_000),
             );
             let pending = VecDeque::new();
             let watchers = BTreeMap::new();

@@ -185,7 +185,7 @@ async fn leader_and_others(cluster: &Cluster) -> (usize, Vec<usize>) {
 
 /// Compares the holds of the contenders with the log, and prints a summary.
 fn check(contest: &Contest, holds: Vec<Hold>, watched: WatchRecord) {
-    let (log, mut violations) = Log::of(&[watched]);
+    let (log, mut violations) = Log::from_watches(&[watched]);
     let history = History {
         holds,
         guarded: vec![GUARDED.into()],

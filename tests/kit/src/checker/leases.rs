@@ -114,7 +114,7 @@ impl LeaseTimeline<'_> {
     /// An election may restart its TTL once, but not repeatedly.
     fn late(&self, end: Instant, slack: Option<Instant>, replay: &Replay) -> Option<String> {
         let (_, ttl) = self.renewals().last()?;
-        replay.last.of_lease(self.lease).next()?;
+        replay.last.lease_keys(self.lease).next()?;
         let last = self.records.iter().map(|record| record.returned).max()?;
         let due = last + 2 * ttl + slack?;
         (end > due).then(|| {

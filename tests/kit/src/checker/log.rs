@@ -23,7 +23,7 @@ struct Seen {
 impl Log {
     /// Joins the records of all watchers of the whole store. Missing revisions are violations, and
     /// so are different events at the same revision.
-    pub fn of(watches: &[WatchRecord]) -> (Self, Vec<Violation>) {
+    pub fn from_watches(watches: &[WatchRecord]) -> (Self, Vec<Violation>) {
         let mut log = Self::default();
         let mut violations = Vec::new();
         for watch in watches.iter().filter(|watch| watch.prefix.is_empty()) {

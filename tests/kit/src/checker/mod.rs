@@ -53,7 +53,7 @@ impl fmt::Display for Violation {
 
 /// Returns all violations in a history.
 pub fn check(history: &History) -> Vec<Violation> {
-    let (log, mut violations) = Log::of(&history.watches);
+    let (log, mut violations) = Log::from_watches(&history.watches);
     let replay = serial::check(history, &log, &mut violations);
     linear::check(history, &mut violations);
     watching::check(history, &log, &mut violations);

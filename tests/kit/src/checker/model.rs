@@ -25,7 +25,7 @@ impl State {
     }
 
     /// Returns the keys that are attached to a lease.
-    pub(crate) fn of_lease(&self, lease: i64) -> impl Iterator<Item = &KeyValue> {
+    pub(crate) fn lease_keys(&self, lease: i64) -> impl Iterator<Item = &KeyValue> {
         self.keys.values().filter(move |kv| kv.lease == lease)
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Replay {
 
 /// Compares all records with the log.
 pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation>) -> Replay {
-    let observed = ObservedRevisions::of(history);
+    let observed = ObservedRevisions::new(history);
     let mut by_revision: BTreeMap<Revision, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
         if let Outcome::Completed(response) = &record.outcome {
@@ -43,7 +43,7 @@ pub(crate) fn check(history: &History, log: &Log, violations: &mut Vec<Violation
                 .push(record);
         }
     }
-    let mut unknown = Unknown::of(history, &observed);
+    let mut unknown = Unknown::new(history, &observed);
     let mut replay = Replay::default();
     for revision in 1..=log.head() {
         let events = log.events(revision);
@@ -190,7 +190,7 @@ fn explain(
 /// Returns the lease if the events delete all of its keys and nothing else.
 fn ended_lease(before: &State, events: &[Event]) -> Option<i64> {
     let lease = before.get(&events.first()?.key)?.lease;
-    let mut of_lease: Vec<&str> = before.of_lease(lease).map(|kv| kv.key.as_str()).collect();
+    let mut of_lease: Vec<&str> = before.lease_keys(lease).map(|kv| kv.key.as_str()).collect();
     let mut deleted: Vec<&str> = events
         .iter()
         .filter(|event| event.put.is_none())
@@ -208,7 +208,7 @@ struct ObservedRevisions {
 }
 
 impl ObservedRevisions {
-    fn of(history: &History) -> Self {
+    fn new(history: &History) -> Self {
         let mut seen: Vec<(Instant, Revision)> = Vec::new();
         for record in &history.records {
             if let Outcome::Completed(response) = &record.outcome {
@@ -250,7 +250,7 @@ struct Unknown<'a> {
 }
 
 impl<'a> Unknown<'a> {
-    fn of(history: &'a History, observed: &ObservedRevisions) -> Self {
+    fn new(history: &'a History, observed: &ObservedRevisions) -> Self {
         let mut all = Self {
             by_key: BTreeMap::new(),
             requests: Vec::new(),

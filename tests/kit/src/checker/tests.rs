@@ -118,7 +118,7 @@ impl Store {
     fn expire(&mut self, lease: i64) {
         self.revision += 1;
         let revision = self.revision;
-        let keys: Vec<_> = self.state.of_lease(lease).cloned().collect();
+        let keys: Vec<_> = self.state.lease_keys(lease).cloned().collect();
         let events: Vec<Event> = keys
             .into_iter()
             .map(|kv| Event {

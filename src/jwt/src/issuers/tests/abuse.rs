@@ -398,7 +398,7 @@ fn access_tokens_fuzzed() {
     assert!(runtime.block_on(verify(&issuers, &token)).is_ok());
     let issuers = AssertUnwindSafe(issuers);
     bolero::check!()
-        .with_generator(Edits::of([token.as_str()]))
+        .with_generator(Edits::new([token.as_str()]))
         .for_each(|input| {
             if let Ok(text) = std::str::from_utf8(input)
                 && let Some(Ok(_)) = runtime.block_on(issuers.accept(text))

@@ -377,7 +377,7 @@ fn key_sets_fuzzed() {
     let ec = Key::new("ec", Algorithm::ES256);
     let rsa = Key::new("rsa", Algorithm::RS256);
     bolero::check!()
-        .with_generator(Edits::of([document(&[&ec, &rsa])]))
+        .with_generator(Edits::new([document(&[&ec, &rsa])]))
         .for_each(|input| {
             let _ = KeySet::parse(Bytes::copy_from_slice(input));
         });

@@ -4,6 +4,8 @@
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::lock::claim;
 use crate::lock::claim::changes::{self, ClaimPatch, Reason, RevocationRequest};
@@ -17,8 +19,21 @@ use crate::request::caller::Caller;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::MemberPath;
 use crate::request::query::Query;
+use crate::request::wait::WaitParams;
 use crate::session::participation::{WithNewSession, WithOpenSession};
 use crate::state::Rest;
+
+/// The parameters of a request that ends a claim.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct UnlockParams {
+    /// Releases only the hold of this name. The last hold releases the claim
+    pub(crate) hold: Option<String>,
+    /// `true`: break the claim of another client
+    pub(crate) force: Option<bool>,
+    /// Only with `force`: a text for the holder, at most 1024 bytes
+    pub(crate) reason: Option<String>,
+}
 
 /// Declares the routes of claims on one kind of lock, with their paths, operation ids and example
 /// bodies. The first example of a name is for a claim with a new session, the second one for an
@@ -138,7 +153,7 @@ macro_rules! claims_of {
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
                     ("session" = String, Path, description = "The session"),
-                    ("wait" = Option<String>, Query, description = "Longest wait: up to `10m`"),
+                    WaitParams,
                     (
                         "If-None-Match" = Option<String>,
                         Header,
@@ -159,10 +174,10 @@ macro_rules! claims_of {
                 State(rest): State<Rest>,
                 caller: Caller,
                 of: MemberPath,
-                query: Query,
+                Query(wait): Query<WaitParams>,
                 headers: HeaderMap,
             ) -> Result<Response, Problem> {
-                claim::show(rest, caller, of, query, headers).await
+                claim::show(rest, caller, of, wait.duration()?, headers).await
             }
 
             /// Changes the mode or the `meta` of a claim.
@@ -209,22 +224,7 @@ macro_rules! claims_of {
                 params(
                     ("name" = String, Path, description = "Its name", example = $example),
                     ("session" = String, Path, description = "The session"),
-                    (
-                        "hold" = Option<String>,
-                        Query,
-                        description = "Releases only the hold of this name. The last hold releases \
-                            the claim"
-                    ),
-                    (
-                        "force" = Option<bool>,
-                        Query,
-                        description = "`true`: break the claim of another client"
-                    ),
-                    (
-                        "reason" = Option<String>,
-                        Query,
-                        description = "Only with `force`: a text for the holder, at most 1024 bytes"
-                    ),
+                    UnlockParams,
                     (
                         "If-Match" = Option<String>,
                         Header,
@@ -244,16 +244,11 @@ macro_rules! claims_of {
                 State(rest): State<Rest>,
                 caller: Caller,
                 of: MemberPath,
-                mut query: Query,
+                Query(params): Query<UnlockParams>,
                 headers: HeaderMap,
             ) -> Result<Response, Problem> {
-                let hold = query.text("hold")?;
-                let reason = query.text("reason")?;
-                let force = query
-                    .choice("force", &[("true", true), ("false", false)])?
-                    .unwrap_or(false);
-                query.finish()?;
-                match (force, hold) {
+                let UnlockParams { hold, force, reason } = params;
+                match (force.unwrap_or(false), hold) {
                     // On the heap, so that the future of a plain release stays small.
                     (true, None) => {
                         Box::pin(changes::force(rest, caller, of, headers, reason)).await

@@ -1,7 +1,8 @@
 //! Reads of wait queues through their summaries.
 
 use model::{LeaseId, RangeRequest, Revision};
-use recipes::{Enqueue, Session};
+use recipes::lock::Enqueue;
+use recipes::session::Session;
 
 use super::harness::{Harness, delete, grant, lock, put, read, recipe, revoke};
 

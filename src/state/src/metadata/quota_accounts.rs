@@ -6,7 +6,7 @@
 //! something to count.
 //!
 //! ```text
-//! tenant = keys:u64 bytes:u64 sessions:u64 quota          big-endian; the quota in the binary form of `model`
+//! account = keys:u64 bytes:u64 sessions:u64 quota          big-endian; the quota in the binary form of `model`
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use crate::{Fault, format};
 
 /// A namespace with a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tenant {
+pub struct QuotaAccount {
     /// Its quota.
     pub quota: Quota,
     /// Its usage.
@@ -27,17 +27,17 @@ pub struct Tenant {
 
 /// All namespaces with quotas.
 #[derive(Debug, Default)]
-pub(crate) struct Tenants {
-    by_name: BTreeMap<Bytes, Tenant>,
+pub(crate) struct QuotaAccounts {
+    by_name: BTreeMap<Bytes, QuotaAccount>,
     /// Changed records for the next flush.
     unflushed: BTreeSet<Bytes>,
 }
 
-impl Tenants {
+impl QuotaAccounts {
     /// Loads a record of the store.
     pub(crate) fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), Fault> {
-        let name = format::decode_tenant_key(key)?;
-        self.by_name.insert(name, Tenant::decode(record)?);
+        let name = format::decode_quota_account_key(key)?;
+        self.by_name.insert(name, QuotaAccount::decode(record)?);
         Ok(())
     }
 
@@ -45,18 +45,18 @@ impl Tenants {
         self.by_name.is_empty()
     }
 
-    pub(crate) fn get(&self, name: &[u8]) -> Option<Tenant> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<QuotaAccount> {
         self.by_name.get(name).copied()
     }
 
     /// All namespaces with quotas, by name.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&Bytes, &Tenant)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Bytes, &QuotaAccount)> {
         self.by_name.iter()
     }
 
-    pub(crate) fn set(&mut self, name: Bytes, tenant: Option<Tenant>) {
-        match tenant {
-            Some(tenant) => _ = self.by_name.insert(name.clone(), tenant),
+    pub(crate) fn set(&mut self, name: Bytes, account: Option<QuotaAccount>) {
+        match account {
+            Some(account) => _ = self.by_name.insert(name.clone(), account),
             None => _ = self.by_name.remove(&name),
         }
         self.unflushed.insert(name);
@@ -67,20 +67,20 @@ impl Tenants {
         if self.by_name.is_empty() {
             return Ok(());
         }
-        let mut after: BTreeMap<&[u8], (Tenant, Usage)> = BTreeMap::new();
+        let mut after: BTreeMap<&[u8], (QuotaAccount, Usage)> = BTreeMap::new();
         for event in events {
             let Some((name, rest)) = namespace_of(&event.kv.key) else {
                 continue;
             };
-            let Some(tenant) = self.get(name) else {
+            let Some(account) = self.get(name) else {
                 continue;
             };
-            let (_, usage) = after.entry(name).or_insert((tenant, tenant.usage));
+            let (_, usage) = after.entry(name).or_insert((account, account.usage));
             *usage = moved(*usage, event, rest);
         }
         after
             .into_values()
-            .try_for_each(|(tenant, after)| tenant.quota.check(tenant.usage, after))
+            .try_for_each(|(account, after)| account.quota.check(account.usage, after))
     }
 
     /// Updates the usage by an event.
@@ -88,10 +88,10 @@ impl Tenants {
         let Some((name, rest)) = namespace_of(&event.kv.key) else {
             return;
         };
-        let Some(tenant) = self.by_name.get_mut(name) else {
+        let Some(account) = self.by_name.get_mut(name) else {
             return;
         };
-        tenant.usage = moved(tenant.usage, event, rest);
+        account.usage = moved(account.usage, event, rest);
         if !self.unflushed.contains(name) {
             self.unflushed.insert(Bytes::copy_from_slice(name));
         }
@@ -100,15 +100,15 @@ impl Tenants {
     /// Returns the records that have changed since the last call, by stored key.
     pub(crate) fn take_unflushed(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
         let names = std::mem::take(&mut self.unflushed);
-        let record = |name: &Bytes| self.by_name.get(name).map(Tenant::encode);
+        let record = |name: &Bytes| self.by_name.get(name).map(QuotaAccount::encode);
         names
             .into_iter()
-            .map(|name| (format::tenant_key(&name), record(&name)))
+            .map(|name| (format::quota_account_key(&name), record(&name)))
             .collect()
     }
 }
 
-impl Tenant {
+impl QuotaAccount {
     pub(crate) fn encode(&self) -> Bytes {
         let Usage {
             keys,
@@ -124,7 +124,7 @@ impl Tenant {
     }
 
     fn decode(record: &[u8]) -> Result<Self, Fault> {
-        const DAMAGED: Fault = Fault::Damaged("tenant");
+        const DAMAGED: Fault = Fault::Damaged("quota account");
         let (mut numbers, quota) = record.split_at_checked(24).ok_or(DAMAGED)?;
         let usage = Usage {
             keys: numbers.get_u64(),
@@ -141,9 +141,9 @@ fn moved(usage: Usage, event: &Event, rest: &[u8]) -> Usage {
     let before = event
         .previous
         .as_ref()
-        .map_or_else(Usage::default, |previous| Usage::of(previous, rest));
+        .map_or_else(Usage::default, |previous| Usage::new(previous, rest));
     let after = match event.kind {
-        EventKind::Put => Usage::of(&event.kv, rest),
+        EventKind::Put => Usage::new(&event.kv, rest),
         EventKind::Delete => Usage::default(),
     };
     usage.and(after).without(before)
