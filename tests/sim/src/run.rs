@@ -11,7 +11,7 @@ use testkit::{Rng, checker};
 use tokio::time::{Instant, timeout_at};
 
 use crate::clients::{self, ClientCounts, Watchers};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ExitCause};
 use crate::condition::Condition;
 use crate::disaster_recovery;
 use crate::divergence;
@@ -153,6 +153,7 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         divergence::check(seed, &cluster).await;
         disaster_recovery::check(seed, &cluster).await;
     }
+    dismantle(&cluster);
     let responded = history
         .records
         .iter()
@@ -167,6 +168,14 @@ async fn simulate(seed: u64, is_printed: bool) -> Report {
         completed: (responded, history.records.len()),
         replica_reads: recording.replica_reads(),
         progress: workloads.progress(),
+    }
+}
+
+/// Members and network refer to each other. Without this, a campaign would keep each run's memory.
+fn dismantle(cluster: &Cluster) {
+    cluster.network.forget_observers();
+    for node in cluster.nodes() {
+        cluster.kill(node, ExitCause::Killed);
     }
 }
 
