@@ -29,7 +29,7 @@ use crate::keyed_semaphore::KeyedSemaphore;
 use crate::large_values::LargeValues;
 use crate::leases::keeper::KeeperHandle;
 use crate::limiters::Limiters;
-use crate::maintenance::defragmenter::DefragmentRequests;
+use crate::maintenance::defragment_requests::DefragmentRequests;
 use crate::metrics::Metrics;
 use crate::request_size::{self, RESPONSE_BYTES_MAX};
 use crate::slow_requests::{Cause, SlowRequests, describe_range};

@@ -8,13 +8,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use model::{Rejection, Revision};
-use parking_lot::Mutex;
 use state::Fault;
-use tokio::sync::{Notify, watch as latest};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
+use crate::maintenance::defragment_requests::DefragmentRequests;
 use crate::maintenance::disk_space::{kept_bytes, try_flush};
 use crate::sub_handles::Maintenance;
 
@@ -29,13 +28,6 @@ const FLUSH_BYTES_MIN: usize = 1 << 20;
 
 /// Free space in bytes, beyond a copy of the store, with which no part of a rewrite is skipped.
 const AMPLE_BYTES: u64 = 512 << 20;
-
-/// The requests for the next defragmentation.
-#[derive(Debug, Default)]
-pub(crate) struct DefragmentRequests {
-    wanted: Notify,
-    next_outcome: Mutex<latest::Sender<Option<Result<(), Error>>>>,
-}
 
 impl Maintenance<'_> {
     /// Starts to rewrite the store. Waits for the outcome only if the disk may be too full, or the

@@ -9,6 +9,7 @@ pub(crate) mod checksums;
 pub(crate) mod cluster_version_raise;
 pub(crate) mod compactor;
 pub(crate) mod data_dir_watch;
+pub(crate) mod defragment_requests;
 pub(crate) mod defragmenter;
 pub(crate) mod disk_space;
 pub(crate) mod downgrade;

@@ -1,0 +1,13 @@
+//! What the handle shares with the task that defragments the store.
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch as latest};
+
+use crate::error::Error;
+
+/// The requests for the next defragmentation.
+#[derive(Debug, Default)]
+pub(crate) struct DefragmentRequests {
+    pub(super) wanted: Notify,
+    pub(super) next_outcome: Mutex<latest::Sender<Option<Result<(), Error>>>>,
+}
