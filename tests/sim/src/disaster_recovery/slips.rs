@@ -19,6 +19,9 @@ use crate::trace::violation;
 /// Time for which the members are observed. It is longer than the search of a forced member.
 const OBSERVED_FOR: Duration = Duration::from_secs(25);
 
+/// Time in which a restored member serves, if it belongs to the cluster of the majority.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(45);
+
 /// Kind of mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Slip {
@@ -101,10 +104,7 @@ pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &
             sleep(Duration::from_millis(rng.between(0, 500))).await;
             cluster.kill(second, ExitCause::PowerCut(SurvivingWrites::Nothing));
             cluster.start(second);
-            // More revisions than the expiry of the backup's leases adds after the next restore.
-            for _ in 0..20 {
-                tokens.take(cluster, first).await;
-            }
+            advance(cluster, first, second, tokens).await;
             kill_all(cluster);
             for node in &nodes[1..] {
                 cluster.restore(*node, &backup, &all, None);
@@ -139,6 +139,18 @@ pub(super) async fn make(slip: Slip, rng: &mut Rng, cluster: &Cluster, tokens: &
                 "after {slip:?}, {node} takes part with other data"
             );
         }
+    }
+}
+
+/// Adds more revisions than the expiry of the backup's leases adds after the next restore.
+///
+/// If the founder `restarted` before the others saw its cluster, `node` may have founded another
+/// one. That gets no majority, and never serves.
+async fn advance(cluster: &Cluster, node: NodeIndex, restarted: NodeIndex, tokens: &mut Tokens) {
+    let taken = tokio::time::timeout(JOIN_TIMEOUT, tokens.take(cluster, node)).await;
+    let serving = if taken.is_ok() { node } else { restarted };
+    for _ in 1..20 {
+        tokens.take(cluster, serving).await;
     }
 }
 

@@ -95,7 +95,10 @@ impl Response {
 
     /// Whether the rules tell the client to send the request again.
     pub(super) fn is_retryable(&self) -> bool {
-        self.body["retryable"] == true || self.body["outcome"] == "unknown"
+        // The nemesis fills stores, and later makes space.
+        self.body["code"] == "storage-full"
+            || self.body["retryable"] == true
+            || self.body["outcome"] == "unknown"
     }
 }
 

@@ -112,7 +112,13 @@ impl<'a> Workers<'a> {
         let take = Request::post(&format!("{}/claims", self.queue))
             .idempotency_key(client.unique())
             .json(&json!({"session": session.id, "wait": "2s"}));
-        let response = session.run(client.send(&take, &[201, 204])).await?;
+        // The next tick replaces a run that has failed before, also between a take and its retry.
+        let expected: &[u16] = if self.queue == QUEUE {
+            &[201, 204]
+        } else {
+            &[201, 204, 404]
+        };
+        let response = session.run(client.send(&take, expected)).await?;
         let delivery = (response.status == 201).then_some(response.body)?;
         self.begin(&delivery);
         let worked = session.run(client.rest(0, 500)).await;
