@@ -114,6 +114,23 @@ async fn what_is_no_setting_is_refused_and_what_has_no_effect_is_reported() {
     );
 }
 
+#[tokio::test]
+async fn the_member_follows_the_file_of_issuers_and_survives_a_bad_one() {
+    let (folder, data) = fresh();
+    let file = folder.path().join("issuers.yaml");
+    let write = |fields: &str| {
+        let text = format!("[{{issuer: a, audiences: [quorate], jwks_file: keys, {fields}}}]");
+        std::fs::write(&file, text).expect("written");
+    };
+    write("plain_jwt: false");
+    let server = Server::start(&data, &["--jwt-issuers", file.to_str().expect("text")]);
+    write("mistyped: true");
+    server.logged("the file of issuers is invalid").await;
+    server.logged("mistyped").await;
+    write("plain_jwt: true");
+    server.logged("applied the changed file of issuers").await;
+}
+
 #[test]
 fn the_audit_log_is_a_file_that_is_opened_anew_at_a_hang_up() {
     let (folder, data) = fresh();

@@ -63,6 +63,11 @@ impl KeyCache {
         self.0.keys.load_full()
     }
 
+    /// Withdraws the tokens that were verified so far. The keys stay valid.
+    pub(crate) fn withdraw_tokens(&self) {
+        self.0.keys.rcu(|keys| keys.renewed());
+    }
+
     /// Returns the keys if one of them has this id and may be used with `algorithm`. If there is
     /// none, it waits for a new read.
     pub(crate) async fn with(&self, id: Option<&str>, algorithm: Algorithm) -> Option<Arc<KeySet>> {

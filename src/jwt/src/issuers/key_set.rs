@@ -70,6 +70,13 @@ impl KeySet {
         self
     }
 
+    /// Withdraws these keys, and returns a copy that is not withdrawn.
+    pub(crate) fn renewed(&self) -> Self {
+        self.keys.iter().for_each(|key| key.withdrawal.record());
+        // Only a set that was never read has no valid document.
+        Self::parse(self.document.clone()).unwrap_or_default()
+    }
+
     /// Whether the set has no usable key.
     pub(crate) const fn is_empty(&self) -> bool {
         self.keys.is_empty()

@@ -22,6 +22,6 @@ mod key_source;
 #[cfg(test)]
 mod tests;
 
-pub use settings::{Settings, SettingsError, SubjectRights};
+pub use settings::{MappedRights, Settings, SettingsError};
 pub use token::{AccessToken, KeyScope, Refusal, Withdrawal};
 pub use verifier::{Issuers, name_of_issuer};

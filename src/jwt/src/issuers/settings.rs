@@ -56,18 +56,23 @@ pub struct Settings {
     /// namespace, also one that `namespaces` does not list.
     #[serde(default)]
     pub raw_keys: bool,
-    /// The only accepted values of `sub`, with rights that replace the claims `scope` and `coord`.
-    /// `None`: each token has the rights in its claims.
-    pub subjects: Option<BTreeMap<String, SubjectRights>>,
+    /// Whether the scope `cluster:admin` has an effect in its tokens.
+    #[serde(default)]
+    pub cluster_admin: bool,
+    /// Rights by the value of `sub`. With this field or `claims`, only tokens with a listed value
+    /// are accepted, and the listed rights replace those in `scope` and `coord`.
+    pub subjects: Option<BTreeMap<String, MappedRights>>,
+    /// Rights by the name of a claim and one of its values. Dots separate nested names.
+    pub claims: Option<BTreeMap<String, BTreeMap<String, MappedRights>>>,
 }
 
-/// The rights of a subject whose tokens name none, such as a service account of Kubernetes.
+/// The rights of tokens with a certain subject, role or group.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SubjectRights {
-    /// The namespace of its scopes.
-    pub namespace: String,
-    /// Its scopes. `None` for the default scopes of a service.
+pub struct MappedRights {
+    /// The namespace of the scopes. `None` only for an administrator of the whole cluster.
+    pub namespace: Option<String>,
+    /// The scopes. `None` for the default scopes of a service.
     pub scopes: Option<Vec<String>>,
 }
 
@@ -146,6 +151,44 @@ impl Settings {
             })?;
         }
         Ok(issuers)
+    }
+
+    /// All entries of `subjects` and `claims`: the name of the claim, its value, and the rights.
+    pub fn mappings(&self) -> impl Iterator<Item = (&str, &str, &MappedRights)> {
+        let subjects = self.subjects.iter().map(|values| ("sub", values));
+        let claims = self.claims.iter().flatten();
+        subjects
+            .chain(claims.map(|(claim, values)| (claim.as_str(), values)))
+            .flat_map(|(claim, values)| {
+                values
+                    .iter()
+                    .map(move |(value, rights)| (claim, value.as_str(), rights))
+            })
+    }
+
+    /// Whether the mappings decide the rights of its tokens.
+    pub(crate) const fn maps_rights(&self) -> bool {
+        self.subjects.is_some() || self.claims.is_some()
+    }
+
+    /// Whether these settings differ from `former` at most by further mappings.
+    pub(crate) fn extends(&self, former: &Self) -> bool {
+        let with_former_mappings = Self {
+            subjects: former.subjects.clone(),
+            claims: former.claims.clone(),
+            ..self.clone()
+        };
+        with_former_mappings == *former
+            && self.maps_rights() == former.maps_rights()
+            && former
+                .mappings()
+                .all(|old| self.mappings().any(|new| new == old))
+    }
+
+    /// Whether both read the issuer's keys from the same place.
+    pub(crate) fn has_key_source_of(&self, other: &Self) -> bool {
+        (&self.jwks_file, &self.jwks_url, &self.ca_file)
+            == (&other.jwks_file, &other.jwks_url, &other.ca_file)
     }
 
     fn check(&self) -> Result<(), String> {

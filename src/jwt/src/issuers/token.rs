@@ -7,7 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::errors::ErrorKind;
 use crate::{Algorithm, Header};
 use serde::{Deserialize, Deserializer};
+use serde_json::{Map, Value};
 use thiserror::Error;
+
+use crate::issuers::settings::{MappedRights, Settings};
 
 /// Longest token in bytes.
 pub(crate) const TOKEN_BYTES_MAX: usize = 8192;
@@ -24,6 +27,9 @@ const SUBJECT_BYTES_MAX: usize = 255;
 /// Type of access tokens (RFC 9068), in its short and its full form.
 const ACCESS_TOKEN: [&str; 2] = ["at+jwt", "application/at+jwt"];
 
+/// The claims with scopes: that of RFC 9068, and that of Entra ID and Okta.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+
 /// An accepted access token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessToken {
@@ -35,6 +41,8 @@ pub struct AccessToken {
     pub scopes: Vec<String>,
     /// Key scopes that it is valid for. `None` if it names none.
     pub key_scopes: Option<Vec<KeyScope>>,
+    /// The rights that the issuer's settings map to its claims. Empty if they have no mappings.
+    pub mapped: Vec<MappedRights>,
     /// Time at which it expires.
     pub expires_at: SystemTime,
     /// Whether the issuer has withdrawn its key since.
@@ -134,9 +142,9 @@ pub enum Refusal {
     /// The settings do not list the token's issuer.
     #[error("its issuer is not trusted")]
     Issuer,
-    /// The settings of the issuer list subjects, but not this one.
-    #[error("its subject is not among the subjects of its issuer")]
-    Subject,
+    /// The settings of the issuer map claims to rights, but none of this token.
+    #[error("the file of issuers lists neither its subject nor a value of its claims")]
+    Unmapped,
     /// The cluster has no record of this service token.
     #[error("it was revoked, or this cluster did not issue it")]
     Revoked,
@@ -145,7 +153,7 @@ pub enum Refusal {
     Unconfirmed,
 }
 
-/// Claims of a token.
+/// Claims of a token. One with a field of its own must not occur twice.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Claims {
     iss: String,
@@ -153,9 +161,12 @@ pub(crate) struct Claims {
     /// Seconds since 1970, as is `iat`.
     exp: u64,
     iat: Option<u64>,
-    scope: Option<String>,
     #[serde(default, deserialize_with = "not_null")]
     coord: Option<Vec<KeyScope>>,
+    #[serde(default)]
+    scope: Value,
+    #[serde(flatten)]
+    others: Map<String, Value>,
 }
 
 /// Reads a field that narrows a token. It refuses `null`, because an issuer may write that for an
@@ -190,41 +201,66 @@ pub(crate) fn check_head(
     }
 }
 
-impl Claims {
-    /// Returns the token if its claims are within the limits. Times, issuer and audience were
-    /// checked with the signature.
-    pub(crate) fn accept(self) -> Result<AccessToken, Refusal> {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_secs());
-        if self.iat.is_some_and(|iat| iat > now + LEEWAY_S) {
-            return Err(Refusal::NotYetValid);
-        }
-        if self.exp > now + LIFETIME_MAX_S + LEEWAY_S {
-            return Err(Refusal::Lifetime);
-        }
-        let names_subject = (1..=SUBJECT_BYTES_MAX).contains(&self.sub.len())
-            && !self.sub.chars().any(char::is_control);
-        if !names_subject {
-            return Err(Refusal::Claims);
-        }
-        let scopes = self
-            .scope
-            .unwrap_or_default()
-            .split(' ')
-            .filter(|scope| !scope.is_empty())
-            .map(str::to_owned)
-            .collect();
-        Ok(AccessToken {
-            issuer: self.iss,
-            subject: self.sub,
-            scopes,
-            key_scopes: self.coord,
-            // The token is valid until the end of its last second.
-            expires_at: UNIX_EPOCH + Duration::from_secs(self.exp + LEEWAY_S + 1),
-            withdrawal: Withdrawal::default(),
-        })
+/// Returns the token if its claims are within the limits. Times, issuer and audience were checked
+/// with the signature.
+pub(crate) fn accept(claims: Claims, settings: &Settings) -> Result<AccessToken, Refusal> {
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_secs());
+    if claims.iat.is_some_and(|iat| iat > now + LEEWAY_S) {
+        return Err(Refusal::NotYetValid);
     }
+    if claims.exp > now + LIFETIME_MAX_S + LEEWAY_S {
+        return Err(Refusal::Lifetime);
+    }
+    let names_subject = (1..=SUBJECT_BYTES_MAX).contains(&claims.sub.len())
+        && !claims.sub.chars().any(char::is_control);
+    if !names_subject {
+        return Err(Refusal::Claims);
+    }
+    let mut all = Value::Object(claims.others);
+    all["sub"] = claims.sub.clone().into();
+    all["scope"] = claims.scope;
+    let mapped: Vec<_> = settings
+        .mappings()
+        .filter(|(claim, value, _)| values_of(&all, claim).contains(value))
+        .map(|(_, _, rights)| rights.clone())
+        .collect();
+    if settings.maps_rights() && mapped.is_empty() {
+        return Err(Refusal::Unmapped);
+    }
+    let scopes = SCOPE_CLAIMS.iter().flat_map(|claim| values_of(&all, claim));
+    Ok(AccessToken {
+        issuer: claims.iss,
+        subject: claims.sub,
+        scopes: scopes.map(str::to_owned).collect(),
+        key_scopes: claims.coord,
+        mapped,
+        // The token is valid until the end of its last second.
+        expires_at: UNIX_EPOCH + Duration::from_secs(claims.exp + LEEWAY_S + 1),
+        withdrawal: Withdrawal::default(),
+    })
+}
+
+/// The values of a claim that is a text or an array of texts. Blanks separate only scopes, because
+/// the name of a group may have one.
+fn values_of<'a>(claims: &'a Value, name: &str) -> Vec<&'a str> {
+    match nested(claims, name) {
+        Some(Value::String(text)) if SCOPE_CLAIMS.contains(&name) => {
+            text.split(' ').filter(|scope| !scope.is_empty()).collect()
+        }
+        Some(Value::String(text)) => vec![text],
+        Some(Value::Array(values)) => values.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Finds a claim by its dotted path. A name may itself have dots, as `kubernetes.io` does.
+fn nested<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.match_indices('.')
+            .find_map(|(dot, _)| nested(claims.get(&path[..dot])?, &path[dot + 1..]))
+    })
 }
 
 /// Returns the refusal for a failed verification.

@@ -22,14 +22,14 @@ use crate::issuers::key_set::KeySet;
 use crate::issuers::key_source::KeySource;
 use crate::issuers::settings::{Settings, SettingsError};
 use crate::issuers::token::{
-    AccessToken, Claims, LEEWAY_S, Refusal, TOKEN_BYTES_MAX, check_head, refusal_of,
+    AccessToken, Claims, LEEWAY_S, Refusal, TOKEN_BYTES_MAX, accept, check_head, refusal_of,
 };
 
 /// Maximum number of cached tokens.
 const CACHED_TOKENS_MAX: usize = 10_000;
 
 /// Converts an accepted token, with the settings of its issuer.
-type Convert<T> = Box<dyn Fn(AccessToken, &Settings) -> Result<T, Refusal> + Send + Sync>;
+type Convert<T> = Arc<dyn Fn(AccessToken, &Settings) -> Result<T, Refusal> + Send + Sync>;
 
 /// Trusted issuers, with a cache of their tokens. Cheap to clone.
 pub struct Issuers<T>(Arc<Shared<T>>);
@@ -93,7 +93,46 @@ impl<T> Issuers<T> {
             .collect::<Result<_, _>>()?;
         Ok(Self(Arc::new(Shared {
             issuers,
-            make: Box::new(make),
+            make: Arc::new(make),
+            cached: Mutex::default(),
+        })))
+    }
+
+    /// Whether these are the settings of the issuers.
+    #[must_use]
+    pub fn has_settings(&self, settings: &[Settings]) -> bool {
+        let issuers = self.0.issuers.iter();
+        issuers.map(|issuer| &issuer.settings).eq(settings)
+    }
+
+    /// Returns the issuers that replace these. They take over the known keys. If the tokens of an
+    /// issuer may have lost a right, they count as withdrawn until they are verified again.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::new`]. Keep using these issuers: nothing was withdrawn.
+    pub fn replace(&self, settings: Vec<Settings>) -> Result<Self, SettingsError> {
+        let mut issuers: Vec<_> = settings
+            .into_iter()
+            .map(Issuer::new)
+            .collect::<Result<_, _>>()?;
+        for old in &self.0.issuers {
+            let successor = issuers
+                .iter_mut()
+                .find(|new| new.settings.issuer == old.settings.issuer);
+            if let Some(new) = successor {
+                if new.settings.has_key_source_of(&old.settings) {
+                    new.key_cache = old.key_cache.clone();
+                }
+                if new.settings.extends(&old.settings) {
+                    continue;
+                }
+            }
+            old.key_cache.withdraw_tokens();
+        }
+        Ok(Self(Arc::new(Shared {
+            issuers,
+            make: Arc::clone(&self.0.make),
             cached: Mutex::default(),
         })))
     }
@@ -211,7 +250,7 @@ impl Issuer {
         Ok((
             AccessToken {
                 withdrawal: key.withdrawal.clone(),
-                ..verified.claims.accept()?
+                ..accept(verified.claims, &self.settings)?
             },
             keys,
         ))

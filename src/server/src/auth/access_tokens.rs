@@ -1,23 +1,35 @@
 //! Access tokens for all APIs: the cluster's service tokens, and those of external issuers. Each is
 //! converted to a [`TokenGrant`].
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use jwt::issuers::{Issuers, Refusal, Settings, SettingsError};
 use jwt::service_token::is_service_token;
 use node::Handle;
+use parking_lot::RwLock;
 use recipes::names::Namespace;
 
-use super::scope::service_scopes;
+use super::scope::{allows_everything, service_scopes};
 use super::service_tokens::ServiceTokens;
 use super::token_grant::TokenGrant;
+
+/// Time between two reads of the file of issuers.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Verifies access tokens. The default accepts only service tokens. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct AccessTokens {
     own: Arc<ServiceTokens>,
-    external: Option<Issuers<TokenGrant>>,
+    external: Option<Arc<IssuersFile>>,
+}
+
+/// The file of issuers, and its last valid content.
+#[derive(Debug)]
+struct IssuersFile {
+    path: PathBuf,
+    issuers: RwLock<Issuers<TokenGrant>>,
 }
 
 impl AccessTokens {
@@ -27,12 +39,38 @@ impl AccessTokens {
     ///
     /// The file is invalid. The error names the issuer.
     pub fn from_file(path: &Path) -> Result<Self, SettingsError> {
-        let issuers = Settings::read(path)?;
-        issuers.iter().try_for_each(check_subjects)?;
+        let file = IssuersFile {
+            path: path.to_owned(),
+            issuers: Issuers::new(read_checked(path)?, TokenGrant::new)?.into(),
+        };
         Ok(Self {
             own: Arc::default(),
-            external: Some(Issuers::new(issuers, TokenGrant::new)?),
+            external: Some(Arc::new(file)),
         })
+    }
+
+    /// Applies each change of the file of issuers within a second. It logs an invalid file once,
+    /// and keeps the last valid one. It never returns.
+    pub async fn follow_file(self) {
+        let Some(file) = self.external else {
+            return std::future::pending().await;
+        };
+        let mut logged = None;
+        loop {
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let file = Arc::clone(&file);
+            let failure = match tokio::task::spawn_blocking(move || file.reload()).await {
+                Ok(reloaded) => reloaded.err().map(|error| error.to_string()),
+                Err(error) => Some(error.to_string()),
+            };
+            if let Some(error) = failure.as_ref().filter(|_| failure != logged) {
+                tracing::error!(
+                    error,
+                    "the file of issuers is invalid; keeping the last one"
+                );
+            }
+            logged = failure;
+        }
     }
 
     /// Whether it trusts an external issuer.
@@ -46,7 +84,7 @@ impl AccessTokens {
         if is_service_token(token) {
             self.own.verify_locally(handle, token)?.ok()
         } else {
-            self.external.as_ref()?.cached(token)
+            self.external.as_ref()?.issuers.read().cached(token)
         }
     }
 
@@ -63,8 +101,9 @@ impl AccessTokens {
         let token_grant = if is_service_token(token) {
             self.own.verify(handle, token).await
         } else {
+            let issuers = self.external.as_ref()?.issuers.read().clone();
             // On the heap, because the future of each request would have to hold this large one.
-            Box::pin(self.external.as_ref()?.accept(token)).await?
+            Box::pin(issuers.accept(token)).await?
         };
         if let Err(refusal) = &token_grant {
             tracing::debug!(reason = %refusal, "refused an access token");
@@ -73,18 +112,50 @@ impl AccessTokens {
     }
 }
 
-/// Refuses rights of subjects that would silently grant nothing.
-fn check_subjects(issuer: &Settings) -> Result<(), SettingsError> {
-    for (subject, rights) in issuer.subjects.iter().flatten() {
-        let invalid = |reason: String| SettingsError::Issuer {
-            issuer: issuer.issuer.clone(),
-            reason: format!("subject {subject:?}: {reason}"),
-        };
-        Namespace::parse(&rights.namespace).map_err(|error| invalid(error.to_string()))?;
-        if !issuer.namespaces.is_empty() && !issuer.namespaces.contains(&rights.namespace) {
-            return Err(invalid("the issuer does not list its namespace".to_owned()));
+impl IssuersFile {
+    fn reload(&self) -> Result<(), SettingsError> {
+        let settings = read_checked(&self.path)?;
+        if !self.issuers.read().has_settings(&settings) {
+            // Under the lock, so that a withdrawn token is next verified with the new settings.
+            let mut issuers = self.issuers.write();
+            *issuers = issuers.replace(settings)?;
+            tracing::info!("applied the changed file of issuers");
         }
-        service_scopes(rights.scopes.as_deref()).map_err(invalid)?;
+        Ok(())
+    }
+}
+
+fn read_checked(path: &Path) -> Result<Vec<Settings>, SettingsError> {
+    let issuers = Settings::read(path)?;
+    issuers.iter().try_for_each(check_mappings)?;
+    Ok(issuers)
+}
+
+/// Refuses mappings that would silently grant other rights than they name.
+fn check_mappings(issuer: &Settings) -> Result<(), SettingsError> {
+    for (claim, value, rights) in issuer.mappings() {
+        let invalid = |reason: &str| SettingsError::Issuer {
+            issuer: issuer.issuer.clone(),
+            reason: format!("{claim} {value:?}: {reason}"),
+        };
+        let scopes = service_scopes(rights.scopes.as_deref()).map_err(|error| invalid(&error))?;
+        let is_admin = allows_everything(&scopes);
+        if is_admin && !issuer.cluster_admin {
+            return Err(invalid(
+                "cluster:admin needs `cluster_admin: true` for the issuer",
+            ));
+        }
+        let is_bounded = !issuer.namespaces.is_empty();
+        let Some(namespace) = &rights.namespace else {
+            if is_admin && !is_bounded {
+                continue;
+            }
+            return Err(invalid("it needs a namespace"));
+        };
+        Namespace::parse(namespace).map_err(|error| invalid(&error.to_string()))?;
+        if is_bounded && !issuer.namespaces.contains(namespace) {
+            return Err(invalid("the issuer does not list its namespace"));
+        }
     }
     Ok(())
 }

@@ -10,18 +10,18 @@
 //! A token is compiled once to rights on key ranges, which travel with each of its commands. The
 //! store checks them, so gRPC, JSON and REST all allow the same.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use jwt::issuers::{AccessToken, KeyScope, Refusal, Settings};
+use jwt::issuers::{AccessToken, KeyScope, MappedRights, Refusal, Settings};
 use model::{Grant, Identity, Right, RightSet, ServiceToken};
 use node::Handle;
 use recipes::names::Namespace;
 use tokio::time::Instant;
 
-use super::scope::{EVERY_RIGHT, ScopeKind, allows_everything, service_scopes};
+use super::scope::{EVERY_RIGHT, EVERYTHING, ScopeKind, allows_everything, service_scopes};
 
 /// The permissions of an access token.
 #[derive(Debug)]
@@ -41,20 +41,25 @@ impl TokenGrant {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Subject`]: the settings list other subjects. [`Refusal::Claims`]: the token has
-    /// an invalid namespace, or so many key scopes that they would slow down every command.
+    /// [`Refusal::Claims`]: the token has an invalid namespace, or so many key scopes that they
+    /// would slow down every command.
     pub(crate) fn new(mut token: AccessToken, settings: &Settings) -> Result<Self, Refusal> {
-        if let Some(subjects) = &settings.subjects {
-            let rights = subjects.get(&token.subject).ok_or(Refusal::Subject)?;
-            token.scopes = service_scopes(rights.scopes.as_deref()).map_err(|_| Refusal::Claims)?;
-            token.key_scopes = Some(vec![all_of(&rights.namespace)]);
-        }
         let issuer = Issuer {
             name: &token.issuer,
             namespaces: &settings.namespaces,
             raw_keys: settings.raw_keys,
         };
-        let (grant, home) = compile(issuer, &token.scopes, token.key_scopes.as_deref())?;
+        let (grant, home) = if token.mapped.is_empty() {
+            token
+                .scopes
+                .retain(|scope| settings.cluster_admin || scope != EVERYTHING);
+            compile(issuer, &token.scopes, token.key_scopes.as_deref())?
+        } else {
+            let by_namespace = scopes_by_namespace(&token.mapped)?;
+            let scopes: BTreeSet<_> = by_namespace.values().flatten().cloned().collect();
+            token.scopes = scopes.into_iter().collect();
+            compile_mapped(issuer, &by_namespace)?
+        };
         let since_epoch = token
             .expires_at
             .duration_since(UNIX_EPOCH)
@@ -71,7 +76,14 @@ impl TokenGrant {
 
     /// Converts the record of a service token that was created at `auth_revision`.
     pub(crate) fn from_service(auth_revision: u64, record: &ServiceToken) -> Result<Self, Refusal> {
-        let key_scopes = record.namespace.as_deref().map(|name| vec![all_of(name)]);
+        let key_scopes = record.namespace.clone().map(|ns| {
+            vec![KeyScope::Namespace {
+                ns,
+                prefix: record.prefix.clone().unwrap_or_default(),
+                kinds: None,
+                verbs: None,
+            }]
+        });
         let (mut grant, home) = compile(CLUSTER, &record.scopes, key_scopes.as_deref())?;
         if let Some(end) = record.expires_at_ms {
             grant = grant.until(end, Arc::default());
@@ -111,6 +123,14 @@ const CLUSTER: Issuer<'static> = Issuer {
 };
 
 impl Issuer<'_> {
+    /// The namespace of a token that names none.
+    fn default_namespace(self) -> Result<Namespace, Refusal> {
+        match self.namespaces.first() {
+            Some(first) => Namespace::parse(first).map_err(|_| Refusal::Claims),
+            None => Ok(Namespace::default()),
+        }
+    }
+
     fn identity(self, subject: &str, grant: Grant) -> Identity {
         Identity::from_subject(format!("{}#{subject}", self.name), Arc::new(grant))
     }
@@ -122,16 +142,61 @@ fn compile(
     scopes: &[String],
     key_scopes: Option<&[KeyScope]>,
 ) -> Result<(Grant, Namespace), Refusal> {
+    // An issuer that is limited to some namespaces cannot grant access to others. A token with
+    // key scopes is limited to those.
+    if issuer.namespaces.is_empty() && key_scopes.is_none() && allows_everything(scopes) {
+        let grant = Grant::everything().with_tenant(issuer.name, "");
+        return Ok((grant, Namespace::default()));
+    }
+    let default = [all_of(issuer.default_namespace()?.as_str())];
+    let key_scopes = key_scopes.unwrap_or(&default).iter();
+    compile_entries(issuer, key_scopes.map(|key_scope| (key_scope, scopes)))
+}
+
+/// The scopes of a token in each namespace. `None` stands for the whole cluster.
+type ScopesByNamespace<'a> = BTreeMap<Option<&'a str>, Vec<String>>;
+
+fn scopes_by_namespace(mapped: &[MappedRights]) -> Result<ScopesByNamespace<'_>, Refusal> {
+    let mut all = ScopesByNamespace::new();
+    for rights in mapped {
+        let scopes = service_scopes(rights.scopes.as_deref()).map_err(|_| Refusal::Claims)?;
+        all.entry(rights.namespace.as_deref())
+            .or_default()
+            .extend(scopes);
+    }
+    Ok(all)
+}
+
+/// Compiles the rights that the file of issuers gives a token. Returns them with its namespace.
+fn compile_mapped(
+    issuer: Issuer<'_>,
+    scopes: &ScopesByNamespace<'_>,
+) -> Result<(Grant, Namespace), Refusal> {
+    if let Some(scopes) = scopes.get(&None) {
+        return compile(issuer, scopes, None);
+    }
+    let key_scopes: Vec<_> = scopes.keys().flatten().copied().map(all_of).collect();
+    let entries = key_scopes.iter().zip(scopes.values().map(Vec::as_slice));
+    let (grant, first) = compile_entries(issuer, entries)?;
+    if scopes.len() == 1 {
+        Ok((grant, first))
+    } else {
+        // Roles have no order, so none of their namespaces is the first.
+        Ok((grant, issuer.default_namespace()?))
+    }
+}
+
+/// Compiles key scopes, each with its scopes. Returns the rights and the first namespace.
+fn compile_entries<'a>(
+    issuer: Issuer<'_>,
+    entries: impl Iterator<Item = (&'a KeyScope, &'a [String])>,
+) -> Result<(Grant, Namespace), Refusal> {
     let is_bounded = !issuer.namespaces.is_empty();
-    let default = match issuer.namespaces.first() {
-        Some(first) => [all_of(first)],
-        None => [all_of(Namespace::default().as_str())],
-    };
     let mut parts = Vec::new();
     let mut home = None;
     // The namespaces and raw prefixes with rights. Together they identify the tenant.
     let mut reached = BTreeSet::new();
-    for key_scope in key_scopes.unwrap_or(&default) {
+    for (key_scope, scopes) in entries {
         let (target, granted) = match key_scope {
             KeyScope::Namespace { ns, prefix, .. } => {
                 let namespace = Namespace::parse(ns).map_err(|_| Refusal::Claims)?;
@@ -151,15 +216,8 @@ fn compile(
         }
         parts.extend(granted);
     }
-    // An issuer that is limited to some namespaces cannot grant access to others. A token with
-    // key scopes is limited to those.
-    let is_everything = !is_bounded && key_scopes.is_none() && allows_everything(scopes);
-    let grant = if is_everything {
-        Grant::everything().with_tenant(issuer.name, "")
-    } else {
-        let grant = Grant::new(parts).ok_or(Refusal::Claims)?;
-        grant.with_tenant(issuer.name, &format!("{reached:?}"))
-    };
+    let grant = Grant::new(parts).ok_or(Refusal::Claims)?;
+    let grant = grant.with_tenant(issuer.name, &format!("{reached:?}"));
     Ok((grant, home.unwrap_or_default()))
 }
 

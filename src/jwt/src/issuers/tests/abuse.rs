@@ -274,7 +274,6 @@ async fn claims_are_for_this_service_and_for_now() {
         json!({"sub": "a\nb"}),
         json!({"sub": "s".repeat(300)}),
         json!({"sub": 7}),
-        json!({"scope": ["locks:acquire"]}),
         json!({"coord": null}),
         json!({"coord": [{}]}),
         json!({"coord": [{"keys": null}]}),

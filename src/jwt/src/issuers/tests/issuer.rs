@@ -151,7 +151,9 @@ pub(super) fn settings(jwks_file: PathBuf) -> Settings {
         plain_jwt: false,
         namespaces: Vec::new(),
         raw_keys: false,
+        cluster_admin: false,
         subjects: None,
+        claims: None,
     }
 }
 

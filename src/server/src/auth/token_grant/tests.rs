@@ -17,7 +17,9 @@ fn issuer(namespaces: &[&str]) -> Settings {
         ca_file: None,
         plain_jwt: false,
         raw_keys: true,
+        cluster_admin: true,
         subjects: None,
+        claims: None,
         namespaces: namespaces.iter().map(ToString::to_string).collect(),
     }
 }
@@ -28,6 +30,7 @@ fn token(scope: &str, coord: Option<&str>) -> AccessToken {
         subject: "billing".to_owned(),
         scopes: scope.split(' ').map(str::to_owned).collect(),
         key_scopes: coord.map(|coord| serde_json::from_str(coord).expect("key scopes")),
+        mapped: Vec::new(),
         expires_at: SystemTime::now() + Duration::from_secs(60),
         withdrawal: Withdrawal::default(),
     }
@@ -377,4 +380,12 @@ fn the_subjects_of_one_issuer_with_the_same_namespaces_are_one_tenant() {
     );
     let raw = [r#"[{"keys": "x"}]"#, r#"[{"keys": "y"}]"#];
     assert_ne!(tenant("a", "one", raw[0]), tenant("a", "one", raw[1]));
+}
+
+#[test]
+fn the_slashes_in_a_prefix_separate_application_and_environment() {
+    let deploy = token_grant("config:read", r#"[{"ns": "a", "prefix": "shop/staging/"}]"#);
+    assert!(may(&deploy, Right::Read, "/a/config/shop/staging/latest"));
+    assert!(!may(&deploy, Right::Read, "/a/config/shop/staging2/latest"));
+    assert!(!may(&deploy, Right::Read, "/a/config/shop/prod/latest"));
 }

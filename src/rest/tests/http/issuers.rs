@@ -1,0 +1,158 @@
+//! Claims as OIDC providers send them, and changes of the file of issuers.
+
+use http::Method;
+use serde_json::{Value, json};
+use testkit::Poller;
+
+use crate::access::call;
+use crate::support::{ISSUER, Issuer, RestMember, secured};
+
+fn provider() -> Issuer {
+    Issuer::new("pay").with("plain_jwt", json!(true))
+}
+
+fn token(issuer: &Issuer, mut claims: Value) -> String {
+    claims["iss"] = ISSUER.into();
+    claims["aud"] = "quorate".into();
+    claims["sub"] = "billing".into();
+    claims["exp"] = (jwt::get_current_timestamp() + 3600).into();
+    issuer.plain_token(&claims)
+}
+
+async fn status(member: &RestMember, token: &str, path: &str) -> u16 {
+    call(member.client, token, Method::GET, path, "")
+        .await
+        .status
+}
+
+#[tokio::test]
+async fn scopes_are_a_text_or_an_array() {
+    let issuer = provider();
+    let member = secured(issuer.access_tokens()).await;
+    for (claims, expected) in [
+        (json!({"scope": "openid locks:read"}), 200),
+        (json!({"scope": ["openid", "locks:read"]}), 200),
+        (json!({"scp": "openid locks:read"}), 200),
+        (json!({"scp": ["locks:read"]}), 200),
+        (json!({"roles": ["locks:read"]}), 403),
+        (json!({"scope": 7}), 403),
+    ] {
+        let token = token(&issuer, claims.clone());
+        assert_eq!(
+            status(&member, &token, "/v1/locks/a").await,
+            expected,
+            "{claims}"
+        );
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn values_of_claims_map_to_rights() {
+    let pay = json!({"pay": {"namespace": "pay"}});
+    let mappings = json!({
+        "realm_access.roles": pay, "groups": pay, "scp": pay,
+        "https://example.com/roles": pay, "kubernetes.io.namespace": pay,
+    });
+    let issuer = provider().with("claims", mappings);
+    let member = secured(issuer.access_tokens()).await;
+    for (claims, expected) in [
+        (json!({"realm_access": {"roles": ["other", "pay"]}}), 200),
+        (json!({"groups": "pay"}), 200),
+        (json!({"scp": "openid pay"}), 200),
+        (json!({"https://example.com/roles": ["pay"]}), 200),
+        (json!({"kubernetes.io": {"namespace": "pay"}}), 200),
+        (json!({"groups": "never pay"}), 401),
+        (json!({"roles": ["pay"]}), 401),
+        (
+            json!({"scope": "locks:read", "coord": [{"ns": "pay"}]}),
+            401,
+        ),
+    ] {
+        let token = token(&issuer, claims.clone());
+        for path in ["/v1/locks/a", "/v1/ns/pay/locks/a"] {
+            assert_eq!(status(&member, &token, path).await, expected, "{claims}");
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_scopes_of_a_role_stay_in_its_namespace() {
+    let roles = json!({
+        "pay": {"namespace": "pay", "scopes": ["locks:read"]},
+        "shop": {"namespace": "shop", "scopes": ["elections:read"]},
+    });
+    let issuer = provider().with("claims", json!({"roles": roles}));
+    let member = secured(issuer.access_tokens()).await;
+    let token = token(&issuer, json!({"roles": ["pay", "shop"]}));
+    for (path, expected) in [
+        ("/v1/ns/pay/locks/a", 200),
+        ("/v1/ns/shop/elections/a", 200),
+        ("/v1/ns/pay/elections/a", 403),
+        ("/v1/ns/shop/locks/a", 403),
+        ("/v1/locks/a", 403),
+    ] {
+        assert_eq!(status(&member, &token, path).await, expected, "{path}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_an_issuer_with_the_opt_in_makes_administrators() {
+    let trusted = || provider().with("cluster_admin", json!(true));
+    let by_group = json!({"groups": {"ops": {"scopes": ["cluster:admin"]}}});
+    for (issuer, expected) in [
+        (provider(), 403),
+        (trusted(), 200),
+        (trusted().with("claims", by_group), 200),
+    ] {
+        let member = secured(issuer.access_tokens()).await;
+        let token = token(
+            &issuer,
+            json!({"scope": "cluster:admin", "groups": ["ops"]}),
+        );
+        for path in ["/v1/tokens", "/v1/locks/a"] {
+            assert_eq!(status(&member, &token, path).await, expected, "{path}");
+        }
+        member.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_role_keeps_open_streams_and_a_removed_one_ends_them() {
+    let pay = json!({"namespace": "pay"});
+    let issuer = provider().with("claims", json!({"roles": {"old": pay}}));
+    let tokens = issuer.access_tokens().expect("issuers");
+    tokio::spawn(tokens.clone().follow_file());
+    let member = secured(Some(tokens)).await;
+    let [old, new] = ["old", "new"].map(|role| token(&issuer, json!({"roles": role})));
+    let headers = [("authorization", old.as_str())];
+    let client = member.client;
+    let mut events = client
+        .events(Method::GET, "/v1/locks/a/events", &headers)
+        .await;
+    events.next().await;
+
+    let issuer = issuer.with("claims", json!({"roles": {"old": pay, "new": pay}}));
+    let poller = Poller::start();
+    while status(&member, &new, "/v1/locks/a").await != 200 {
+        poller.wait("the new role has no rights").await;
+    }
+    call(
+        client,
+        &new,
+        Method::POST,
+        "/v1/locks/a/claims",
+        r#"{"ttl":60}"#,
+    )
+    .await
+    .expect(201);
+    events.expect("held").await;
+
+    let _files = issuer.with("claims", json!({"roles": {"new": pay}}));
+    events.expect("auth-expired").await;
+    assert_eq!(status(&member, &old, "/v1/locks/a").await, 401);
+    assert_eq!(status(&member, &new, "/v1/locks/a").await, 200);
+    member.stop().await;
+}
