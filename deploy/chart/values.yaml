@@ -56,6 +56,12 @@ existingSecret: ""
 # External issuers of tokens, in the format of --jwt-issuers.
 issuers: []
 
+audit:
+  # stderr, the path of a file, or "" for no audit log.
+  log: stderr
+  # admin, changes or all, as for --audit-log-scope.
+  scope: admin
+
 backup:
   # s3://bucket/prefix, or a folder in extraVolumeMounts. Default: no backups.
   to: ""

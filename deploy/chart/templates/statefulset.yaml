@@ -22,12 +22,9 @@ spec:
   template:
     metadata:
       labels: {{- toYaml $group.labels | nindent 8 }}
-      annotations:
-        # A member reads its issuers only at its start.
-        checksum/issuers: {{ toJson $.Values.issuers | sha256sum | quote }}
-        {{- with $.Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- with $.Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- include "quorate.podSpec" $ | nindent 6 }}
       # A member needs at most 4.5 s to transfer its leadership and to finish its requests.
@@ -77,6 +74,10 @@ spec:
             - { name: QUORATE_INITIAL_ROOT_PASSWORD_FILE, value: /etc/quorate/secrets/root-password }
             - { name: QUORATE_VOTE, value: {{ $group.votes | quote }} }
             - { name: QUORATE_LOG_FORMAT, value: json }
+            {{- with $.Values.audit.log }}
+            - { name: QUORATE_AUDIT_LOG, value: {{ . | quote }} }
+            - { name: QUORATE_AUDIT_LOG_SCOPE, value: {{ $.Values.audit.scope | quote }} }
+            {{- end }}
             {{- if $.Values.issuers }}
             - { name: QUORATE_JWT_ISSUERS, value: /etc/quorate/config/issuers.yaml }
             {{- end }}

@@ -34,9 +34,9 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Counters);
             show: Readers, Read, Nothing, scope "read", audit Read;
-            set: Participants, Write, Nothing, scope "acquire", audit Change;
+            set: Participants, Write, Nothing, scope "acquire", audit Routine;
             deletion::counter: Participants, Write, Nothing, scope "acquire", audit Change;
-            increment: Participants, Write, Nothing, scope "acquire", audit Change;
+            increment: Participants, Write, Nothing, scope "acquire", audit Routine;
         },
     ]
     .concat()

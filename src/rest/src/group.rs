@@ -44,9 +44,9 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Groups);
             show: Readers, Read, Nothing, scope "read", audit Read;
-            create: Participants, Write, Nothing, scope "acquire", audit Change;
-            join: Owners, Write, Nothing, scope "acquire", audit Change;
-            leave: Owners, Free, Nothing, scope "acquire", audit Change;
+            create: Participants, Write, Nothing, scope "acquire", audit Routine;
+            join: Owners, Write, Nothing, scope "acquire", audit Routine;
+            leave: Owners, Free, Nothing, scope "acquire", audit Routine;
             follow: Readers, Read, Stream, scope "read", audit Read;
         },
     ]

@@ -53,10 +53,10 @@ pub(crate) fn table() -> Vec<Route> {
             show: Readers, Read, Nothing, scope "read", audit Read;
             set: Writers, Write, Nothing, scope "admin", audit Change;
             deletion::queue: Writers, Write, Nothing, scope "admin", audit Change;
-            send: Participants, Write, Nothing, scope "acquire", audit Change;
-            take: Participants, Write, Waiter, scope "acquire", audit Change;
-            ack: Owners, Free, Nothing, scope "acquire", audit Change;
-            nack: Owners, Free, Nothing, scope "acquire", audit Change;
+            send: Participants, Write, Nothing, scope "acquire", audit Routine;
+            take: Participants, Write, Waiter, scope "acquire", audit Routine;
+            ack: Owners, Free, Nothing, scope "acquire", audit Routine;
+            nack: Owners, Free, Nothing, scope "acquire", audit Routine;
         },
     ]
     .concat()

@@ -40,7 +40,7 @@ pub(crate) struct Route {
 /// ```text
 /// routes! {
 ///     Target::Resource(ResourceKind::Queues);
-///     take: Participants, Write, Waiter, scope "acquire", audit Change;
+///     take: Participants, Write, Waiter, scope "acquire", audit Routine;
 /// }
 /// ```
 ///
@@ -98,6 +98,7 @@ impl Route {
         Self {
             operation: Operation {
                 facts,
+                id: described.operation_id.take().unwrap_or_default(),
                 method,
                 path,
                 parameters,

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 
-use crate::audit::Category::{Change, Read};
+use crate::audit::Category::{Change, Read, Routine};
 use crate::audit::{AuditedRequest, AuditedResponse, Category, Objects, category_of};
 use crate::operation::{Callers, Effect, Holds};
 
@@ -107,9 +107,9 @@ methods! {
             on.add_keys(&request.key, &request.range_end);
         server_stream RangeStream: Readers, Read, Nothing, [];
         unary Put(pb::PutRequest) -> pb::PutResponse:
-            Writers, Write, Nothing, ["kv/put"], Change, on.add("key", &request.key);
+            Writers, Write, Nothing, ["kv/put"], Routine, on.add("key", &request.key);
         unary DeleteRange(pb::DeleteRangeRequest) -> pb::DeleteRangeResponse:
-            Writers, Write, Nothing, ["kv/deleterange"], Change,
+            Writers, Write, Nothing, ["kv/deleterange"], Routine,
             on.add_keys(&request.key, &request.range_end);
         unary Txn(pb::TxnRequest) -> pb::TxnResponse:
             Writers, Write, Nothing, ["kv/txn"], category_of(request), on.add_txn(request);
@@ -123,10 +123,10 @@ methods! {
     }
     "etcdserverpb.Lease" {
         unary LeaseGrant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse:
-            Users, Write, Nothing, ["lease/grant"], Change,
+            Users, Write, Nothing, ["lease/grant"], Routine,
             on.add_id("lease", request.id.cast_unsigned());
         unary LeaseRevoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse:
-            Owners, Free, Nothing, ["lease/revoke", "kv/lease/revoke"], Change,
+            Owners, Free, Nothing, ["lease/revoke", "kv/lease/revoke"], Routine,
             on.add_id("lease", request.id.cast_unsigned());
         bidi_stream LeaseKeepAlive: Owners, Keepalive, Stream, ["lease/keepalive"];
         // The response has the keys of the lease only for clients that may read them.
@@ -220,22 +220,22 @@ methods! {
     }
     "v3lockpb.Lock" {
         unary Lock(lock::LockRequest) -> lock::LockResponse:
-            Participants, Write, Waiter, ["lock/lock"], Change, on.add("lock", &request.name);
+            Participants, Write, Waiter, ["lock/lock"], Routine, on.add("lock", &request.name);
         unary Unlock(lock::UnlockRequest) -> lock::UnlockResponse:
-            Owners, Free, Nothing, ["lock/unlock"], Change, on.add("key", &request.key);
+            Owners, Free, Nothing, ["lock/unlock"], Routine, on.add("key", &request.key);
     }
     "v3electionpb.Election" {
         unary Campaign(election::CampaignRequest) -> election::CampaignResponse:
-            Participants, Write, Waiter, ["election/campaign"], Change,
+            Participants, Write, Waiter, ["election/campaign"], Routine,
             on.add("election", &request.name);
         unary Proclaim(election::ProclaimRequest) -> election::ProclaimResponse:
-            Owners, Write, Nothing, ["election/proclaim"], Change,
+            Owners, Write, Nothing, ["election/proclaim"], Routine,
             on.add_leader(request.leader.as_ref());
         unary Leader(election::LeaderRequest) -> election::LeaderResponse:
             Readers, Read, Nothing, ["election/leader"], Read, on.add("election", &request.name);
         server_stream Observe: Readers, Read, Stream, ["election/observe"];
         unary Resign(election::ResignRequest) -> election::ResignResponse:
-            Owners, Free, Nothing, ["election/resign"], Change,
+            Owners, Free, Nothing, ["election/resign"], Routine,
             on.add_leader(request.leader.as_ref());
     }
 }

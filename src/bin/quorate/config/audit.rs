@@ -24,7 +24,9 @@ pub(super) struct AuditFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Scope {
-    /// Changes, logins, backups, and requests without permission.
+    /// Administration, releases, logins, reads of secrets, and requests without permission.
+    Admin,
+    /// Also ordinary writes of keys, sessions, claims, counters, messages and reports.
     Changes,
     /// All requests, also reads.
     All,
@@ -38,6 +40,7 @@ impl AuditFlags {
             path => AuditTarget::File(path.clone()),
         };
         let scope = match self.audit_log_scope {
+            Scope::Admin => AuditScope::Admin,
             Scope::Changes => AuditScope::Changes,
             Scope::All => AuditScope::All,
         };

@@ -14,34 +14,34 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Barriers);
             barrier::show: Readers, Read, Waiter, scope "read", audit Read;
-            barrier::hold: Participants, Write, Nothing, scope "acquire", audit Change;
-            barrier::release: Participants, Write, Nothing, scope "acquire", audit Change;
+            barrier::hold: Participants, Write, Nothing, scope "acquire", audit Routine;
+            barrier::release: Participants, Write, Nothing, scope "acquire", audit Routine;
         },
         parties::list_double(),
         routes! {
             Target::Resource(ResourceKind::DoubleBarriers);
             parties::show_double: Readers, Read, Nothing, scope "read", audit Read;
             deletion::double_barrier: Participants, Write, Nothing, scope "acquire", audit Change;
-            double::create: Participants, Write, Waiter, scope "acquire", audit Change;
-            double::enter: Owners, Write, Waiter, scope "acquire", audit Change;
-            double::leave: Owners, Free, Waiter, scope "acquire", audit Change;
+            double::create: Participants, Write, Waiter, scope "acquire", audit Routine;
+            double::enter: Owners, Write, Waiter, scope "acquire", audit Routine;
+            double::leave: Owners, Free, Waiter, scope "acquire", audit Routine;
         },
         parties::list_cyclic(),
         routes! {
             Target::Resource(ResourceKind::CyclicBarriers);
             parties::show_cyclic: Readers, Read, Nothing, scope "read", audit Read;
             deletion::cyclic_barrier: Participants, Write, Nothing, scope "acquire", audit Change;
-            cyclic::create: Participants, Write, Waiter, scope "acquire", audit Change;
-            cyclic::arrive: Owners, Write, Waiter, scope "acquire", audit Change;
-            cyclic::withdraw: Owners, Free, Nothing, scope "acquire", audit Change;
+            cyclic::create: Participants, Write, Waiter, scope "acquire", audit Routine;
+            cyclic::arrive: Owners, Write, Waiter, scope "acquire", audit Routine;
+            cyclic::withdraw: Owners, Free, Nothing, scope "acquire", audit Routine;
         },
         latch::list(),
         routes! {
             Target::Resource(ResourceKind::Latches);
             latch::show: Readers, Read, Waiter, scope "read", audit Read;
-            latch::set: Participants, Write, Nothing, scope "acquire", audit Change;
+            latch::set: Participants, Write, Nothing, scope "acquire", audit Routine;
             latch::drop_latch: Participants, Write, Nothing, scope "acquire", audit Change;
-            latch::count_down: Participants, Write, Nothing, scope "acquire", audit Change;
+            latch::count_down: Participants, Write, Nothing, scope "acquire", audit Routine;
         },
     ]
     .concat()

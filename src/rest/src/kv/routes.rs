@@ -10,8 +10,8 @@ pub(crate) fn table() -> Vec<Route> {
         Target::Keys;
         list::list: Readers, Read, Nothing, scope "read", audit Read;
         kv::show: Readers, Read, Waiter, scope "read", audit Read;
-        write::put: Writers, Write, Nothing, scope "write", audit Change;
-        write::delete: Writers, Write, Nothing, scope "write", audit Change;
+        write::put: Writers, Write, Nothing, scope "write", audit Routine;
+        write::delete: Writers, Write, Nothing, scope "write", audit Routine;
         watch::watch: Readers, Read, Stream, scope "read", audit Read;
     }
 }

@@ -1,30 +1,86 @@
-//! Entries of this API in the audit log: method, path and outcome.
+//! Entries of this API in the audit log: what a request does, where, and its outcome.
+
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
-use server::audit::{Category, Entry, Outcome, SharedOrigin};
+use serde::Deserialize;
+use server::TokenGrant;
+use server::audit::{Category, Details, Entry, Outcome, SharedOrigin};
 
 use crate::middleware::envelope::REVISION;
-use crate::operation::Operation;
+use crate::operation::{Operation, namespace_in};
 use crate::problem::{Kind, Problem};
+use crate::request::query;
+
+/// Length in characters at which the reason for `force` is cut.
+const REASON_CHARS_MAX: usize = 1024;
+
+/// An extension of the response that creates a token: its record, without the token itself.
+#[derive(Clone)]
+pub(crate) struct CreatedToken(pub(crate) serde_json::Value);
+
+/// The only parameters that reach the log. Others may be credentials or values.
+#[derive(Default, Deserialize)]
+struct AuditedParams {
+    dry_run: Option<bool>,
+    force: Option<bool>,
+    reason: Option<String>,
+    secrets: Option<String>,
+}
 
 /// Begins the entry of a request, if there is an audit log. A request without an operation changes
 /// nothing.
-pub(crate) fn begin(operation: Option<&Operation>, request: &Request) -> Option<Entry> {
+pub(crate) fn begin(operation: Option<&'static Operation>, request: &Request) -> Option<Entry> {
     let trail = SharedOrigin::from_extensions(request.extensions())?;
     let path: Vec<u8> = percent_decode_str(request.uri().path()).collect();
-    let category = operation.map_or(Category::Read, |operation| operation.facts.audit);
-    Some(Entry::from_http(
-        trail,
-        request.method().clone(),
-        path,
-        category,
-    ))
+    let details = operation.map_or_else(Details::default, |operation| details(operation, request));
+    let category = if details.force || details.reveals_secrets {
+        Category::Change
+    } else {
+        operation.map_or(Category::Read, |operation| operation.facts.audit)
+    };
+    let method = request.method().clone();
+    Some(Entry::from_http(trail, method, path, category, details))
+}
+
+/// Ignores parameters that the operation lacks, so that no client disguises a change as a dry run.
+fn details(operation: &'static Operation, request: &Request) -> Details {
+    let params: AuditedParams = query::peek(request.uri()).unwrap_or_default();
+    let force = params.force == Some(true) && operation.takes("force");
+    let reason = params.reason.filter(|_| force);
+    Details {
+        operation: Some(&operation.id),
+        dry_run: params.dry_run == Some(true) && operation.takes("dry_run"),
+        reveals_secrets: params.secrets.as_deref() == Some("reveal") && operation.takes("secrets"),
+        force,
+        force_reason: reason.map(|reason| reason.chars().take(REASON_CHARS_MAX).collect()),
+        created_token: None,
+    }
+}
+
+/// Records the namespace of an authenticated request: that of its path, or else of its token.
+pub(crate) fn record_namespace(operation: Option<&Operation>, request: &Request) {
+    let extensions = request.extensions();
+    if let Some(trail) = extensions.get::<SharedOrigin>()
+        && operation.is_some_and(|operation| operation.facts.target.is_in_namespace())
+    {
+        let token = extensions.get::<Arc<TokenGrant>>();
+        let home = token.map(|token| token.home.clone()).unwrap_or_default();
+        if let Some(namespace) = namespace_in(request.uri(), home) {
+            trail.set_namespace(namespace);
+        }
+    }
 }
 
 /// Logs a request with its outcome.
-pub(crate) fn end(entry: Entry, response: &Response) {
+pub(crate) fn end(mut entry: Entry, response: &Response) {
+    if let Some(CreatedToken(record)) = response.extensions().get()
+        && let Some(details) = entry.details_mut()
+    {
+        details.created_token = Some(record.clone());
+    }
     let revision = response
         .headers()
         .get(REVISION)

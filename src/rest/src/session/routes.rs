@@ -8,10 +8,10 @@ use crate::session::{self, events, list};
 pub(crate) fn table() -> Vec<Route> {
     routes! {
         Target::Sessions;
-        session::open: Participants, Write, Nothing, scope "acquire", audit Change;
+        session::open: Participants, Write, Nothing, scope "acquire", audit Routine;
         session::show: Readers, Read, Nothing, scope "read", audit Read;
-        session::close: Owners, Free, Nothing, scope "acquire", audit Change;
-        session::create: Participants, Write, Nothing, scope "acquire", audit Change;
+        session::close: Owners, Free, Nothing, scope "acquire", audit Routine;
+        session::create: Participants, Write, Nothing, scope "acquire", audit Routine;
         list::list: Readers, Read, Nothing, scope "read", audit Read;
         session::keep_alive: Owners, Keepalive, Nothing, scope "acquire", audit Read;
         events::follow: Owners, Keepalive, Stream, scope "acquire", audit Read;

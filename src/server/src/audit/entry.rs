@@ -1,11 +1,14 @@
 //! A line of the audit log. It begins with the request, and is written with the response.
 
+use std::ops::Not;
+
 use bytes::Bytes;
 use model::Rejection;
+use recipes::names::Namespace;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::log::{AuditScope, now};
+use super::log::now;
 use super::objects::{AuditedRequest, AuditedResponse, Category, Object, Objects};
 use super::request_origin::SharedOrigin;
 use crate::methods::Method;
@@ -28,7 +31,30 @@ struct Draft {
 #[derive(Debug)]
 enum Action {
     Call(Method),
-    Http(http::Method),
+    Http(http::Method, Details),
+}
+
+/// What a REST request does, beyond its method and its path.
+#[derive(Debug, Default, Serialize)]
+pub struct Details {
+    /// The id of the operation in the OpenAPI document.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<&'static str>,
+    /// Whether the request only checks a change.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub dry_run: bool,
+    /// Whether it asks for secrets in the clear.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub reveals_secrets: bool,
+    /// Whether it overrides another client.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub force: bool,
+    /// The caller's reason for that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub force_reason: Option<String>,
+    /// The record of the token that it created, without the token itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_token: Option<serde_json::Value>,
 }
 
 /// The outcome of a request.
@@ -54,6 +80,10 @@ struct LogLine<'a> {
     address: String,
     via: &'static str,
     action: String,
+    #[serde(flatten)]
+    details: Option<&'a Details>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
     #[serde(skip_serializing_if = "<[Object]>::is_empty")]
     on: &'a [Object],
     #[serde(skip_serializing_if = "is_zero")]
@@ -96,15 +126,24 @@ impl Entry {
         method: http::Method,
         path: impl Into<Bytes>,
         category: Category,
+        details: Details,
     ) -> Self {
         let mut objects = Objects::default();
         objects.add::<Bytes>("path", &path.into());
         Self(Some(Box::new(Draft {
             trail,
-            action: Action::Http(method),
+            action: Action::Http(method, details),
             objects,
             category,
         })))
+    }
+
+    /// The details of a REST request, which its response may complete.
+    pub fn details_mut(&mut self) -> Option<&mut Details> {
+        match &mut self.0.as_mut()?.action {
+            Action::Call(_) => None,
+            Action::Http(_, details) => Some(details),
+        }
     }
 
     /// Writes the line of a call with one response, which is `result`.
@@ -145,8 +184,7 @@ impl Drop for Entry {
 impl Draft {
     fn write(&self, outcome: &Outcome, revision: Option<i64>) {
         let origin = &*self.trail.origin;
-        let matters = self.category == Category::Change || matches!(outcome, Outcome::Denied(_));
-        if !matters && origin.audit.scope == AuditScope::Changes {
+        if !origin.audit.scope.includes(self.category) && !matches!(outcome, Outcome::Denied(_)) {
             return;
         }
         let (result, reason) = match outcome {
@@ -161,14 +199,19 @@ impl Draft {
             certificate: origin.certificate.as_deref(),
             address: origin.address.to_string(),
             via: match self.action {
-                Action::Http(_) => "rest",
+                Action::Http(..) => "rest",
                 Action::Call(_) if self.trail.is_translated => "json",
                 Action::Call(_) => "grpc",
             },
             action: match &self.action {
                 Action::Call(method) => method.to_string(),
-                Action::Http(method) => method.to_string(),
+                Action::Http(method, _) => method.to_string(),
             },
+            details: match &self.action {
+                Action::Call(_) => None,
+                Action::Http(_, details) => Some(details),
+            },
+            namespace: origin.namespace.get().map(Namespace::as_str),
             on: &self.objects.named,
             and_more: self.objects.more,
             result,

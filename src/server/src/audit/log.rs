@@ -15,6 +15,8 @@ use parking_lot::{Condvar, Mutex};
 use prometheus_client::metrics::counter::Counter;
 use time::OffsetDateTime;
 
+use super::objects::Category;
+
 /// Capacity of the queue in bytes. Further lines are lost.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -33,11 +35,23 @@ pub enum AuditTarget {
 /// The requests in the audit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AuditScope {
-    /// Changes, logins, backups, and all requests that were denied.
+    /// Requests of [`Category::Change`], and all that were denied.
+    Admin,
+    /// Also ordinary writes.
     #[default]
     Changes,
     /// All requests.
     All,
+}
+
+impl AuditScope {
+    pub(super) fn includes(self, category: Category) -> bool {
+        match category {
+            Category::Change => true,
+            Category::Routine => self != Self::Admin,
+            Category::Read => self == Self::All,
+        }
+    }
 }
 
 /// An open audit log. Cheap to clone; all clones share the destination.

@@ -14,7 +14,7 @@ mod log;
 mod objects;
 mod request_origin;
 
-pub use entry::{Entry, Outcome};
+pub use entry::{Details, Entry, Outcome};
 pub use log::{Audit, AuditScope, AuditTarget};
 pub(crate) use objects::category_of;
 pub use objects::{AuditedRequest, AuditedResponse, Category, Objects};

@@ -23,7 +23,9 @@ const NAME_BYTES_MAX: usize = 256;
 pub enum Category {
     /// A request that only reads.
     Read,
-    /// A request that changes something, lets a user in, or hands out the whole store.
+    /// An ordinary write of a key, a session, a claim, a counter, a message or a report.
+    Routine,
+    /// Any other change, a login, or a request that hands out secrets or the whole store.
     Change,
 }
 
@@ -128,10 +130,10 @@ pub(crate) fn category_of(txn: &pb::TxnRequest) -> Category {
     let writes = |op: &Op| match op {
         Op::RequestRange(_) => false,
         Op::RequestPut(_) | Op::RequestDeleteRange(_) => true,
-        Op::RequestTxn(nested) => category_of(nested) == Category::Change,
+        Op::RequestTxn(nested) => category_of(nested) == Category::Routine,
     };
     if ops(txn).any(writes) {
-        Category::Change
+        Category::Routine
     } else {
         Category::Read
     }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use http::Extensions;
+use recipes::names::Namespace;
 
 use super::log::Audit;
 
@@ -23,6 +24,7 @@ pub(super) struct Origin {
     /// The common name in the client certificate of the connection.
     pub(super) certificate: Option<String>,
     pub(super) user: OnceLock<String>,
+    pub(super) namespace: OnceLock<Namespace>,
 }
 
 impl SharedOrigin {
@@ -33,6 +35,7 @@ impl SharedOrigin {
             address,
             certificate,
             user: OnceLock::new(),
+            namespace: OnceLock::new(),
         };
         Self {
             origin: Arc::new(origin),
@@ -57,6 +60,11 @@ impl SharedOrigin {
         if let Some(trail) = extensions.get::<Self>() {
             trail.is_of(user);
         }
+    }
+
+    /// Records the namespace of the request, which its path need not name.
+    pub fn set_namespace(&self, namespace: Namespace) {
+        self.origin.namespace.get_or_init(|| namespace);
     }
 
     /// Records that the request continues as a gRPC call.
