@@ -106,10 +106,6 @@ pub(crate) fn add(api: &mut OpenApi) {
                         .insert(kind.to_owned(), RefOr::Ref(example));
                 }
                 ("application/octet-stream", _) => content.example = text_of("value"),
-                ("application/yaml", _) => {
-                    let sets = "sets:\n- app: shop\n  env: prod\n  values:\n    pool.size: 50\n";
-                    content.example = Some(sets.into());
-                }
                 // The operation has its own example.
                 _ if content.example.is_some() => {}
                 (EVENT_STREAM | NDJSON, _) => {

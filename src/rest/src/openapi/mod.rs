@@ -4,9 +4,12 @@
 //! have in common, and examples. `openapi/openapi.json` is the golden file (`make openapi`), so
 //! every change of the API appears in a diff.
 
+mod claims;
+mod common_errors;
 mod examples;
 mod kinds;
 mod streams;
+mod texts;
 
 use axum::http::Method;
 use serde::{Serialize, Serializer};
@@ -22,7 +25,7 @@ use utoipa::openapi::{
 };
 
 use crate::config::flags::events::RefetchEvent;
-use crate::config::watch::{ConfigChange, ConfigReset, ItemChange};
+use crate::config::watch::{ConfigChange, ConfigReset, ConfigSnapshot, ItemChange};
 use crate::election::events::{Candidates, NoLeader};
 use crate::events::framing::{AuthExpired, Goaway};
 use crate::events::resume::{CursorReset, Progress};
@@ -51,7 +54,7 @@ const INTRODUCTION: &str = include_str!("introduction.md");
         Changes, KeyChange, Snapshot, Reset, Progress, LostClaim, Candidates, NoLeader,
         LockFree, LockHeld, LockQueue, CursorReset, ListPart, ListChange, Goaway, AuthExpired,
         RevokeRequested, SessionEnded, ProblemDocument, ConfigChange, ConfigReset, ItemChange,
-        RefetchEvent
+        ConfigSnapshot, RefetchEvent
     )),
     tags(
         (
@@ -136,7 +139,7 @@ fn head() -> OpenApi {
     api.servers = Some(vec![
         ServerBuilder::new()
             .url(BASE)
-            .description(Some("Namespace `default`, or that of the access token"))
+            .description(Some("The default namespace, or that of the access token"))
             .build(),
         ServerBuilder::new()
             .url(BASE_OF_NAMESPACE)
@@ -147,7 +150,8 @@ fn head() -> OpenApi {
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
         .description(Some(
-            "A user's token from `POST /v3/auth/authenticate`, or an OIDC access token",
+            "A service token from `quorate token create NAME`, an OIDC access token, or the token \
+             of a user's login",
         ));
     api.components
         .get_or_insert_default()
@@ -159,8 +163,13 @@ fn head() -> OpenApi {
 fn describe(route: &Route) -> OpenApi {
     let facts = route.operation.facts;
     let mut api = (route.describe)();
+    if let Some(kind) = facts.target.resource_kind() {
+        claims::narrow(&mut api, kind);
+    }
     for item in api.paths.paths.values_mut() {
         for (_, operation) in operations(item) {
+            texts::finish(operation, facts);
+            common_errors::add(operation, &route.operation);
             finish_operation(operation);
             operation.security = security(facts);
             let extensions = operation.extensions.get_or_insert_default();
@@ -332,7 +341,7 @@ mod tests {
         );
     }
 
-    fn all_operations(document: &mut OpenApi) -> Vec<(String, Operation)> {
+    pub(super) fn all_operations(document: &mut OpenApi) -> Vec<(String, Operation)> {
         let paths = document.paths.paths.iter_mut();
         paths
             .flat_map(|(path, item)| {

@@ -67,7 +67,7 @@ const EVENTS: [(&str, &[Event]); 8] = [
     (
         "watchConfig",
         &[
-            ("snapshot", "ConfigDocument"),
+            ("snapshot", "ConfigSnapshot"),
             ("release", "ConfigChange"),
             ("progress", "Progress"),
             ("reset", "ConfigReset"),
@@ -94,7 +94,8 @@ const EVENTS: [(&str, &[Event]); 8] = [
 
 /// The response of every stream.
 const DESCRIPTION: &str = "An endless stream of events: server-sent events, or lines of JSON \
-    (`{event, id, data}`) with `Accept: application/x-ndjson`";
+    (`{event, id, data}`) with `Accept: application/x-ndjson`. With `Accept: text/event-stream`, \
+    a temporary problem has this status too, with `Retry-After` and one event `goaway`";
 
 /// The header in which an event source sends the last id.
 const LAST_EVENT_ID: &str = "Last-Event-ID";

@@ -8,7 +8,8 @@ const claim = (page) => page.locator("#operations-locks-createLockClaim");
 export async function fillInClaim(page, space) {
   await page.locator("#servers").selectOption("/v1/ns/{ns}");
   await page.locator("input[data-variable=ns]").fill(space.name);
-  await page.getByRole("link", { name: "locks", exact: true }).click();
+  await page.getByRole("searchbox").fill("lock");
+  await page.locator("#operations-kv-putKey").waitFor({ state: "detached" });
   await claim(page).locator(".opblock-summary-method").click();
   await claim(page).locator("textarea", { hasText: "ttl" }).waitFor();
 }
@@ -45,12 +46,12 @@ export const checks = {
     if (await menu.isVisible()) await menu.click();
     await page.getByRole("link", { name: "API reference" }).click();
     await page.getByText("Distributed locks, leader election").waitFor();
-    assert.deepEqual(
-      await page.locator(".opblock-tag > a").allInnerTexts(),
-      tags.map(({ name }) => name),
-    );
+    const shown = await page.locator(".opblock-tag > a").allInnerTexts();
+    assert.deepEqual(shown.slice(0, 3), ["locks", "elections", "configuration"]);
+    assert.deepEqual(shown.sort(), tags.map(({ name }) => name).sort());
+    const { y } = await page.locator(".opblock").first().boundingBox();
+    assert.ok(y < page.viewportSize().height, "the first screen has no operation");
 
-    await page.getByRole("link", { name: "locks", exact: true }).click();
     await page
       .locator("#operations-locks-followLock .opblock-summary-method")
       .click();
@@ -62,7 +63,7 @@ export const checks = {
     await schemas.getByText("token", { exact: true }).waitFor();
   },
 
-  "/docs takes a lock without a token": async (page, space) => {
+  "/docs finds and takes a lock without a token": async (page, space) => {
     await page.goto(`${member}/docs`);
     await fillInClaim(page, space);
     assert.equal(await execute(page), 201);

@@ -20,10 +20,10 @@ const WAITING_MAX: u32 = 100_000;
 const META_BYTES_MAX: usize = 4096;
 
 bodies! {
-    /// A claim for an open session. All fields are optional.
+    /// A claim for an open session.
     #[schema(example = json!({"wait": "30s"}))]
     ClaimRequest,
-    /// A claim, and the new session that owns it. Only `ttl` is required.
+    /// A claim, and the new session that owns it. It needs a `ttl`.
     #[schema(example = json!({"ttl": "60s", "name": "billing-7", "wait": "30s"}))]
     NewClaimRequest,
     {

@@ -49,7 +49,7 @@ macro_rules! claims_of {
         pub(crate) mod $module {
             use super::*;
 
-            /// Acquires a lock with a new session. The session ends with the claim. Extend both
+            /// Acquires {kind} with a new session. The session ends with the claim. Extend both
             /// with `POST …/sessions/{session}/keepalive`.
             #[utoipa::path(
                 post,
@@ -80,7 +80,7 @@ macro_rules! claims_of {
                     (status = 404, description = "`semaphore-not-found`"),
                     (
                         status = 409,
-                        description = "`lock-held`, `queue-full`, `claim-lost` or \
+                        description = "`lock-held`, `queue-full`, `claim-lost`, \
                             `permits-exceed-limit`"
                     ),
                 )
@@ -91,7 +91,7 @@ macro_rules! claims_of {
                 claim::claim(request).await
             }
 
-            /// Acquires a lock for an open session. A repetition finds the same position and the
+            /// Acquires {kind} for an open session. A repetition finds the same position and the
             /// same token.
             #[utoipa::path(
                 put,
@@ -132,8 +132,8 @@ macro_rules! claims_of {
                     (status = 404, description = "`session-not-found`, `semaphore-not-found`"),
                     (
                         status = 409,
-                        description = "`lock-held`, `queue-full`, `claim-lost`, `claim-conflict` \
-                            or `permits-exceed-limit`"
+                        description = "`lock-held`, `queue-full`, `claim-lost`, `claim-conflict`, \
+                            `permits-exceed-limit`"
                     ),
                 )
             )]
@@ -143,8 +143,8 @@ macro_rules! claims_of {
                 claim::claim(request).await
             }
 
-            /// Shows a session's claim. With `wait` the response comes as soon as the claim holds;
-            /// with `If-None-Match` too, as soon as its state differs from that tag.
+            /// Shows a session's claim on {kind}. With `wait` the response comes as soon as the
+            /// claim holds; with `If-None-Match` too, as soon as its state differs from that tag.
             #[utoipa::path(
                 get,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
@@ -180,7 +180,7 @@ macro_rules! claims_of {
                 claim::show(rest, caller, of, wait.duration()?, headers).await
             }
 
-            /// Changes the mode or the `meta` of a claim.
+            /// Changes a claim on {kind}.
             #[utoipa::path(
                 patch,
                 path = concat!("/", $tag, "/{name}/claims/{session}"),
@@ -212,7 +212,7 @@ macro_rules! claims_of {
                 changes::amend(rest, caller, of, headers, patch).await
             }
 
-            /// Releases a lock, or withdraws a claim that waits. With `If-Match` it releases only a
+            /// Releases {kind}, or withdraws a claim that waits. With `If-Match` it releases only a
             /// claim with this token, so that a repetition cannot release a newer claim. With
             /// `force` it breaks the claim of another client, and notifies the session. A
             /// repetition is safe.
@@ -263,7 +263,7 @@ macro_rules! claims_of {
                 }
             }
 
-            /// Asks a session to release its claim, with the event `revoke-requested` in its
+            /// Asks a session to release {kind}. It gets the event `revoke-requested` in its
             /// stream. The claim stays.
             #[utoipa::path(
                 post,

@@ -1,0 +1,91 @@
+//! The summary and the description of an operation, from the doc comment of its handler.
+//!
+//! The first sentence is the summary. A handler for several kinds of resources writes `{kind}` for
+//! "a lock", and `{kinds}` for "locks".
+
+use server::Callers;
+use utoipa::openapi::path::Operation;
+
+use crate::operation::Facts;
+
+/// Moves all but the first sentence to the description, and ends that with the required scope.
+pub(super) fn finish(operation: &mut Operation, facts: Facts) {
+    let mut paragraph = operation
+        .summary
+        .take()
+        .unwrap_or_default()
+        .replace('\n', " ");
+    if let Some(kind) = facts.target.resource_kind() {
+        let (name, _) = kind.name_and_need();
+        paragraph = paragraph
+            .replace("{kind}", name)
+            .replace("{kinds}", &plural(name));
+    }
+    let (summary, rest) = paragraph.split_once(". ").unwrap_or((&paragraph, ""));
+    let description = operation.description.take().unwrap_or_default();
+    let scope = format!("**Scope:** {}.", scope(facts));
+    let mut paragraphs = vec![rest, &description, &scope];
+    paragraphs.retain(|paragraph| !paragraph.is_empty());
+    operation.summary = Some(summary.trim_end_matches('.').to_owned());
+    operation.description = Some(paragraphs.join("\n\n"));
+}
+
+/// The plural of a name with an article.
+fn plural(name: &str) -> String {
+    let noun = name.split_once(' ').map_or(name, |(_, noun)| noun);
+    let ending = if noun.ends_with("ch") { "es" } else { "s" };
+    format!("{noun}{ending}")
+}
+
+fn scope(facts: Facts) -> String {
+    let scope = facts.scope_verb.and_then(|verb| facts.target.scope(verb));
+    match (scope, facts.callers) {
+        (Some(scope), _) if facts.target.accepts_any_kind() => {
+            format!("`{scope}`, or the like for another kind of resource")
+        }
+        (Some(scope), _) => format!("`{scope}`"),
+        (None, Callers::Admins) => "`cluster:admin`".to_owned(),
+        (None, Callers::Everybody) => "none; the request needs no token".to_owned(),
+        (None, _) => "any".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use crate::openapi::tests::{all_operations, document};
+
+    #[test]
+    fn summaries_are_distinct_plain_and_short() {
+        let mut seen = BTreeSet::new();
+        let wrong: Vec<_> = all_operations(&mut document())
+            .into_iter()
+            .map(|(_, operation)| operation.summary.unwrap())
+            .filter(|summary| {
+                !(1..=80).contains(&summary.chars().count())
+                    || summary.contains(['`', '{', '*'])
+                    || !seen.insert(summary.clone())
+            })
+            .collect();
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    }
+
+    #[test]
+    fn an_operation_names_its_kind_and_its_scope() {
+        let mut paths = document().paths.paths;
+        let mut post = |path| paths.remove(path).unwrap().post.unwrap();
+        let claim = post("/semaphores/{name}/claims");
+        assert_eq!(
+            claim.summary.unwrap(),
+            "Acquires a semaphore with a new session"
+        );
+        assert!(claim.description.unwrap().ends_with("`sync:acquire`."));
+        assert!(
+            post("/tokens")
+                .description
+                .unwrap()
+                .ends_with("`cluster:admin`.")
+        );
+    }
+}
