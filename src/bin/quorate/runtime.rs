@@ -140,6 +140,7 @@ async fn run(
             "--jwt-issuers has no effect until authentication is on: `etcdctl auth enable`"
         );
     }
+    node.spawn("issuers", settings.api.access_tokens.clone().follow_file());
     let start_backups = |schedule| Scheduler::start(node.handle(), schedule);
     let backups = settings
         .backups
@@ -222,13 +223,18 @@ async fn run(
         _ => NotifyState::Stopping,
     }]);
     drop(backups);
+    let deadline = tokio::time::Instant::now() + STOP_MAX;
+    if ended.is_ok() {
+        // After the drain, the other members are busy with the clients of this one.
+        node.hand_over().await;
+    }
     let _ = stop.send(true);
     if ended.as_ref().is_err_and(node::Failure::is_disk_stall) {
         // A stop would wait for the disk. So can a drop, which joins the log's thread.
         std::mem::forget(node);
         return Ok(ended?);
     }
-    let drained = tokio::time::timeout(STOP_MAX, async {
+    let drained = tokio::time::timeout_at(deadline, async {
         while serving.join_next().await.is_some() {}
         audit.iter().for_each(Audit::close);
         let stopped = stop_in_task(node).await;

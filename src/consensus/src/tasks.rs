@@ -37,6 +37,8 @@ pub struct Tasks {
     phase: watch::Sender<Phase>,
     fault: FaultReport,
     running: Vec<JoinHandle<()>>,
+    /// The part of [`GRACE`] that hand-overs have used.
+    hand_over_time: Duration,
 }
 
 impl Tasks {
@@ -49,6 +51,7 @@ impl Tasks {
             phase: watch::Sender::new(Phase::Starting),
             fault,
             running: Vec::new(),
+            hand_over_time: Duration::ZERO,
         }
     }
 
@@ -102,6 +105,19 @@ impl Tasks {
         });
     }
 
+    /// Transfers the leadership, if this member has it, and accepts no later transfer. All calls
+    /// together take at most two seconds, which count towards [`Self::shutdown`].
+    pub fn hand_over(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(handle) = &self.handle else { return };
+            handle.record_stop();
+            let begun = Instant::now();
+            let deadline = begun + HAND_OVER.saturating_sub(self.hand_over_time);
+            let _ = timeout_at(deadline, handle.hand_over(|_| true, deadline)).await;
+            self.hand_over_time += begun.elapsed();
+        })
+    }
+
     /// Stops in reverse order. A leader hands over, so that the cluster continues without an
     /// election. Then new proposals are refused, those in progress are completed, and the state is
     /// flushed, so that the next start has nothing to replay. At last openraft, the tasks and the
@@ -116,11 +132,9 @@ impl Tasks {
     }
 
     async fn end(mut self) -> Result<(), Error> {
-        let deadline = Instant::now() + GRACE;
-        if let Some(handle) = self.handle.take() {
-            handle.record_stop();
-            handle.hand_over(|_| true, Instant::now() + HAND_OVER).await;
-        }
+        self.hand_over().await;
+        self.handle = None;
+        let deadline = Instant::now() + GRACE.saturating_sub(self.hand_over_time);
         let _ = timeout_at(deadline, self.admission.drained()).await;
         if let Some(raft) = &self.raft
             && timeout_at(deadline, machine::flush(raft)).await.is_err()

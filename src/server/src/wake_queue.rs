@@ -4,6 +4,8 @@
 //! order, so the tasks of other tenants would wait behind all of them. Instead, the runtime gets a
 //! few tasks of each tenant at a time, and the others wait in the queue of their tenant.
 //! Without authentication, all clients are one tenant.
+//!
+//! TLS handshakes have a queue of their own, because the clients of a failed member arrive together.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -84,6 +86,16 @@ impl WakeQueues {
 }
 
 impl WakeQueue {
+    /// Runs `work` in this queue. A permit lasts for one poll, so work that waits holds none.
+    pub(crate) async fn run<T>(self: &Arc<Self>, work: impl Future<Output = T>) -> T {
+        Arc::clone(self).join();
+        // The first poll needs a permit too.
+        tokio::task::yield_now().await;
+        let output = work.await;
+        Self::leave();
+        output
+    }
+
     /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
     fn join(self: Arc<Self>) {
         _ = CURRENT.try_with(|task| task.position.lock().queue = Some(self));
@@ -237,6 +249,28 @@ mod tests {
         assert!(other.await.unwrap() <= PERMITS_MAX);
         futures::future::try_join_all(tasks).await.unwrap();
         assert_eq!(ran.load(Ordering::Relaxed), TASKS);
+    }
+
+    #[tokio::test]
+    async fn another_task_does_not_wait_for_a_burst_of_new_work() {
+        let queue = Arc::<WakeQueue>::default();
+        let ran = Arc::<AtomicUsize>::default();
+        let start = |_| {
+            let queue = Arc::clone(&queue);
+            let ran = Arc::clone(&ran);
+            tokio::spawn(Queueable::new(async move {
+                let work = async {
+                    let before = ran.fetch_add(1, Ordering::Relaxed);
+                    let other = tokio::spawn(async move { ran.load(Ordering::Relaxed) });
+                    other.await.unwrap() - before
+                };
+                let ran_first = queue.run(work).await;
+                assert!(ran_first <= PERMITS_MAX, "{ran_first}");
+                assert!(CURRENT.with(|task| task.position.lock().queue.is_none()));
+            }))
+        };
+        let tasks: Vec<_> = (0..TASKS).map(start).collect();
+        futures::future::try_join_all(tasks).await.unwrap();
     }
 
     #[tokio::test]

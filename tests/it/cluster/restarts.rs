@@ -2,10 +2,41 @@
 
 use rustix::process::Signal;
 use testkit::TIMEOUT;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::load::retries;
+use super::members::{Cluster, LONG_ELECTION_TIMEOUT};
 use super::program::Program;
 use super::run::{Run, longest_gap, report};
+
+#[tokio::test]
+async fn a_leader_hands_over_before_it_drains_its_clients() {
+    let mut cluster = Cluster::start(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
+    cluster.agree().await;
+    let leader = cluster.leader().await;
+    let leader = &mut cluster.members[leader];
+    let address = leader.client_url.trim_start_matches("http://");
+    // The body never comes, so the drain lasts until its deadline.
+    let head = format!(
+        "PUT /v1/kv/k HTTP/1.1\r\nhost: {address}\r\ncontent-length: 1\r\n\
+         expect: 100-continue\r\n\r\n"
+    );
+    let mut client = TcpStream::connect(address).await.unwrap();
+    client.write_all(head.as_bytes()).await.unwrap();
+    let mut status = [0; 12];
+    client.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 100");
+
+    leader.signal(Signal::TERM);
+    assert!(leader.ended().await.success());
+    let log = leader.output();
+    let position = |text: &str| log.find(text).expect(&log);
+    assert!(
+        position("the leadership over") < position("requests did not end in time"),
+        "{log}"
+    );
+}
 
 /// A leader transfers its leadership before it ends. Every write succeeds if its client repeats it
 /// at another member.

@@ -121,6 +121,12 @@ impl Node {
         }
     }
 
+    /// Prepares a stop: a leader transfers its leadership. The member still serves requests. Takes
+    /// at most two seconds, which count towards [`Node::stop`].
+    pub fn hand_over(&mut self) -> BoxFuture<'_, ()> {
+        self.consensus.hand_over()
+    }
+
     /// Begins the shutdown: streams end, and new requests are refused. Call [`Node::stop`] after
     /// the streams have ended.
     pub fn begin_shutdown(&self) {

@@ -26,6 +26,7 @@ pub(crate) mod unread_body;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::BoxError;
@@ -47,6 +48,7 @@ use crate::draining::Draining;
 use crate::options::Options;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
+use crate::wake_queue::WakeQueue;
 
 /// Buffer size of an HTTP/1 connection. A larger head is refused.
 const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
@@ -71,6 +73,8 @@ pub(crate) struct Connections {
     draining: Draining,
     head_deadline: Duration,
     tls: Option<Acceptor>,
+    /// Keeps a burst of handshakes from delaying Raft and keepalives.
+    handshakes: Arc<WakeQueue>,
     handshake_warnings: HandshakeWarnings,
     audit: Option<Audit>,
 }
@@ -91,6 +95,7 @@ impl Connections {
             draining,
             head_deadline,
             tls: None,
+            handshakes: Arc::default(),
             handshake_warnings: HandshakeWarnings::default(),
             audit,
         }
@@ -176,7 +181,7 @@ impl Connections {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let stream = timeout(self.head_deadline, handshake)
+        let stream = timeout(self.head_deadline, self.handshakes.run(Box::pin(handshake)))
             .await
             .inspect_err(|_| tracing::debug!("a TLS handshake took too long"))
             .ok()?
