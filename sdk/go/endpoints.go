@@ -49,18 +49,27 @@ func parseEndpoints(o clientOptions) (*endpoints, error) {
 		}
 		e.urls = append(e.urls, strings.TrimRight(text, "/"))
 	}
-	first := 0
 	if !o.endpointsInOrder {
-		first = rand.N(len(e.urls))
+		// The clients of a failed member then move to different ones.
+		rand.Shuffle(len(e.urls), func(i, j int) { e.urls[i], e.urls[j] = e.urls[j], e.urls[i] })
 	}
-	e.current.Store(e.newRoute(first))
+	e.current.Store(e.newRoute(0))
 	return e, nil
 }
 
-// leave moves to the next endpoint. It returns false if another request has done so.
-func (e *endpoints) leave(failed *route) bool {
+// afterCurrent returns a route to the endpoint that is offset positions after the current one.
+func (e *endpoints) afterCurrent(offset int) *route {
+	current := e.current.Load()
+	if index := (current.index + offset) % len(e.urls); index != current.index {
+		return e.newRoute(index)
+	}
+	return current
+}
+
+// leave moves to the endpoint at index. It returns false unless failed is the current route.
+func (e *endpoints) leave(failed *route, index int) bool {
 	defer failed.end(errMoved)
-	return e.current.CompareAndSwap(failed, e.newRoute((failed.index+1)%len(e.urls)))
+	return e.current.CompareAndSwap(failed, e.newRoute(index%len(e.urls)))
 }
 
 // returnTo moves to an earlier endpoint. It returns false if a failover has come first.

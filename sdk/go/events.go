@@ -15,15 +15,16 @@ import (
 // streamSilence is how long a stream may be silent. Members send a line every ten seconds.
 const streamSilence = 15 * time.Second
 
+const streamType = "application/x-ndjson"
+
+var errGoaway = errors.New("the member has sent goaway")
+
 // An Event is an item of a stream of the REST API.
 type Event struct {
 	Name string          `json:"event"`
 	ID   string          `json:"id"` // the cursor; not each event has one
 	Data json.RawMessage `json:"data"`
 }
-
-// isFarewell reports whether the member ends the stream in order, and expects a new one.
-func (e Event) isFarewell() bool { return e.Name == "goaway" || e.Name == "auth-expired" }
 
 // Events follows any stream of the REST API. The path is as for [Client.Request]. After a failure,
 // the stream resumes behind the last event that had an ID. Events named "part" come only together
@@ -67,6 +68,7 @@ func (s *subscription) run(ctx context.Context) error {
 			s.transport.observer.reporter(s.path)(err)
 		}
 		sleep(ctx, s.delays.next(), nil)
+		s.transport.reconnects.wait(ctx, func() bool { return !s.hasBegun })
 	}
 	return context.Cause(ctx)
 }
@@ -79,7 +81,7 @@ func (s *subscription) connect(ctx context.Context) error {
 	source := stream{route: route, path: s.path, cursor: s.cursor, silence: streamSilence}
 	return s.transport.read(ctx, source, func(event Event) bool {
 		s.hasBegun = true
-		if event.Name == "" || event.isFarewell() {
+		if event.Name == "" || event.Name == "auth-expired" {
 			return true
 		}
 		s.delays.reset()
@@ -111,7 +113,7 @@ func (t *transport) read(ctx context.Context, s stream, handle func(Event) bool)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(s.silence, func() { cancel(errSilent) })
 	defer watchdog.Stop()
-	header := http.Header{"Accept": {"application/x-ndjson"}}
+	header := http.Header{"Accept": {streamType}}
 	if s.cursor != "" {
 		header.Set("Last-Event-ID", s.cursor)
 	}
@@ -129,6 +131,9 @@ func (t *transport) read(ctx context.Context, s stream, handle func(Event) bool)
 		var event Event
 		if err == nil && len(bytes.TrimSpace(line)) > 0 {
 			err = json.Unmarshal(line, &event)
+		}
+		if event.Name == "goaway" {
+			err = errGoaway
 		}
 		if err != nil {
 			return t.fail(ctx, s.route, err)

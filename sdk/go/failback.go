@@ -12,7 +12,7 @@ const failbackInterval = 10 * time.Second
 
 // failBack returns to the first ready endpoint before the current one, until ctx ends.
 func (t *transport) failBack(ctx context.Context) {
-	isReady := func(url string) bool { return t.isReady(ctx, url) }
+	isReady := func(url string) bool { return t.probe(ctx, url+"/readyz") }
 	for ctx.Err() == nil {
 		sleep(ctx, failbackInterval, nil)
 		from := t.endpoints.current.Load()
@@ -23,10 +23,11 @@ func (t *transport) failBack(ctx context.Context) {
 	}
 }
 
-func (t *transport) isReady(ctx context.Context, url string) bool {
+// probe sends a GET without a token, and reports whether it got a 200.
+func (t *transport) probe(ctx context.Context, url string) bool {
 	ctx, cancel := context.WithTimeout(ctx, firstAttemptTimeout)
 	defer cancel()
-	probe, err := http.NewRequestWithContext(ctx, "GET", url+"/readyz", nil)
+	probe, err := http.NewRequestWithContext(ctx, "GET", url, nil)
 	if err != nil {
 		return false
 	}

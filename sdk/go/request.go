@@ -54,23 +54,14 @@ type request struct {
 	header http.Header
 	err    error // an invalid argument, which the transport returns
 
-	poll            time.Duration // how long the member may wait
-	attemptTimeout  time.Duration // The transport sets it.
-	sessionDeadline time.Time     // Only a keepalive has one.
-	isUrgent        bool          // A burst of other requests must not delay it.
+	poll           time.Duration // how long the member may wait
+	attemptTimeout time.Duration // The transport sets it.
+	isUrgent       bool          // A burst of other requests must not delay it.
+	logsInLocally  bool          // The member checks the password alone, so that a read needs no quorum.
 }
 
 func (r request) polling(wait time.Duration) request {
 	r.poll = wait
-	return r
-}
-
-// limitAttempt lets a keepalive's attempt take only a share of the session's remaining time.
-func (r request) limitAttempt(share float64) request {
-	if !r.sessionDeadline.IsZero() {
-		limit := time.Duration(share * float64(time.Until(r.sessionDeadline)))
-		r.attemptTimeout = min(r.attemptTimeout, max(limit, minBackoff))
-	}
 	return r
 }
 

@@ -228,11 +228,11 @@ func (s *session) open() error {
 	}
 	// The lease counts from the first attempt, so a slow opening has used it up.
 	if lease.untilKeepalive(readClocks()) <= 0 {
-		sent, err := s.keepAlive(time.Time{})
+		response, err := s.client.transport.do(s.ctx, s.request("POST", "/keepalive", nil))
 		if err != nil {
-			return err
+			return s.noteEnd(err)
 		}
-		lease.sent = sent
+		lease.sent = response.sentAt
 	}
 	s.locked(func() { s.lease = lease })
 	return nil
@@ -250,5 +250,9 @@ func (s *session) close() {
 		defer cancel()
 		_ = s.reconcile(ctx)
 	}
-	s.confirm(ctx, s.request("DELETE", "", nil))
+	query := ""
+	if s.hasMissedDeadline() {
+		query = "?lost=true"
+	}
+	s.confirm(ctx, s.request("DELETE", query, nil))
 }

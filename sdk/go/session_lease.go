@@ -97,23 +97,8 @@ func (s *session) renewWhenDue() error {
 	if err := s.check(); err != nil {
 		return err
 	}
-	sent, err := s.keepAlive(time.Now().Add(lease.untilDeadline(now)))
-	if err == nil {
-		s.locked(func() { s.lease.confirm(sent, readClocks()) })
-	}
-	return err
-}
-
-// keepAlive returns when it sent the attempt that a member has confirmed. The deadline is zero
-// while the session opens.
-func (s *session) keepAlive(deadline time.Time) (sent moment, err error) {
-	r := s.request("POST", "/keepalive", nil)
-	r.sessionDeadline = deadline
-	response, err := s.client.transport.do(s.ctx, r)
-	if err != nil {
-		return moment{}, s.noteEnd(err)
-	}
-	return response.sentAt, nil
+	s.renew(lease.untilDeadline(now))
+	return nil
 }
 
 // followEvents keeps the session's stream open.
@@ -125,7 +110,20 @@ func (s *session) followEvents() {
 			s.report(err)
 		}
 		sleep(s.ctx, delays.next(), nil)
+		s.client.transport.reconnects.wait(s.ctx, s.needsStream)
 	}
+}
+
+// needsStream reports whether a disconnect grace runs without the stream, or a waiter misses its grant.
+func (s *session) needsStream() bool {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	for _, claim := range s.claims {
+		if claim.token == 0 {
+			return true
+		}
+	}
+	return s.client.options.grace != nil
 }
 
 // readEvents reads one stream. Its end starts the disconnect grace, if the session has one. So

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,19 +27,16 @@ const (
 	maxProblemBytes     = 1 << 20
 )
 
-// Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
-const (
-	firstKeepaliveShare = 0.5
-	retryKeepaliveShare = 0.75
-)
-
 var errSilent = errors.New("the endpoint did not respond in time")
 
 // A transport sends requests, and retries them at all endpoints until their context ends.
 type transport struct {
 	http          http.Client
+	streams       http.Client // A stream must not take the idle connection of keepalives.
+	standbyDue    atomic.Pointer[time.Time]
 	namespace     string
 	endpoints     *endpoints
+	reconnects    reconnects
 	credentials   credentials
 	shortRequests permits
 	observer      *observer
@@ -55,10 +53,16 @@ func newTransport(o clientOptions, observer *observer) (*transport, error) {
 	if err != nil {
 		return nil, err
 	}
+	forStreams := o.roundTripper
 	if o.roundTripper == nil {
-		if o.roundTripper, err = newRoundTripper(o.caFile); err != nil {
+		own, err := newRoundTripper(o.caFile)
+		if err != nil {
 			return nil, err
 		}
+		unpooled := own.Clone()
+		unpooled.MaxIdleConnsPerHost = -1
+		o.roundTripper = own
+		forStreams = unpooled
 	}
 	t := &transport{
 		http: http.Client{
@@ -72,16 +76,17 @@ func newTransport(o clientOptions, observer *observer) (*transport, error) {
 		shortRequests: make(permits, maxShortRequests),
 		observer:      observer,
 	}
+	t.streams = t.http
+	t.streams.Transport = forStreams
 	if o.user != nil {
-		t.credentials.source = func(ctx context.Context) (string, error) {
-			return t.logIn(ctx, *o.user, o.password)
-		}
+		t.credentials.login = object{"name": *o.user, "password": o.password}
+		t.credentials.source = t.logIn
 	}
 	return t, nil
 }
 
 // newRoundTripper speaks HTTP/1.1. With HTTP/2, one hanging connection would stop all requests.
-func newRoundTripper(caFile string) (http.RoundTripper, error) {
+func newRoundTripper(caFile string) (*http.Transport, error) {
 	config := &tls.Config{}
 	if caFile != "" {
 		pem, err := os.ReadFile(caFile)
@@ -121,13 +126,11 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 	defer func() { endSpan(err) }()
 
 	r.attemptTimeout = firstAttemptTimeout
-	share := firstKeepaliveShare
 	delays := backoff{limit: maxRequestBackoff}
 	hasNewToken := false
 	var failure *transientError
 	for ctx.Err() == nil {
-		response, err = t.attempt(ctx, r.limitAttempt(share), body)
-		share = retryKeepaliveShare
+		response, err = t.attempt(ctx, r, body)
 		switch {
 		case err == nil:
 			response.isRetried = failure != nil
@@ -171,6 +174,12 @@ func (t *transport) attempt(ctx context.Context, r request, body []byte) (*Respo
 			t.leave(route, errSilent)
 		}
 	}()
+	return t.exchange(ctx, route, r, body)
+}
+
+// exchange sends a request once, without a timeout of its own.
+func (t *transport) exchange(ctx context.Context, route *route, r request, body []byte) (*Response, error) {
+	sentAt := readClocks()
 	response, err := t.open(ctx, route, r, body)
 	if err != nil {
 		return nil, err
@@ -193,7 +202,7 @@ func (t *transport) open(ctx context.Context, route *route, r request, body []by
 	outgoing.Header = r.header.Clone()
 	var token *string
 	if r.path != loginPath && t.credentials.source != nil {
-		if token, err = t.credentials.get(ctx); ctx.Err() != nil {
+		if token, err = t.tokenFor(ctx, route, r); ctx.Err() != nil {
 			return nil, t.fail(ctx, route, err)
 		} else if err != nil {
 			return nil, err
@@ -201,7 +210,11 @@ func (t *transport) open(ctx context.Context, route *route, r request, body []by
 		outgoing.Header.Set("Authorization", "Bearer "+*token)
 	}
 
-	response, err := t.http.Do(outgoing)
+	client := &t.http
+	if r.header.Get("Accept") == streamType {
+		client = &t.streams
+	}
+	response, err := client.Do(outgoing)
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, http.ErrSchemeMismatch) {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -261,8 +274,17 @@ func (t *transport) fail(ctx context.Context, route *route, err error) *transien
 }
 
 func (t *transport) leave(route *route, err error) {
-	if t.endpoints.leave(route) {
-		t.observer.logger.Warn("quorate: failover", "from", route.url, "reason", err)
+	if t.failOver(route, route.index+1, err) {
 		t.observer.setState(Suspended)
 	}
+}
+
+// failOver moves to the endpoint at index. It returns false unless from is the current route.
+func (t *transport) failOver(from *route, index int, reason error) bool {
+	if !t.endpoints.leave(from, index) {
+		return false
+	}
+	t.reconnects.postpone()
+	t.observer.logger.Warn("quorate: failover", "from", from.url, "reason", reason)
+	return true
 }

@@ -105,6 +105,7 @@ class Proxy:
 
     def __init__(self, cluster, prefix=""):
         self.requests = []
+        self.accepted = []  # the member of each connection
         self.peak_connections = 0
         self._prefix = prefix
         self._faults = [
@@ -204,6 +205,7 @@ class Proxy:
 
     async def _serve(self, member, reader, writer):
         connection = _Connection(member, reader, writer)
+        self.accepted.append(member)
         self._connections.add(connection)
         self.peak_connections = max(self.peak_connections, len(self._connections))
         with suppress(OSError, EOFError, asyncio.CancelledError):

@@ -4,6 +4,7 @@ import pytest
 
 from harness.holding import hold_with_stream
 from harness.proxy import Action
+from harness.waiting import eventually
 
 
 @pytest.mark.parametrize(
@@ -60,6 +61,11 @@ def test_lost_lock_stays_taken_until_its_release(connect, each_sdk):
         rival.decide("lock", name=name, wait=grace + 1).fails("LockHeld")
         held.do("release").fails("LockLost")
         assert rival.hold(name).token > held.token
+        eventually(
+            lambda: proxy.matching(r"DELETE .*/sessions/\w+\?lost=true$"),
+            "the report of the loss",
+        )
+        assert not proxy.matching("DELETE .*/claims/")
 
     each_sdk(scenario, disconnect_grace=grace)
 
@@ -70,5 +76,7 @@ def test_default_is_no_disconnect_grace(api, each_sdk):
         client.hold(name)
         session = api.get(f"locks/{name}")["holder"]["session"]
         assert "disconnect_grace" not in api.get(f"sessions/{session}")
+        client.close()
+        assert proxy.matching(f"DELETE .*/sessions/{session}$"), "a close is no loss"
 
     each_sdk(scenario)

@@ -13,6 +13,7 @@ use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use rand::seq::SliceRandom;
 use tokio_util::sync::CancellationToken;
 
 use super::options::Options;
@@ -29,6 +30,7 @@ pub(super) struct Endpoint {
     pub(super) host: HeaderValue,
     pub(super) prefix: String,
     dial: Dial,
+    idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 impl Endpoint {
@@ -56,13 +58,14 @@ impl Endpoint {
             url,
             host: host.as_str().parse().map_err(|_| wrong())?,
             prefix: uri.path().trim_end_matches('/').to_owned(),
+            idle: Mutex::default(),
         })
     }
 }
 
-/// The use of an endpoint until a failover or a failback, which also drops its idle connections.
+/// The use of an endpoint until a failover or a failback.
 pub(super) struct Route {
-    index: usize,
+    pub(super) index: usize,
     pub(super) endpoint: Arc<Endpoint>,
     /// Cancelled when the endpoint fails. Long polls then move.
     pub(super) failed: CancellationToken,
@@ -70,7 +73,6 @@ pub(super) struct Route {
     pub(super) left: CancellationToken,
     /// Why the client left the route before this one.
     pub(super) last_failure: String,
-    idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 impl Route {
@@ -82,17 +84,20 @@ impl Route {
             left: failed.child_token(),
             failed,
             last_failure,
-            idle: Mutex::default(),
         })
     }
 
     pub(super) async fn connect(&self) -> io::Result<Connection> {
-        let take_idle = || self.idle.lock().pop();
+        let take_idle = || self.endpoint.idle.lock().pop();
         while let Some((mut connection, since)) = take_idle() {
             if since.elapsed() < IDLE_MAX && connection.ready().await.is_ok() {
                 return Ok(connection);
             }
         }
+        self.dial().await
+    }
+
+    pub(super) async fn dial(&self) -> io::Result<Connection> {
         let stream = Box::pin(self.endpoint.dial.clone().connect()).await?;
         let (connection, driver) = http1::handshake(TokioIo::new(stream))
             .await
@@ -102,7 +107,7 @@ impl Route {
     }
 
     pub(super) fn keep(&self, connection: Connection) {
-        let mut idle = self.idle.lock();
+        let mut idle = self.endpoint.idle.lock();
         if idle.len() < SHORT_REQUESTS_MAX {
             idle.push((connection, Instant::now()));
         }
@@ -116,7 +121,7 @@ pub(super) struct Endpoints {
 
 impl Endpoints {
     pub(super) fn new(options: &Options) -> Result<Self> {
-        let all: Vec<_> = options
+        let mut all: Vec<_> = options
             .endpoints
             .iter()
             .flat_map(|list| list.split(','))
@@ -127,12 +132,11 @@ impl Endpoints {
         if all.is_empty() {
             return Err(Error::invalid("no endpoints are given"));
         }
-        let index = if options.endpoints_in_order {
-            0
-        } else {
-            rand::random_range(0..all.len())
-        };
-        let first = Route::new(&all, index, String::new());
+        if !options.endpoints_in_order {
+            // The clients of a failed member then move to different ones.
+            all.shuffle(&mut rand::rng());
+        }
+        let first = Route::new(&all, 0, String::new());
         Ok(Self {
             all,
             current: Mutex::new(first),
@@ -143,14 +147,29 @@ impl Endpoints {
         self.current.lock().clone()
     }
 
-    /// Moves to the next endpoint. Returns false if another attempt has done so.
-    pub(super) fn leave(&self, route: &Route, reason: &str) -> bool {
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Returns a route to the endpoint `offset` positions after the current one.
+    pub(super) fn after_current(&self, offset: usize) -> Arc<Route> {
+        let current = self.current();
+        let index = (current.index + offset) % self.all.len();
+        if index == current.index {
+            return current;
+        }
+        Route::new(&self.all, index, String::new())
+    }
+
+    /// Moves to the endpoint at `index`. Returns false unless `route` is the current one.
+    pub(super) fn leave(&self, route: &Route, index: usize, reason: &str) -> bool {
         let mut current = self.current.lock();
-        if route.left.is_cancelled() {
+        if !std::ptr::eq(route, Arc::as_ptr(&*current)) {
             return false;
         }
+        route.endpoint.idle.lock().clear();
         let failure = format!("{}: {reason}", route.endpoint.url);
-        *current = Route::new(&self.all, (route.index + 1) % self.all.len(), failure);
+        *current = Route::new(&self.all, index % self.all.len(), failure);
         route.failed.cancel();
         true
     }

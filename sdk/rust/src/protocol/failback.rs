@@ -22,7 +22,7 @@ pub(super) async fn run(endpoints: Weak<Endpoints>) {
         };
         let from = endpoints.current();
         for earlier in endpoints.before(&from) {
-            let status = timeout(ATTEMPT_TIMEOUT, probe(&earlier)).await;
+            let status = timeout(ATTEMPT_TIMEOUT, probe(&earlier, "/readyz")).await;
             if status == Ok(Some(StatusCode::OK)) && endpoints.return_to(&earlier, &from) {
                 tracing::warn!(to = earlier.endpoint.url, "failback");
                 break;
@@ -31,8 +31,9 @@ pub(super) async fn run(endpoints: Weak<Endpoints>) {
     }
 }
 
-async fn probe(route: &Route) -> Option<StatusCode> {
-    let request = Request::get(format!("{}/readyz", route.endpoint.prefix))
+/// Sends a `GET` without a token, and keeps its connection.
+pub(super) async fn probe(route: &Route, path: &str) -> Option<StatusCode> {
+    let request = Request::get(format!("{}{path}", route.endpoint.prefix))
         .header(HOST, &route.endpoint.host)
         .body(Full::default())
         .ok()?;

@@ -4,12 +4,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
+use dial::{sleep_until_uptime, uptime};
 use http::Method;
 use tokio::time::sleep;
 
 use super::endpoints::Route;
-use super::request::Request;
+use super::renewal::Renewal;
 use super::session::Session;
 use super::stream::Lines;
 use super::time::Backoff;
@@ -38,33 +38,17 @@ impl Session {
     /// Sends keepalives until the session ends, and returns the cause.
     pub(super) async fn keep_alive(&self) -> Result<()> {
         loop {
+            let due = self.lease.lock().renewal();
+            sleep_until_uptime(due).await;
             self.check()?;
-            let deadline = self.lease.lock().deadline();
-            if let Some(sent) = timeout_at_uptime(deadline, self.renew_when_due()).await {
-                self.lease.lock().confirm(sent, uptime());
-            }
+            Renewal::run(self).await;
         }
     }
 
-    async fn renew_when_due(&self) -> Duration {
-        let lease = *self.lease.lock();
-        sleep_until_uptime(lease.renewal()).await;
-        let mut backoff = Backoff::background();
-        loop {
-            match self.renew(Some(lease.deadline())).await {
-                Ok(sent) => return sent,
-                Err(error) => self.report(&error),
-            }
-            backoff.wait().await;
-        }
-    }
-
-    /// Returns the uptime at which the confirmed attempt was sent.
-    pub(super) async fn renew(&self, session_deadline: Option<Duration>) -> Result<Duration> {
-        let request = Request {
-            session_deadline,
-            ..self.request(Method::POST, "/keepalive")
-        };
+    /// Renews a session that has no deadline yet. Returns the uptime at which the confirmed attempt
+    /// was sent.
+    pub(super) async fn renew(&self) -> Result<Duration> {
+        let request = self.request(Method::POST, "/keepalive");
         let response = self
             .transport
             .send(request)
@@ -87,6 +71,10 @@ impl Session {
                 () = self.follow_failover(&route) => {}
             }
             backoff.wait().await;
+            // Without a stream, a disconnect grace runs, and a waiter misses its grant.
+            let has_grace = self.transport.options.disconnect_grace.is_some();
+            let is_urgent = || has_grace || self.ledger.lock().has_waiters();
+            self.transport.reconnects.wait(is_urgent).await;
         }
     }
 

@@ -97,10 +97,10 @@ pub(crate) struct Request {
     /// How long the member may wait.
     pub(crate) poll: Duration,
     pub(crate) attempt_timeout: Duration,
-    /// For a keepalive, the uptime at which the session is lost.
-    pub(crate) session_deadline: Option<Duration>,
     /// A burst of other requests must not delay this one.
     pub(crate) is_urgent: bool,
+    /// The member checks the password alone, so that this read needs no quorum.
+    pub(crate) logs_in_locally: bool,
 }
 
 impl Request {
@@ -113,8 +113,8 @@ impl Request {
             validity: Ok(()),
             poll: Duration::ZERO,
             attempt_timeout: ATTEMPT_TIMEOUT,
-            session_deadline: None,
             is_urgent: false,
+            logs_in_locally: false,
         };
         if request.method == Method::POST {
             request.header("idempotency-key", &random_id())

@@ -164,7 +164,7 @@ impl Session {
         self.put().await?;
         // The lease counts from the first attempt, so a slow opening has used it up.
         if uptime() > self.lease.lock().renewal() {
-            let sent = self.renew(None).await?;
+            let sent = self.renew().await?;
             let options = &self.transport.options;
             *self.lease.lock() = Lease::new(options.ttl, options.disconnect_grace, sent);
         }
@@ -225,7 +225,11 @@ impl Session {
             }
             let _ = self.reconcile().await;
         }
-        self.confirm(self.request(Method::DELETE, "")).await;
+        let mut request = self.request(Method::DELETE, "");
+        if self.has_missed_deadline() {
+            request = request.query("lost", "true");
+        }
+        self.confirm(request).await;
     }
 }
 

@@ -18,7 +18,7 @@ use super::transport::{Failure, SILENT, Transport};
 use crate::error::Result;
 
 /// Members send a line every ten seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// A stream that resumes after failures. It yields an error and ends if the client closes, or if a
 /// member refuses to begin it. The client reports and retries later refusals.
@@ -38,15 +38,8 @@ pub struct Event {
     pub data: Value,
 }
 
-impl Event {
-    /// Whether the member ends the stream in order, and expects a new one.
-    fn is_farewell(&self) -> bool {
-        matches!(self.name.as_str(), "goaway" | "auth-expired")
-    }
-}
-
 /// The lines of one response.
-pub(super) struct Lines {
+pub(crate) struct Lines {
     route: Arc<Route>,
     body: Incoming,
     buffer: Vec<u8>,
@@ -54,7 +47,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) async fn open(
+    pub(crate) async fn open(
         transport: &Transport,
         request: Request,
         silence_max: Duration,
@@ -63,7 +56,11 @@ impl Lines {
         let request = request.header("accept", "application/x-ndjson");
         let route = transport.endpoints.current();
         let open = Box::pin(async {
-            let mut connection = transport.connect(&route).await?;
+            // A stream must not take the idle connection of keepalives.
+            let mut connection = route
+                .dial()
+                .await
+                .map_err(|error| transport.fail_to_connect(&route, &error))?;
             transport.open(&route, &mut connection, &request).await
         });
         let response = timeout(silence_max, open)
@@ -78,15 +75,19 @@ impl Lines {
     }
 
     /// Returns the next line. A heartbeat is an event without a name.
-    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Event, Failure> {
+    pub(crate) async fn next(&mut self, transport: &Transport) -> Result<Event, Failure> {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line = self.buffer.drain(..=end);
-                return match line.as_slice().trim_ascii() {
-                    [] => Ok(Event::default()),
+                let event = match line.as_slice().trim_ascii() {
+                    [] => Event::default(),
                     line => serde_json::from_slice(line)
-                        .map_err(|error| transport.fail(&self.route, error)),
+                        .map_err(|error| transport.fail(&self.route, error))?,
                 };
+                if event.name == "goaway" {
+                    return Err(transport.fail(&self.route, "the member has sent goaway"));
+                }
+                return Ok(event);
             }
             let frame = timeout(self.silence_max, self.body.frame())
                 .await
@@ -144,6 +145,7 @@ impl Subscription {
             }
             self.lines = None;
             backoff.wait().await;
+            transport.reconnects.wait(|| !self.has_begun).await;
         }
     }
 
@@ -161,7 +163,7 @@ impl Subscription {
         loop {
             let event = lines.next(transport).await?;
             match event.name.as_str() {
-                _ if event.is_farewell() => {}
+                "auth-expired" => {}
                 "" => backoff.reset(),
                 "part" => events.push(event),
                 _ => {

@@ -1,6 +1,6 @@
 //! Sends requests, and retries them at all endpoints until the caller drops the future.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -23,19 +23,19 @@ use super::encoding::parse_seconds;
 use super::endpoints::{Connection, Endpoints, Route, SHORT_REQUESTS_MAX};
 use super::failback;
 use super::options::Options;
+use super::reconnects::Reconnects;
 use super::request::{Request, Response, parse, unexpected};
+use super::standby::Standby;
 use super::time::Backoff;
 use crate::error::{Error, Problem, Result};
 
 pub(super) const SILENT: &str = "the endpoint did not respond in time";
+const LOCAL_LOGIN: &str = "grpc-metadata-quorate-local-login";
 const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-// Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
-const FIRST_KEEPALIVE_SHARE: f64 = 0.5;
-const RETRY_KEEPALIVE_SHARE: f64 = 0.75;
 
 /// Why an attempt failed.
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// A retry can succeed, after this time.
     Transient(Duration),
     Final(Error),
@@ -50,6 +50,8 @@ impl From<Error> for Failure {
 pub(crate) struct Transport {
     pub(crate) options: Options,
     pub(super) endpoints: Arc<Endpoints>,
+    pub(crate) reconnects: Reconnects,
+    pub(super) standby: Standby,
     /// The first failover starts the task, because a client can be built outside a runtime.
     failback: Once,
     /// Cancelled when the shutdown begins.
@@ -65,6 +67,8 @@ impl Transport {
     pub(super) fn new(options: Options, intake: CancellationToken) -> Result<Self> {
         Ok(Self {
             endpoints: Arc::new(Endpoints::new(&options)?),
+            reconnects: Reconnects::default(),
+            standby: Standby::default(),
             failback: Once::new(),
             intake,
             options,
@@ -90,13 +94,7 @@ impl Transport {
         let mut backoff = Backoff::up_to(BACKOFF_MAX);
         let mut has_new_token = false;
         let mut is_retried = false;
-        let mut share = FIRST_KEEPALIVE_SHARE;
         loop {
-            if let Some(deadline) = request.session_deadline {
-                let limit = deadline.saturating_sub(uptime()).mul_f64(share);
-                request.attempt_timeout = request.attempt_timeout.min(limit);
-                share = RETRY_KEEPALIVE_SHARE;
-            }
             match self.attempt(&mut request).await {
                 Ok(response) => {
                     return Ok(Response {
@@ -135,7 +133,12 @@ impl Transport {
         })
     }
 
-    async fn exchange(&self, route: &Route, request: &Request) -> Result<Response, Failure> {
+    /// Sends a request once, without a timeout.
+    pub(super) async fn exchange(
+        &self,
+        route: &Route,
+        request: &Request,
+    ) -> Result<Response, Failure> {
         let sent_at = uptime();
         let mut connection = self.connect(route).await?;
         let (head, body) = self
@@ -153,15 +156,18 @@ impl Transport {
         })
     }
 
-    pub(super) async fn connect(&self, route: &Route) -> Result<Connection, Failure> {
-        route.connect().await.map_err(|error| {
-            let failure = self.fail(route, &error);
-            // TLS reports a certificate that does not verify in this way.
-            if error.kind() == ErrorKind::InvalidData {
-                return Error::Invalid(format!("{}: {error}", route.endpoint.url)).into();
-            }
-            failure
-        })
+    async fn connect(&self, route: &Route) -> Result<Connection, Failure> {
+        let connection = route.connect().await;
+        connection.map_err(|error| self.fail_to_connect(route, &error))
+    }
+
+    pub(super) fn fail_to_connect(&self, route: &Route, error: &io::Error) -> Failure {
+        let failure = self.fail(route, error);
+        // TLS reports a certificate that does not verify in this way.
+        if error.kind() == ErrorKind::InvalidData {
+            return Error::Invalid(format!("{}: {error}", route.endpoint.url)).into();
+        }
+        failure
     }
 
     /// Sends a request once. Returns only a successful response, whose body is unread.
@@ -172,9 +178,19 @@ impl Transport {
         request: &Request,
     ) -> Result<http::Response<Incoming>, Failure> {
         let known = self.token.lock().clone();
-        let token = match known {
-            Some(token) => token,
-            None => Box::pin(self.renew_token(route)).await?,
+        let local_user = self
+            .options
+            .user
+            .as_ref()
+            .filter(|_| request.logs_in_locally);
+        let token = match (local_user, known) {
+            // Such a token only reads, and only at this member. So no other request gets it.
+            (Some(user), _) => {
+                let login = login_request(user).header(LOCAL_LOGIN, "true");
+                Box::pin(self.log_in(route, login)).await?
+            }
+            (None, Some(token)) => token,
+            (None, None) => Box::pin(self.renew_token(route)).await?,
         };
         let result = self.open_as(&token, route, connection, request).await;
         if matches!(&result, Err(Failure::Final(error)) if error.is_unauthenticated()) {
@@ -263,20 +279,33 @@ impl Transport {
         }
     }
 
+    /// Returns a token that is cancelled when the client leaves its current endpoint.
+    pub(crate) fn departure(&self) -> CancellationToken {
+        self.endpoints.current().left.clone()
+    }
+
     /// Leaves the endpoint of a failed attempt.
     pub(super) fn fail(&self, route: &Route, reason: impl ToString) -> Failure {
-        let reason = reason.to_string();
-        if self.endpoints.leave(route, &reason) {
-            tracing::warn!(from = route.endpoint.url, reason, "failover");
+        if self.fail_over(route, route.index + 1, &reason.to_string()) {
             self.options.diagnostics.set_state(State::Suspended);
-            if self.options.endpoints_in_order {
-                self.failback.call_once(|| {
-                    let task = failback::run(Arc::downgrade(&self.endpoints));
-                    tokio::spawn(self.intake.clone().run_until_cancelled_owned(task));
-                });
-            }
         }
         Failure::Transient(Duration::ZERO)
+    }
+
+    /// Moves to the endpoint at `index`. Returns false unless `route` is the current one.
+    pub(super) fn fail_over(&self, route: &Route, index: usize, reason: &str) -> bool {
+        if !self.endpoints.leave(route, index, reason) {
+            return false;
+        }
+        self.reconnects.postpone();
+        tracing::warn!(from = route.endpoint.url, reason, "failover");
+        if self.options.endpoints_in_order {
+            self.failback.call_once(|| {
+                let task = failback::run(Arc::downgrade(&self.endpoints));
+                tokio::spawn(self.intake.clone().run_until_cancelled_owned(task));
+            });
+        }
+        true
     }
 
     async fn renew_token(&self, route: &Route) -> Result<String, Failure> {
@@ -285,7 +314,7 @@ impl Transport {
             return Ok(token);
         }
         let token = match (&self.options.user, &self.options.token) {
-            (Some(user), _) => self.log_in(route, user).await?,
+            (Some(user), _) => self.log_in(route, login_request(user)).await?,
             (None, Some(source)) => source
                 .fetch()
                 .await
@@ -296,9 +325,7 @@ impl Transport {
         Ok(token)
     }
 
-    async fn log_in(&self, route: &Route, user: &Credentials) -> Result<String, Failure> {
-        let request = Request::new(Method::POST, "/v3/auth/authenticate")
-            .json(&json!({ "name": user.name, "password": user.password }));
+    async fn log_in(&self, route: &Route, request: Request) -> Result<String, Failure> {
         let mut connection = self.connect(route).await?;
         let response = match self.open_as("", route, &mut connection, &request).await {
             // Clients get their passwords before the cluster requires them.
@@ -313,4 +340,9 @@ impl Transport {
         let document: Value = serde_json::from_slice(&body).map_err(unexpected)?;
         Ok(parse(&document["token"])?)
     }
+}
+
+fn login_request(user: &Credentials) -> Request {
+    Request::new(Method::POST, "/v3/auth/authenticate")
+        .json(&json!({ "name": user.name, "password": user.password }))
 }

@@ -50,16 +50,13 @@ export async function acquire(
     options: LockOptions = {},
     wait = new Wait(options),
 ): Promise<Claim> {
-    if (typeof options !== "object") {
-        throw new TypeError(
-            "expected options; to run a function, use withLock",
-        );
-    }
     checkDurations({ holdAtMostMs: options.holdAtMostMs });
     context.checkMayWait();
     for (const own of context.ownClaims()) {
-        if (options.reentrant && own.key === target.resource)
-            return own.reenter();
+        // A second read must not queue behind a writer that waits for the first.
+        const mayReenter =
+            options.reentrant || (isRead(target) && isRead(own.target));
+        if (mayReenter && own.key === target.resource) return own.reenter();
         if (options.waitMs !== 0 && conflicts(own.target, target)) {
             throw new TypeError(
                 `the caller holds ${own.name} already, and would wait for itself`,
@@ -171,6 +168,10 @@ export class Claim extends Use {
         // Otherwise the release leaves in a later tick, so the holder hears first.
         if (!this.session?.isOverdue()) void this.end();
         this.loss.abort(error);
+    }
+
+    override awaitsGrant(): boolean {
+        return this.token === 0;
     }
 
     override evict(): void {
@@ -350,9 +351,11 @@ export class Claim extends Use {
     }
 }
 
+function isRead({ body }: Target): boolean {
+    return body.mode === "shared";
+}
+
 function conflicts(one: Target, other: Target): boolean {
-    const isShared = ({ body }: Target) =>
-        body.permits || body.mode === "shared";
-    if (isShared(one) && isShared(other)) return false;
+    if (one.body.permits) return false;
     return one.gates.some((gate) => other.gates.includes(gate));
 }

@@ -9,12 +9,14 @@ import type { Request } from "./request.js";
 import { clock, onAbort } from "./time.js";
 
 /** Members and proxies may close connections that are idle for longer. */
-const IDLE_CONNECTION_MS = 15_000;
+const IDLE_CONNECTION_MS = 50_000;
 
 /** A member or a proxy, with its pool of connections. */
 export class Endpoint {
     readonly address: string;
-    readonly agent: http.Agent;
+    readonly #agent: http.Agent;
+    /** Streams and long polls must not take the connection of keepalives. */
+    readonly #waitAgent: http.Agent;
     readonly #module: typeof http | typeof https;
     readonly #location: http.RequestOptions;
     readonly #prefix: string;
@@ -24,14 +26,24 @@ export class Endpoint {
         this.#module = url.protocol === "https:" ? https : http;
         this.#location = urlToHttpOptions(url);
         this.#prefix = url.pathname.replace(/\/+$/, "");
-        this.agent = new this.#module.Agent({
+        const options = {
             ...tls,
             keepAlive: true,
             timeout: IDLE_CONNECTION_MS,
-        });
+        };
+        this.#agent = new this.#module.Agent(options);
+        this.#waitAgent = new this.#module.Agent(options);
     }
 
-    open({ method, headers }: Request, path: string): http.ClientRequest {
+    close(): void {
+        this.#agent.destroy();
+        this.#waitAgent.destroy();
+    }
+
+    open(
+        { method, headers, pollMs }: Request,
+        path: string,
+    ): http.ClientRequest {
         const { hostname, port } = this.#location;
         return this.#module.request({
             hostname,
@@ -39,7 +51,7 @@ export class Endpoint {
             method,
             headers,
             path: this.#prefix + path,
-            agent: this.agent,
+            agent: pollMs ? this.#waitAgent : this.#agent,
         });
     }
 }

@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { Unavailable } from "../errors.js";
+import type { Endpoint } from "./exchange.js";
 import { encode } from "./values.js";
 
 export interface RequestParts {
@@ -11,6 +12,8 @@ export interface RequestParts {
     pollMs?: number;
     /** A pinned stream does not follow a failover. */
     pinned?: boolean;
+    /** Replaces the current endpoint. A timeout then causes no failover. */
+    endpoint?: Endpoint;
 }
 
 /** A relative path is in the client's namespace. */
@@ -19,14 +22,24 @@ export class Request {
     readonly body?: Buffer;
     readonly pollMs: number;
     readonly isMovable: boolean;
+    readonly endpoint?: Endpoint;
+    /** The member checks the password alone, so that this read needs no quorum. */
+    logsInLocally = false;
     sentAt = 0;
     outcomeUnknown = false;
 
     constructor(
         readonly method: string,
         readonly path: string,
-        { body, headers = {}, pollMs = 0, pinned = false }: RequestParts = {},
+        {
+            body,
+            headers = {},
+            pollMs = 0,
+            pinned = false,
+            endpoint,
+        }: RequestParts = {},
     ) {
+        this.endpoint = endpoint;
         this.pollMs = pollMs;
         this.isMovable = pollMs > 0 && !pinned;
         for (const [name, value] of Object.entries(headers)) {

@@ -9,6 +9,7 @@ import type { RawResponse, StreamEvent } from "../raw.js";
 import type { Context } from "./context.js";
 import { Deadline, TTL_FRACTION } from "./deadline.js";
 import { type ClaimUpdate, Reconciler } from "./reconcile.js";
+import { Renewal } from "./renewal.js";
 import { AttemptFailed, Request } from "./request.js";
 import {
     Backoff,
@@ -33,10 +34,6 @@ const IDLE_MS = 1000;
 const LONGEST_SILENCE_MS = 20_000;
 /** Timers stand still while the machine sleeps, so a session reads the clock. */
 const TICK_MS = 200;
-// Each attempt of a keepalive leaves time for another member. A retry may need a
-// new connection.
-const FIRST_KEEPALIVE_SHARE = 0.5;
-const RETRY_KEEPALIVE_SHARE = 0.75;
 
 /** A dedicated session has one use, and ends with it. */
 type Sharing = "shared" | "dedicated";
@@ -87,6 +84,10 @@ export class Use {
 
     onSessionEnd(_reason: string): void {
         this.changed.notify();
+    }
+
+    awaitsGrant(): boolean {
+        return false;
     }
 
     /** Tells a holder that its ended session waits for it no longer. */
@@ -297,9 +298,10 @@ export class Session {
     async #delete(): Promise<void> {
         const { options, transport, shutDown } = this.context;
         const limit = within(options.ttlMs, shutDown);
+        const path = this.isOverdue() ? `${this.path}?lost=true` : this.path;
         while (clock() < limit.deadline && !shutDown.aborted) {
             try {
-                await transport.send(new Request("DELETE", this.path), limit);
+                await transport.send(new Request("DELETE", path), limit);
                 return;
             } catch {
                 await sleep(RESPONSE_MS, shutDown);
@@ -308,30 +310,8 @@ export class Session {
     }
 
     async #keepAlive(): Promise<void> {
-        const { signal } = this.#background;
-        const backoff = new Backoff(500);
-        let share = FIRST_KEEPALIVE_SHARE;
         this.#isRenewing = true;
-        while (this.isAlive()) {
-            const request = new Request("POST", `${this.path}/keepalive`);
-            try {
-                const timeoutMs = Math.max(
-                    (this.#deadline.lostAt - clock()) * share,
-                    50,
-                );
-                await this.context.transport.attempt(
-                    request,
-                    timeoutMs,
-                    signal,
-                );
-                this.#deadline.confirm(request.sentAt);
-                break;
-            } catch (error) {
-                this.#handleError(error);
-            }
-            share = RETRY_KEEPALIVE_SHARE;
-            await sleep(backoff.next(), signal);
-        }
+        await new Renewal(this, this.#deadline, this.#background.signal).run();
         this.#isRenewing = false;
     }
 
@@ -358,10 +338,18 @@ export class Session {
                     backoff.reset();
                 }
             } catch (error) {
-                this.#handleError(error);
+                this.handleError(error);
             }
             await sleep(backoff.next(), signal);
+            await this.context.transport.reconnects.wait(
+                () => pinned || this.#hasWaiters(),
+                signal,
+            );
         }
+    }
+
+    #hasWaiters(): boolean {
+        return [...this.uses.values()].some((use) => use.awaitsGrant());
     }
 
     #handleLine(line: StreamEvent | undefined): void {
@@ -370,7 +358,7 @@ export class Session {
         else this.reconciler.onEvent(line);
     }
 
-    #handleError(error: unknown): void {
+    handleError(error: unknown): void {
         if (hasCode(error, "session-not-found")) {
             this.lose(error.detail);
         } else if (this.isAlive() && !(error instanceof AttemptFailed)) {

@@ -7,8 +7,8 @@ import { AttemptFailed, Request } from "./request.js";
 import { Backoff, sleep } from "./time.js";
 import { hasStatus } from "./values.js";
 
-const SILENCE_MS = 15_000;
-const CONTROL_EVENTS = ["progress", "goaway", "auth-expired"];
+export const SILENCE_MS = 15_000;
+const CONTROL_EVENTS = ["progress", "auth-expired"];
 
 /** Follows a stream across connections, until the client closes. */
 export async function* follow<T>(
@@ -51,5 +51,9 @@ export async function* follow<T>(
             }
         }
         if (context.mayWait()) await sleep(backoff.next(), signal);
+        await context.transport.reconnects.wait(
+            () => !hasBegun || !context.mayWait(),
+            signal,
+        );
     }
 }

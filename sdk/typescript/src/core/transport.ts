@@ -7,6 +7,7 @@ import type { Options } from "./defaults.js";
 import { type Diagnostics, traced } from "./diagnostics.js";
 import { Endpoint, Exchange } from "./exchange.js";
 import { Permits } from "./permits.js";
+import { Reconnects } from "./reconnects.js";
 import { AttemptFailed, Request } from "./request.js";
 import { Backoff, clock, type Limit, sleep, within } from "./time.js";
 import { hasStatus, messageOf, parseDuration } from "./values.js";
@@ -14,18 +15,24 @@ import { hasStatus, messageOf, parseDuration } from "./values.js";
 const ATTEMPT_MS = 3000;
 const FAILBACK_MS = 10_000;
 const PARALLEL_REQUESTS = 64;
+const STANDBY_ENDPOINTS = 2;
+/** Twice this time ends before the pool closes an idle connection. */
+const STANDBY_MS = 20_000;
 const LOGIN_PATH = "/v3/auth/authenticate";
+const LOCAL_LOGIN = { "grpc-metadata-quorate-local-login": "true" };
 const STREAM_TYPE = "application/x-ndjson";
 const NOT_SENT = ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN"];
 
 /** Owns the current endpoint and the access token. */
 export class Transport {
+    readonly reconnects = new Reconnects();
     readonly #endpoints: Endpoint[];
     readonly #movable = new Set<Exchange>();
     readonly #permits = new Permits(PARALLEL_REQUESTS);
     readonly #tokenPermit = new Permits(1);
-    #index: number;
+    #index = 0;
     #failbackTimer?: NodeJS.Timeout;
+    #standbyDue = 0;
     #isClosed = false;
     #lastFailure = "";
     #token?: string;
@@ -34,12 +41,11 @@ export class Transport {
         private readonly options: Options,
         private readonly diagnostics: Diagnostics,
     ) {
-        this.#endpoints = options.urls.map(
-            (url) => new Endpoint(url, options.tls),
-        );
-        this.#index = options.endpointsInOrder
-            ? 0
-            : randomInt(this.#endpoints.length);
+        // The clients of a failed member should move to different ones.
+        const urls = options.endpointsInOrder
+            ? options.urls
+            : shuffled(options.urls);
+        this.#endpoints = urls.map((url) => new Endpoint(url, options.tls));
         if (options.endpointsInOrder) this.#scheduleFailback();
     }
 
@@ -60,7 +66,7 @@ export class Transport {
         );
     }
 
-    /** Asks the current endpoint once. */
+    /** Asks one endpoint once. */
     async attempt(
         request: Request,
         timeoutMs: number,
@@ -93,7 +99,15 @@ export class Transport {
                 request.outcomeUnknown = true;
                 this.#connected();
                 for await (const line of exchange.lines()) {
-                    yield line.trim() ? JSON.parse(line) : undefined;
+                    const event = line.trim() ? JSON.parse(line) : undefined;
+                    if (event?.event === "goaway") {
+                        this.#failOver(
+                            exchange.endpoint,
+                            "the member has sent goaway",
+                        );
+                        return this.abortWaits(exchange.endpoint);
+                    }
+                    yield event;
                 }
                 return;
             }
@@ -118,11 +132,37 @@ export class Transport {
     close(): void {
         this.#isClosed = true;
         clearTimeout(this.#failbackTimer);
-        for (const endpoint of this.#endpoints) endpoint.agent.destroy();
+        for (const endpoint of this.#endpoints) endpoint.close();
     }
 
-    get #current(): Endpoint {
+    get current(): Endpoint {
         return this.#endpoints[this.#index]!;
+    }
+
+    /** Lists all endpoints, from `offset` positions after the current one. */
+    rotation(offset: number): Endpoint[] {
+        const all = this.#endpoints;
+        const first = (this.#index + offset) % all.length;
+        return [...all.slice(first), ...all.slice(0, first)];
+    }
+
+    /** Keeps idle connections, so a hedge or a failover needs no handshake. */
+    refreshStandby(): void {
+        if (clock() < this.#standbyDue) return;
+        this.#standbyDue = clock() + randomInt(STANDBY_MS, 2 * STANDBY_MS);
+        for (const next of this.rotation(0).slice(1, 1 + STANDBY_ENDPOINTS))
+            this.diagnostics.spawn(() => probe(next, "/version"));
+    }
+
+    /** Fails over to an endpoint that has just responded. */
+    moveTo(endpoint: Endpoint, reason: string): void {
+        const from = this.current;
+        this.diagnostics.warn(
+            `${from.address}: ${reason}; failing over to ${endpoint.address}`,
+        );
+        this.#index = this.#endpoints.indexOf(endpoint);
+        this.reconnects.postpone();
+        this.abortWaits(from);
     }
 
     async #retry(
@@ -167,7 +207,13 @@ export class Transport {
         timeoutMs: number,
         signal?: AbortSignal,
     ): Promise<Exchange> {
-        if (request.path !== LOGIN_PATH) {
+        let { endpoint } = request;
+        if (request.logsInLocally && this.options.user) {
+            // Such a token only reads, and only there. So no other request gets it.
+            endpoint = this.current;
+            const token = await this.#logIn(timeoutMs, LOCAL_LOGIN);
+            request.headers.authorization = `Bearer ${token}`;
+        } else if (request.path !== LOGIN_PATH) {
             const token =
                 this.#token ??
                 (await this.#tokenPermit.run(
@@ -181,7 +227,7 @@ export class Transport {
             ? request.path
             : `${this.options.base}/${request.path}`;
         const exchange = new Exchange(
-            this.#current,
+            endpoint ?? this.current,
             request,
             path,
             timeoutMs,
@@ -204,6 +250,8 @@ export class Transport {
         if (signal?.aborted) return signal.reason;
         if (ending === "abort")
             return new AttemptFailed("the client aborted it");
+        if (ending === "timeout" && request.endpoint)
+            return new AttemptFailed("timed out");
         const failure = this.#failOver(
             endpoint,
             ending ? "timed out" : messageOf(error),
@@ -247,11 +295,12 @@ export class Transport {
 
     #failOver(endpoint: Endpoint, reason: string): AttemptFailed {
         const failure = `${endpoint.address}: ${reason}`;
-        if (endpoint === this.#current) {
+        if (endpoint === this.current) {
             this.#index = (this.#index + 1) % this.#endpoints.length;
+            this.reconnects.postpone();
             if (failure !== this.#lastFailure) {
                 this.diagnostics.warn(
-                    `${failure}; failing over to ${this.#current.address}`,
+                    `${failure}; failing over to ${this.current.address}`,
                 );
             }
             this.#lastFailure = failure;
@@ -269,7 +318,7 @@ export class Transport {
     async #failBack(): Promise<void> {
         const from = this.#index;
         for (let index = 0; index < from && from === this.#index; index++) {
-            const isReady = await probe(this.#endpoints[index]!);
+            const isReady = await probe(this.#endpoints[index]!, "/readyz");
             if (this.#isClosed) return;
             if (isReady && from === this.#index) this.#returnTo(index);
         }
@@ -278,23 +327,26 @@ export class Transport {
 
     #returnTo(index: number): void {
         this.#index = index;
-        this.diagnostics.warn(`failing back to ${this.#current.address}`);
+        this.diagnostics.warn(`failing back to ${this.current.address}`);
         for (const exchange of this.#movable) {
             if (exchange.request.headers.accept === STREAM_TYPE)
                 exchange.end("abort");
         }
     }
 
+    async #logIn(timeoutMs: number, headers = {}): Promise<string> {
+        const body = {
+            name: this.options.user,
+            password: this.options.password,
+        };
+        const login = new Request("POST", LOGIN_PATH, { body, headers });
+        const response = await this.attempt(login, timeoutMs);
+        return response.json<{ token: string }>().token;
+    }
+
     async #newToken(timeoutMs: number): Promise<string> {
-        const { user, password, token = "" } = this.options;
-        if (user) {
-            const login = new Request("POST", LOGIN_PATH, {
-                body: { name: user, password },
-            });
-            return (await this.attempt(login, timeoutMs)).json<{
-                token: string;
-            }>().token;
-        }
+        const { user, token = "" } = this.options;
+        if (user) return this.#logIn(timeoutMs);
         if (typeof token === "string") return token;
         const fresh = (await token()).trim();
         if (!fresh) throw new TypeError("the token function returned no token");
@@ -302,8 +354,15 @@ export class Transport {
     }
 }
 
-async function probe(endpoint: Endpoint): Promise<boolean> {
-    const request = new Request("GET", "/readyz");
+function shuffled<T>(items: readonly T[]): T[] {
+    const result: T[] = [];
+    for (const item of items)
+        result.splice(randomInt(result.length + 1), 0, item);
+    return result;
+}
+
+async function probe(endpoint: Endpoint, path: string): Promise<boolean> {
+    const request = new Request("GET", path);
     let exchange;
     try {
         exchange = new Exchange(endpoint, request, request.path, ATTEMPT_MS);

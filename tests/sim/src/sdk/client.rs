@@ -165,7 +165,7 @@ impl Client {
         self.rest(50, 300).await;
     }
 
-    fn move_on(&self) {
+    pub(super) fn move_on(&self) {
         *self.endpoint.lock() = self.rng().pick(&self.cluster.nodes());
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::client::{Client, TIMEOUT};
 use super::events::{Event, Events};
@@ -115,9 +115,14 @@ impl Session {
 
     /// Closes the session. Its work must have stopped.
     pub(crate) async fn close(mut self) {
+        let query = if self.shared.is_valid() {
+            ""
+        } else {
+            "?lost=true"
+        };
         let state = &self.shared.state;
         state.send_modify(|state| state.deadline = Instant::now());
-        let request = Request::delete(&self.shared.path);
+        let request = Request::delete(&format!("{}{query}", self.shared.path));
         self.client().send(&request, &[204]).await;
         // A member without a majority never reports the end.
         _ = timeout(LAST_EVENTS, self.wait_for(|state| state.has_ended)).await;
@@ -148,19 +153,43 @@ impl Shared {
     }
 
     async fn keep_alive(self, opened: Instant, interval: Duration) {
+        let mut sent = opened;
+        loop {
+            sleep_until(sent + interval).await;
+            let response = tokio::select! {
+                biased;
+                () = sleep_until(self.deadline()) => return,
+                response = self.send_keepalive() => response,
+                response = self.hedge(interval / 3) => response,
+                response = self.hedge(interval * 2 / 3) => response,
+            };
+            let Some(confirmed) = response else {
+                return self.check_end();
+            };
+            sent = confirmed;
+            self.renew(sent);
+        }
+    }
+
+    async fn hedge(&self, delay: Duration) -> Option<Instant> {
+        sleep(delay).await;
+        self.client.move_on();
+        self.send_keepalive().await
+    }
+
+    /// Returns when the confirmed attempt was sent, or `None` if the session has ended.
+    async fn send_keepalive(&self) -> Option<Instant> {
         let request = Request::post(&format!("{}/keepalive", self.path));
-        sleep_until(opened + interval).await;
         while self.is_valid() {
             let sent = Instant::now();
-            match self.client.attempt(&request, &[200, 404], interval).await {
-                Some(response) if response.status == 200 => {
-                    self.renew(sent);
-                    sleep_until(sent + interval).await;
-                }
-                Some(_) => return self.check_end(),
-                None => {}
+            let attempt = self
+                .client
+                .attempt(&request, &[200, 404], self.client_deadline);
+            if let Some(response) = attempt.await {
+                return (response.status == 200).then_some(sent);
             }
         }
+        None
     }
 
     async fn follow(self) {

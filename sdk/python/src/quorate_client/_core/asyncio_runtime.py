@@ -29,7 +29,7 @@ class AsyncioRuntime:
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
-        self._http: aiohttp.ClientSession | None = None
+        self._pools: dict[bool, aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[object]] = set()
 
@@ -48,18 +48,18 @@ class AsyncioRuntime:
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
     ) -> "AsyncioExchange":
         self._own_loop()
-        if not self._http:
+        if is_long not in self._pools:
             connector = aiohttp.TCPConnector(
                 limit=0,
                 ssl=self._tls or True,
                 keepalive_timeout=IDLE_CONNECTION_SECONDS,
             )
-            self._http = aiohttp.ClientSession(
+            self._pools[is_long] = aiohttp.ClientSession(
                 connector=connector,
                 cookie_jar=aiohttp.DummyCookieJar(),
                 middlewares=[without_retry],
             )
-        return AsyncioExchange(self._http, endpoint, timeout, is_long=is_long)
+        return AsyncioExchange(self._pools[is_long], endpoint, timeout, is_long=is_long)
 
     def caller(self) -> object:
         return asyncio.current_task()
@@ -82,8 +82,8 @@ class AsyncioRuntime:
         return await asyncio.to_thread(function, *arguments)
 
     async def close(self) -> None:
-        if self._http:
-            await self._http.close()
+        for pool in list(self._pools.values()):
+            await pool.close()
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
         loop = asyncio.get_running_loop()

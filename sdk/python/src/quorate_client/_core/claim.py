@@ -7,6 +7,7 @@ server. It learns of its grant from the session's stream, so it needs no connect
 import secrets
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import unquote
@@ -20,6 +21,11 @@ from .runtime import Task, clock, sleep
 from .session import Session, SessionEnded, Use
 from .transport import Request
 from .values import check_seconds
+
+taken = ContextVar["tuple[Claim, ...]"]("taken", default=())
+"""The claims that this context has taken. A caller owns a claim only if both its thread
+or task and its context match: the thread of a pool serves many requests, each in its
+own context, and a new task inherits the context of its parent."""
 
 
 @dataclass
@@ -42,8 +48,8 @@ class Target:
         return self.resource.startswith(("semaphores/", "rw-locks/"))
 
     @property
-    def is_shared(self) -> bool:
-        return "permits" in self.body or self.body.get("mode") == "shared"
+    def is_read(self) -> bool:
+        return self.body.get("mode") == "shared"
 
 
 async def acquire(
@@ -54,17 +60,16 @@ async def acquire(
     check_seconds(hold_at_most=target.hold_at_most)
     wait = wait or Wait.of(target.wait)
     for own in context.held.get(context.runtime.caller(), ()):
-        if target.reentrant and own.key == target.resource:
+        if own not in taken.get() or "permits" in target.body:
+            continue
+        # A second read must not queue behind a writer that waits for the first.
+        may_reenter = target.reentrant or (target.is_read and own.target.is_read)
+        if may_reenter and own.key == target.resource:
             own.check()
             own.count += 1
             return own
         overlaps = any(gate in own.target.gates for gate in target.gates)
-        if (
-            overlaps
-            and not own.loss
-            and target.wait != 0
-            and not (target.is_shared and own.target.is_shared)
-        ):
+        if overlaps and not own.loss and target.wait != 0:
             raise RuntimeError(
                 f"the caller holds {own.name} already, and would wait for itself; "
                 "a plain lock can have reentrant=True"
@@ -112,6 +117,7 @@ class Claim(Use):
             self._end_in_background()
             raise
         self.context.held.setdefault(self._owner, []).append(self)
+        taken.set((*(own for own in taken.get() if not own._is_ending), self))
         if self.target.has_many_holders:
             self._leave_gates()
         if self.target.hold_at_most is not None:
@@ -143,11 +149,12 @@ class Claim(Use):
         if not (pending := self._begin_end()):
             return
         session, request = pending
-        request.is_brief = True
+        # The caller waits so briefly that a timeout says nothing about the member.
+        request.fails_over_at_timeout = False
         try:
             await session.try_confirm(request, clock() + RESPONSE_SECONDS)
         except BaseException as error:
-            request.is_brief = False
+            request.fails_over_at_timeout = True
             self.context.runtime.spawn(self._confirm_end(session, request))
             if not isinstance(error, Exception):
                 raise
@@ -166,6 +173,9 @@ class Claim(Use):
                 self._end_in_background()
             for signal in self.on_loss:
                 signal()
+
+    def awaits_grant(self) -> bool:
+        return not self.token
 
     def evict(self) -> None:
         self._end_in_background()

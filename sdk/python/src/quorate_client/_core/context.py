@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from .service import Service
 
 STREAM_SILENCE_SECONDS = 15.0
-CONTROL_EVENTS = ("progress", "goaway", "auth-expired")
+CONTROL_EVENTS = ("progress", "auth-expired")
 
 handler_of = ContextVar["Service | None"]("handler_of", default=None)
 """The service whose handler is running. A drain waits for it, so it may still wait."""
@@ -128,6 +128,8 @@ class Context:
                 was_refused = True
                 self.hooks.report(path, error)
             await self._shut_down.wait(clock() + backoff.next())
+            if has_begun:
+                await self.transport.reconnects.wait(lambda: not self.may_wait())
 
     async def _complete_events(
         self, request: Request
@@ -145,7 +147,7 @@ class Context:
                         parts.clear()
                     yield line
 
-    async def close(self, drain: float) -> None:
+    async def close(self, drain: float = 30, cause: object = None) -> None:
         check_seconds(drain=drain)
         if self.is_draining:
             await self._shut_down.wait(clock() + drain + SHORTEST_CALL_SECONDS)
@@ -153,6 +155,10 @@ class Context:
         self.is_draining = True
         self.transport.stop_failback()
         try:
+            # An interrupt, a cancellation and `sys.exit` are clean ends.
+            if isinstance(cause, Exception):
+                for service in list(self.services):
+                    await service.report_failure(cause)
             await self._drain(clock() + drain)
         finally:
             self.is_closed = True

@@ -16,7 +16,7 @@ from .endpoints import Endpoint
 
 T = TypeVar("T")
 
-IDLE_CONNECTION_SECONDS = 15.0
+IDLE_CONNECTION_SECONDS = 50.0
 """Members and proxies may close connections that are idle for longer."""
 
 is_background = ContextVar("is_background", default=False)
@@ -83,7 +83,10 @@ class Runtime(Protocol):
     def exchange(
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
     ) -> Exchange:
-        """`timeout` limits each silence. Only a long exchange must support `abort`."""
+        """`timeout` limits each silence. Only a long exchange must support `abort`.
+
+        Long exchanges have their own pool, so they take no connection of keepalives.
+        """
 
     def caller(self) -> object:
         """Identifies the running thread or task."""

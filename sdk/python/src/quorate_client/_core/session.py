@@ -14,6 +14,7 @@ from ..raw import Response, StreamEvent
 from .deadline import TTL_FRACTION, Deadline
 from .diagnostics import log
 from .reconcile import Reconciler
+from .renewal import Renewal
 from .retry import RESPONSE_SECONDS, Backoff
 from .runtime import Event, Task, clock, sleep
 from .transport import AttemptFailed, Request
@@ -24,11 +25,6 @@ if TYPE_CHECKING:
 
 IDLE_SECONDS = 1.0
 LONGEST_SILENCE_SECONDS = 20.0
-
-# Each attempt of a keepalive leaves time for another member. A retry may need a new
-# connection.
-FIRST_KEEPALIVE_SHARE = 0.5
-RETRY_KEEPALIVE_SHARE = 0.75
 
 TICK_SECONDS = 0.2
 """Timers stand still while the machine sleeps, so a session reads the clock often."""
@@ -77,6 +73,9 @@ class Use:
 
     def on_session_end(self, reason: str) -> None:
         self.changed.notify()
+
+    def awaits_grant(self) -> bool:
+        return False
 
     def evict(self) -> None:
         """Tells a holder that its ended session waits for it no longer."""
@@ -230,7 +229,8 @@ class Session:
                 break
             is_due = deadline.is_keepalive_due()
             if is_due and (not self._keepalive or self._keepalive.done.is_set):
-                self._keepalive = self.context.runtime.spawn(self._keep_alive())
+                renewal = Renewal(self, deadline)
+                self._keepalive = self.context.runtime.spawn(renewal.run())
             self.reconciler.start_if_due()
             wake_at = deadline.lost_at if is_due else deadline.keepalive_at
             await self.ended.wait(min(clock() + TICK_SECONDS, wake_at))
@@ -250,28 +250,14 @@ class Session:
     async def _delete(self) -> None:
         """Spares other clients the wait for the TTL."""
         deadline = clock() + self.context.options.ttl
+        path = f"{self.path}?lost=true" if self.is_overdue() else self.path
         while clock() < deadline:
             with suppress(QuorateError, OSError, ValueError):
                 await self.context.transport.send(
-                    Request("DELETE", self.path), deadline, lambda: None
+                    Request("DELETE", path), deadline, lambda: None
                 )
                 return
             await sleep(self.context.runtime, RESPONSE_SECONDS)
-
-    async def _keep_alive(self) -> None:
-        backoff = Backoff(longest=0.5)
-        share = FIRST_KEEPALIVE_SHARE
-        while self.is_alive():
-            request = Request("POST", f"{self.path}/keepalive")
-            try:
-                timeout = max((self._deadline.lost_at - clock()) * share, 0.05)
-                await self.context.transport.attempt(request, timeout)
-                self._deadline.confirm(request.sent_at)
-                return
-            except Exception as error:
-                self._handle_error(error)
-            share = RETRY_KEEPALIVE_SHARE
-            await self.ended.wait(clock() + backoff.next())
 
     async def _follow(self) -> None:
         silence = min(TTL_FRACTION * self._deadline.ttl, LONGEST_SILENCE_SECONDS)
@@ -286,8 +272,13 @@ class Session:
                         self._handle_line(event)
                         backoff.reset()
             except Exception as error:
-                self._handle_error(error)
+                self.handle_error(error)
             await sleep(self.context.runtime, backoff.next())
+            if not pinned:
+                await self.context.transport.reconnects.wait(self._has_waiters)
+
+    def _has_waiters(self) -> bool:
+        return any(use.awaits_grant() for use in self.uses.values())
 
     def _handle_line(self, line: StreamEvent | None) -> None:
         if not line or not self.is_alive():
@@ -297,7 +288,7 @@ class Session:
         else:
             self.reconciler.on_event(line.event, line.data)
 
-    def _handle_error(self, error: Exception) -> None:
+    def handle_error(self, error: Exception) -> None:
         if isinstance(error, Problem) and error.code == "session-not-found":
             self.lose(error.detail)
         elif self.is_alive() and not isinstance(error, AttemptFailed):

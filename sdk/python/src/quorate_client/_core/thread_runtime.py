@@ -22,6 +22,7 @@ from .endpoints import Endpoint
 from .runtime import IDLE_CONNECTION_SECONDS, Event, clock, is_background
 
 T = TypeVar("T")
+Pool = deque[tuple[float, HTTPConnection]]
 
 JUST_USED_SECONDS = 0.001
 """A connection that has just responded needs no probe. Each system call can pass the
@@ -39,7 +40,7 @@ class ThreadRuntime:
         self.tls = tls
         # Reentrant, because a signal handler or a finalizer may call the client.
         self.lock = threading.RLock()
-        self.idle = defaultdict[Endpoint, deque[tuple[float, HTTPConnection]]](deque)
+        self.idle = defaultdict[tuple[Endpoint, bool], Pool](deque)
         self.exchanges: set[ThreadExchange] = set()
         self._local = threading.local()
 
@@ -86,7 +87,7 @@ class ThreadRuntime:
     def exchange(
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
     ) -> "ThreadExchange":
-        return ThreadExchange(self, endpoint, timeout)
+        return ThreadExchange(self, endpoint, timeout, self.idle[endpoint, is_long])
 
     def caller(self) -> "ThreadTask":
         if not hasattr(self._local, "task"):
@@ -197,12 +198,13 @@ class ThreadWaiter:
 
 class ThreadExchange:
     def __init__(
-        self, runtime: ThreadRuntime, endpoint: Endpoint, timeout: float
+        self, runtime: ThreadRuntime, endpoint: Endpoint, timeout: float, idle: Pool
     ) -> None:
         self.may_be_sent = False
         self._runtime = runtime
         self._endpoint = endpoint
         self._timeout = timeout
+        self._idle = idle
         self._connection = self._take_connection()
         # The connection forgets its socket if the response has `Connection: close`.
         self._socket: socket.socket | None = self._connection.sock
@@ -258,7 +260,7 @@ class ThreadExchange:
         if self._response:
             self._response.close()
         if self._is_complete and not self._is_aborted and self._connection.sock:
-            self._runtime.idle[self._endpoint].append((clock(), self._connection))
+            self._idle.append((clock(), self._connection))
         else:
             self._connection.close()
 
@@ -283,7 +285,7 @@ class ThreadExchange:
             raise ConnectionError(repr(error)) from error
 
     def _take_connection(self) -> HTTPConnection:
-        idle = self._runtime.idle[self._endpoint]
+        idle = self._idle
         while idle and clock() - idle[0][0] > IDLE_CONNECTION_SECONDS:
             idle.popleft()[1].close()
         while idle:

@@ -13,6 +13,7 @@ from ..raw import Response, StreamEvent
 from .diagnostics import Hooks, log, traced
 from .endpoints import Endpoint
 from .options import Options
+from .reconnects import Reconnects
 from .retry import Backoff
 from .runtime import Event, Exchange, Runtime, Task, clock, sleep
 from .values import encode, parse_duration
@@ -20,6 +21,10 @@ from .values import encode, parse_duration
 ATTEMPT_SECONDS = 3.0
 FAILBACK_SECONDS = 10.0
 PARALLEL_REQUESTS = 64
+STANDBY_ENDPOINTS = 2
+# The interval ends before the pool closes an idle connection.
+STANDBY_SECONDS = (20.0, 40.0)
+LOCAL_LOGIN = {"grpc-metadata-quorate-local-login": "true"}
 LOGIN_PATH = "/v3/auth/authenticate"
 
 
@@ -48,8 +53,9 @@ class Request:
             {name.lower(): value for name, value in headers.items()} if headers else {}
         )
         self.body: bytes | None = None
-        # The caller waits so briefly that a timeout says nothing about the member.
-        self.is_brief = False
+        self.fails_over_at_timeout = True
+        # The member checks the password alone, so that this read needs no quorum.
+        self.logs_in_locally = False
         self.sent_at = 0.0
         self.outcome_unknown = False
         if body is not None:
@@ -72,13 +78,16 @@ class Transport:
         self._runtime = runtime
         self._options = options
         self._hooks = hooks
-        self._endpoints = deque(
+        self.reconnects = Reconnects(runtime)
+        # The first one is the current one.
+        self.endpoints = deque(
             options.endpoints
             if options.endpoints_in_order
             else random.sample(options.endpoints, len(options.endpoints))
         )
         self._failback: Task | None = None
         self._may_fail_back = options.endpoints_in_order
+        self._standby_due = 0.0
         self._last_failure = ""
         self._movable: dict[Exchange, Endpoint] = {}
         self._streams: set[Exchange] = set()
@@ -118,10 +127,18 @@ class Transport:
         cause = self._last_failure or "timed out"
         return Unavailable(f"no member responded in time: {cause}", outcome_unknown)
 
-    async def attempt(self, request: Request, timeout: float) -> Response:
-        """Asks the current endpoint once."""
-        await self._authorize(request, timeout)
-        endpoint = self._endpoints[0]
+    async def attempt(
+        self, request: Request, timeout: float, endpoint: Endpoint | None = None
+    ) -> Response:
+        """Asks one endpoint once, by default the current one."""
+        if request.logs_in_locally and self._options.user:
+            # Such a token only reads, and only there. So no other request gets it.
+            endpoint = self.endpoints[0]
+            token = await self._log_in(timeout, LOCAL_LOGIN)
+            request.headers["authorization"] = f"Bearer {token}"
+        else:
+            await self._authorize(request, timeout)
+        endpoint = endpoint or self.endpoints[0]
         exchange = self._begin(request, endpoint, timeout)
         try:
             status, headers = await self._send(exchange, request)
@@ -139,7 +156,7 @@ class Transport:
         """Reads one connection until `request.poll` of silence. None is a heartbeat."""
         request.headers["accept"] = "application/x-ndjson"
         await self._authorize(request, request.poll)
-        endpoint = self._endpoints[0]
+        endpoint = self.endpoints[0]
         exchange = self._begin(request, endpoint, request.poll)
         self._streams.add(exchange)
         try:
@@ -153,11 +170,31 @@ class Transport:
             while chunk := await exchange.read_chunk():
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in lines:
-                    yield parse_line(line)
+                    event = parse_line(line)
+                    if event and event.event == "goaway":
+                        self.abort_waits(endpoint)
+                        raise self._fail_over(endpoint, "the member has sent goaway")
+                    yield event
         except OSError as error:
             raise self._broken(request, endpoint, exchange, error) from error
         finally:
             self._end(exchange)
+
+    def refresh_standby(self) -> None:
+        """Keeps idle connections, so that a hedge or a failover needs no handshake."""
+        if clock() >= self._standby_due:
+            self._standby_due = clock() + random.uniform(*STANDBY_SECONDS)
+            for endpoint in list(self.endpoints)[1 : 1 + STANDBY_ENDPOINTS]:
+                self._runtime.spawn(self._probe(endpoint, "/version"))
+
+    def move_to(self, endpoint: Endpoint, reason: str) -> None:
+        """Fails over to an endpoint that has just responded."""
+        current = self.endpoints[0]
+        log.warning(
+            "%s: %s; failing over to %s", current.address, reason, endpoint.address
+        )
+        self._advance(self.endpoints.index(endpoint))
+        self.abort_waits(current)
 
     def abort_waits(self, endpoint: Endpoint | None = None) -> None:
         """Makes long polls and streams start again: those at one endpoint, or all."""
@@ -215,7 +252,7 @@ class Transport:
         request.outcome_unknown |= exchange.may_be_sent
         if request.poll and not request.pinned and exchange not in self._movable:
             return AttemptFailed("the client aborted the request")
-        if request.is_brief and isinstance(error, TimeoutError):
+        if not request.fails_over_at_timeout and isinstance(error, TimeoutError):
             return AttemptFailed("timed out")
         failure = self._fail_over(endpoint, str(error) or type(error).__name__)
         if isinstance(error, ssl.SSLCertVerificationError):
@@ -254,41 +291,48 @@ class Transport:
 
     def _fail_over(self, endpoint: Endpoint, reason: str) -> AttemptFailed:
         failure = f"{endpoint.address}: {reason}"
-        if endpoint == self._endpoints[0]:
-            self._endpoints.rotate(-1)
+        if endpoint == self.endpoints[0]:
+            self._advance(1)
             if failure != self._last_failure:
                 log.warning(
-                    "%s; failing over to %s", failure, self._endpoints[0].address
+                    "%s; failing over to %s", failure, self.endpoints[0].address
                 )
             self._last_failure = failure
             self._hooks.set_state("suspended")
-            if self._may_fail_back and not self._failback:
-                self._failback = self._runtime.spawn(self._fail_back())
         return AttemptFailed(failure)
+
+    def _advance(self, positions: int) -> None:
+        self.endpoints.rotate(-positions)
+        self.reconnects.postpone()
+        if self._may_fail_back and not self._failback:
+            self._failback = self._runtime.spawn(self._fail_back())
 
     async def _fail_back(self) -> None:
         """Probes the earlier endpoints, until the client is at the first one."""
         listed = self._options.endpoints
-        while self._endpoints[0] != listed[0]:
+        while self.endpoints[0] != listed[0]:
             await sleep(self._runtime, FAILBACK_SECONDS)
-            current = self._endpoints[0]
+            current = self.endpoints[0]
             for endpoint in listed[: listed.index(current)]:
-                if await self._is_ready(endpoint) and current == self._endpoints[0]:
+                if (
+                    await self._probe(endpoint, "/readyz")
+                    and current == self.endpoints[0]
+                ):
                     self._return_to(endpoint)
                     break
         self._failback = None
 
-    async def _is_ready(self, endpoint: Endpoint) -> bool:
+    async def _probe(self, endpoint: Endpoint, path: str) -> bool:
         probe = self._runtime.exchange(endpoint, ATTEMPT_SECONDS, is_long=False)
         with closing(probe), suppress(OSError):
-            status, _ = await probe.send("GET", "/readyz", {}, None)
+            status, _ = await probe.send("GET", path, {}, None)
             await probe.read()
             return status == 200
         return False
 
     def _return_to(self, endpoint: Endpoint) -> None:
         log.warning("failing back to %s", endpoint.address)
-        self._endpoints.rotate(-self._endpoints.index(endpoint))
+        self.endpoints.rotate(-self.endpoints.index(endpoint))
         for stream in self._streams & self._movable.keys():
             del self._movable[stream]
             stream.abort()
@@ -308,15 +352,18 @@ class Transport:
     async def _new_token(self, timeout: float) -> str:
         options = self._options
         if options.user:
-            login = {"name": options.user, "password": options.password}
-            response = await self.attempt(Request("POST", LOGIN_PATH, login), timeout)
-            return str(response.json()["token"])
+            return await self._log_in(timeout, {})
         if not callable(options.token):
             return options.token or ""
         token = str(await self._runtime.call(options.token) or "").strip()
         if not token:
             raise ValueError("the token function returned an empty token")
         return token
+
+    async def _log_in(self, timeout: float, headers: Mapping[str, str]) -> str:
+        body = {"name": self._options.user, "password": self._options.password}
+        login = Request("POST", LOGIN_PATH, body, headers)
+        return str((await self.attempt(login, timeout)).json()["token"])
 
 
 class Permits:

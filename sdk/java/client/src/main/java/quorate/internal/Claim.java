@@ -102,7 +102,8 @@ final class Claim {
       return;
     }
     Request request = releaseRequest();
-    request.isBrief = true;
+    // The caller waits so briefly that a timeout says nothing about the member.
+    request.failsOverAtTimeout = false;
     boolean wasInterrupted = Thread.interrupted();
     try {
       if (mayExist) {
@@ -111,7 +112,7 @@ final class Claim {
       onSettled(request);
     } catch (RuntimeException e) {
       LOG.debug("The release of {} continues in the background", resource, e);
-      request.isBrief = false;
+      request.failsOverAtTimeout = true;
       core.background.execute(() -> settle(request));
     } finally {
       if (wasInterrupted) {

@@ -14,18 +14,35 @@ import org.apache.hc.core5.io.CloseMode;
 import org.apache.hc.core5.util.TimeValue;
 
 /**
- * The connection pool, and the exchanges that are open.
+ * The connection pools, and the exchanges that are open.
  *
  * <p>A request runs in its caller's thread, on a blocking socket: that takes less than half the CPU
  * time of the JDK's client. Such a socket ignores interrupts and deadlines, so a timer aborts it.
  */
 final class Connections {
-  private static final TimeValue IDLE_MAX = TimeValue.ofSeconds(30);
+  private static final TimeValue IDLE_MAX = TimeValue.ofSeconds(50);
 
   final CloseableHttpClient http;
+
+  /** A stream must not take the idle connection of keepalives. */
+  final CloseableHttpClient streams;
+
   final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
 
   Connections(SSLContext tls, Background background, Signal closed) {
+    http = newClient(tls, background, closed);
+    streams = newClient(tls, background, closed);
+    background.eachTick(closed, () -> exchanges.forEach(Exchange::abortIfDue));
+    closed.listen(
+        () -> {
+          exchanges.forEach(Exchange::close);
+          http.close(CloseMode.IMMEDIATE);
+          streams.close(CloseMode.IMMEDIATE);
+        });
+  }
+
+  private static CloseableHttpClient newClient(
+      SSLContext tls, Background background, Signal closed) {
     // The transport limits short requests. A limit here would make keepalives wait for long polls.
     PoolingHttpClientConnectionManager pool =
         PoolingHttpClientConnectionManagerBuilder.create()
@@ -37,17 +54,7 @@ final class Connections {
                     HostnameVerificationPolicy.BOTH,
                     HttpsSupport.getDefaultHostnameVerifier()))
             .build();
-    http = HttpClients.createMinimal(pool);
-    background.eachTick(
-        closed,
-        () -> {
-          exchanges.forEach(Exchange::abortIfDue);
-          pool.closeIdle(IDLE_MAX);
-        });
-    closed.listen(
-        () -> {
-          exchanges.forEach(Exchange::close);
-          http.close(CloseMode.IMMEDIATE);
-        });
+    background.eachTick(closed, () -> pool.closeIdle(IDLE_MAX));
+    return HttpClients.createMinimal(pool);
   }
 }

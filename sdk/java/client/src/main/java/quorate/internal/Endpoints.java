@@ -1,10 +1,12 @@
 package quorate.internal;
 
 import java.net.URI;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
-import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
 /** The members that a client knows, the current one, and the paths of its namespace. */
@@ -18,7 +20,7 @@ final class Endpoints {
 
   private final List<URI> urls;
   private final String base;
-  private final AtomicInteger current;
+  private final AtomicInteger current = new AtomicInteger();
 
   /** Parses the list. With a TLS setting, all endpoints must use TLS. */
   Endpoints(String list, boolean isInOrder, String namespace, boolean hasTlsSetting) {
@@ -28,10 +30,25 @@ final class Endpoints {
             .map(String::strip)
             .filter(text -> !text.isEmpty())
             .map(text -> parse(text, hasTlsSetting))
-            .toList();
+            .collect(Collectors.toCollection(ArrayList::new));
     Arguments.require(!urls.isEmpty(), "the client needs an endpoint");
     base = namespace == null ? "/v1/" : "/v1/" + new Resource("ns", namespace).path() + "/";
-    current = new AtomicInteger(isInOrder ? 0 : ThreadLocalRandom.current().nextInt(urls.size()));
+    if (!isInOrder) {
+      // The clients of a failed member then move to different ones.
+      Collections.shuffle(urls);
+    }
+  }
+
+  boolean hasNamespace() {
+    return !base.equals("/v1/");
+  }
+
+  List<URI> sorted() {
+    return urls.stream().sorted().toList();
+  }
+
+  int count() {
+    return urls.size();
   }
 
   /** Returns the number of the current choice, which rises with each failover and failback. */
@@ -53,8 +70,8 @@ final class Endpoints {
     return current.compareAndSet(failed, failed + 1);
   }
 
-  /** Moves to an earlier position. Returns false if a failover has come first. */
-  boolean returnTo(int index, int from) {
+  /** Moves to a position. Returns false if a failover has come first. */
+  boolean moveTo(int index, int from) {
     return current.compareAndSet(from, from - index(from) + urls.size() + index);
   }
 

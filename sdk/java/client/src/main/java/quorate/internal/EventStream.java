@@ -16,8 +16,8 @@ import quorate.Subscription;
 
 /** A stream of the REST API, which resumes at its cursor. The reader's thread does all the work. */
 final class EventStream<T> implements Subscription<T>, Iterator<T> {
-  private static final long SILENCE_MAX_MS = 15_000;
-  private static final long BACKOFF_MAX_MS = 5000;
+  static final long SILENCE_MAX_MS = 15_000;
+  static final long BACKOFF_MAX_MS = 5000;
 
   private final Transport transport;
   private final Request request;
@@ -92,6 +92,7 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
   }
 
   private void connect() {
+    transport.reconnects.await(call, () -> !hasConnected);
     try {
       exchange = transport.attempt(request, call, SILENCE_MAX_MS);
       hasConnected = true;
@@ -127,7 +128,8 @@ final class EventStream<T> implements Subscription<T>, Iterator<T> {
   private void handle(Json event) {
     switch (event.text("event")) {
       case "" -> backoff.reset();
-      case "goaway", "auth-expired" -> {
+      case "goaway" -> transport.onGoaway(exchange);
+      case "auth-expired" -> {
         // The stream ends next, and then resumes.
       }
       case "part" -> parts.add(event);

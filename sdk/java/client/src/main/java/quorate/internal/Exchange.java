@@ -62,8 +62,9 @@ final class Exchange implements Response, AutoCloseable {
         RequestConfig.custom().setResponseTimeout(timeoutMs, TimeUnit.MILLISECONDS).build());
     connections.exchanges.add(this);
     try {
+      var http = isStream() ? connections.streams : connections.http;
       response =
-          connections.http.executeOpen(
+          http.executeOpen(
               new HttpHost(message.getScheme(), message.getAuthority()), message, null);
       HttpEntity entity = response.getEntity();
       if (status() == 200 && isStream()) {

@@ -14,7 +14,7 @@ record Failback(Endpoints endpoints, Connections connections, Call call) impleme
     call.sleep(INTERVAL_MS);
     int from = endpoints.current();
     for (int index = 0; index < endpoints.index(from); index++) {
-      if (isReady(index) && endpoints.returnTo(index, from)) {
+      if (isReady(index) && endpoints.moveTo(index, from)) {
         LOG.warn("Failback to {}", endpoints.url(index));
         moveStreams();
         return;

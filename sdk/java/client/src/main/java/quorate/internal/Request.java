@@ -28,8 +28,13 @@ final class Request {
   Kind kind = Kind.SHORT;
   long pollMs;
 
-  /** The caller waits so briefly that a timeout says nothing about the member. */
-  boolean isBrief;
+  boolean failsOverAtTimeout = true;
+
+  /** A choice of {@link Endpoints}, or null for the current one. */
+  Integer endpoint;
+
+  /** The member checks the password alone, so that this read needs no quorum. */
+  boolean logsInLocally;
 
   /** Whether an attempt without a response may have had an effect, or may still have one. */
   boolean isOutcomeUnknown;

@@ -27,12 +27,7 @@ final class Session {
    */
   private static final int USERS_MAX = 256;
 
-  private static final long KEEPALIVE_BACKOFF_MAX_MS = 400;
-
-  // Each attempt of a keepalive leaves time for another member. A retry may need a new connection.
-  private static final double FIRST_KEEPALIVE_SHARE = 0.5;
-  private static final double RETRY_KEEPALIVE_SHARE = 0.75;
-
+  private static final String DEADLINE_MISSED = "no member renewed the session in time";
   private static final SecureRandom RANDOM = new SecureRandom();
   private static final Logger LOG = LoggerFactory.getLogger(Session.class);
 
@@ -126,9 +121,7 @@ final class Session {
 
   /** Reads the clock itself, because after a pause no other thread may have noticed the end yet. */
   boolean isAlive() {
-    if (lifetime != null
-        && !lifetime.holds()
-        && signalLoss("no member renewed the session in time")) {
+    if (lifetime != null && !lifetime.holds() && signalLoss(DEADLINE_MISSED)) {
       core.background.eachTick(vacated, this::vacateIfDue);
     }
     return endReason.get() == null;
@@ -221,7 +214,7 @@ final class Session {
   /** Sends a keepalive, unless one is on its way. */
   private void renew() {
     if (isRenewing.compareAndSet(false, true)) {
-      core.background.start(this::keepAlive).thenRun(() -> isRenewing.set(false));
+      core.background.start(new Renewal(core, this, lifetime)).thenRun(() -> isRenewing.set(false));
     }
   }
 
@@ -270,27 +263,7 @@ final class Session {
     return isIdle;
   }
 
-  private void keepAlive() {
-    Backoff backoff = new Backoff(KEEPALIVE_BACKOFF_MAX_MS);
-    double share = FIRST_KEEPALIVE_SHARE;
-    while (isAlive()) {
-      try {
-        long timeoutMs = Math.max(1, Math.round(share * lifetime.untilDeadlineMs()));
-        lifetime.confirm(core.transport.attempt(keepalive(), Call.until(ended), timeoutMs).sentAt);
-        return;
-      } catch (Transport.AttemptException e) {
-        LOG.debug("A keepalive of session {} failed", id, e);
-      } catch (RuntimeException e) {
-        if (!loseIfNotFound(e) && isAlive()) {
-          core.background.reporter("A keepalive").accept(e);
-        }
-      }
-      share = RETRY_KEEPALIVE_SHARE;
-      Call.awaitCleanup(deleted, Clock.now() + backoff.nextMs());
-    }
-  }
-
-  private Request keepalive() {
+  Request keepalive() {
     return new Request("POST", path + "/keepalive").kind(Request.Kind.URGENT);
   }
 
@@ -331,6 +304,9 @@ final class Session {
     Signal expired = core.closed.child();
     core.background.after(core.options.ttl().plus(core.options.timeout()), deleted, expired::fire);
     Request request = new Request("DELETE", path).kind(Request.Kind.URGENT);
+    if (DEADLINE_MISSED.equals(endReason())) {
+      request.query("lost", true);
+    }
     core.background.retry(
         expired,
         core.background.reporter(request.toString()),

@@ -48,13 +48,20 @@ final class SessionStream implements Runnable {
       }
     }
     call.sleep(backoff.nextMs());
+    core.transport.reconnects.await(call, this::isUrgent);
+  }
+
+  /** Without a stream, a disconnect grace runs, and a waiter misses its grant. */
+  private boolean isUrgent() {
+    return kind == Request.Kind.URGENT
+        || session.claims().values().stream().anyMatch(claim -> claim.token() == 0);
   }
 
   private void read(Exchange stream) {
     try {
       for (String line = stream.readLine(); line != null; line = stream.readLine()) {
         if (session.isAlive()) {
-          handle(Json.parse(line));
+          handle(stream, Json.parse(line));
         }
       }
     } catch (IOException e) {
@@ -63,10 +70,11 @@ final class SessionStream implements Runnable {
     }
   }
 
-  private void handle(Json event) {
+  private void handle(Exchange stream, Json event) {
     Json data = event.object("data");
     switch (event.text("event")) {
-      case "goaway", "auth-expired" -> {
+      case "goaway" -> core.transport.onGoaway(stream);
+      case "auth-expired" -> {
         // The stream ends next, and then reconnects.
       }
       case "ended" -> session.onEndedAtCluster();

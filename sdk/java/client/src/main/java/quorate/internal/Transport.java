@@ -41,9 +41,11 @@ final class Transport {
   private static final Logger LOG = LoggerFactory.getLogger(Transport.class);
 
   final Endpoints endpoints;
+  final Credentials credentials;
+  final Reconnects reconnects = new Reconnects();
+  final Standby standby;
 
   private final Connections connections;
-  private final Credentials credentials;
   private final Background background;
   private final Semaphore permits = new Semaphore(SHORT_REQUESTS_MAX, true);
   private volatile AttemptException lastFailure;
@@ -57,6 +59,7 @@ final class Transport {
     this.connections = connections;
     this.credentials = credentials;
     this.background = background;
+    standby = new Standby(endpoints, connections, background);
   }
 
   /** Repeats a request until it succeeds, it is refused, or the call ends. */
@@ -84,6 +87,30 @@ final class Transport {
     if (exchange.status() == 401) {
       exchange = executeWithToken(request, call, timeoutMs);
     }
+    return requireSuccess(exchange);
+  }
+
+  /** Sends a request once, also after a 401. */
+  Exchange attemptOnce(Request request, Call call, long timeoutMs) throws AttemptException {
+    return requireSuccess(executeWithToken(request, call, timeoutMs));
+  }
+
+  /** Fails over to an endpoint that has just responded. */
+  void move(int from, int to, String reason) {
+    if (endpoints.moveTo(endpoints.index(to), from)) {
+      LOG.warn("Failover to {}, because {}", endpoints.url(to), reason);
+      reconnects.postpone();
+      moveWaitingRequests(from);
+    }
+  }
+
+  /** Fails over, because a member that sends goaway stops or is stale. */
+  void onGoaway(Exchange stream) {
+    connectionFailure(stream, new IOException("the member has sent goaway"));
+    moveWaitingRequests(stream.endpoint);
+  }
+
+  private Exchange requireSuccess(Exchange exchange) throws AttemptException {
     if (exchange.status() / 100 == 2 || exchange.status() == 304) {
       onMemberResponse();
       return exchange;
@@ -97,11 +124,12 @@ final class Transport {
   /** Fails over after a broken or silent connection, unless the client itself has ended it. */
   AttemptException connectionFailure(Exchange exchange, IOException cause) {
     var failure = new AttemptException(endpoints.url(exchange.endpoint), cause, 0);
-    boolean isCutShort = exchange.request.isBrief && cause instanceof SocketTimeoutException;
+    boolean isCutShort =
+        !exchange.request.failsOverAtTimeout && cause instanceof SocketTimeoutException;
     if (!exchange.isMoved() && !isCutShort) {
       failOver(exchange, failure);
       if (cause instanceof SocketTimeoutException) {
-        moveWaitingRequests(exchange);
+        moveWaitingRequests(exchange.endpoint);
       }
     }
     return failure;
@@ -134,7 +162,9 @@ final class Transport {
       throws AttemptException {
     call.check();
     String token =
-        request.path.equals(Credentials.LOGIN_PATH) ? null : credentials.token(this, call);
+        request.path.equals(Credentials.LOGIN_PATH)
+            ? null
+            : credentials.token(this, request, call, timeoutMs);
     if (token != null) {
       request.header("Authorization", "Bearer " + token.strip());
     }
@@ -166,7 +196,8 @@ final class Transport {
   }
 
   private Exchange execute(Request request, Call call, long timeoutMs) throws AttemptException {
-    Exchange exchange = new Exchange(connections, endpoints, endpoints.current(), request, call);
+    int endpoint = request.endpoint == null ? endpoints.current() : request.endpoint;
+    Exchange exchange = new Exchange(connections, endpoints, endpoint, request, call);
     try {
       exchange.execute(timeoutMs);
       return exchange;
@@ -200,7 +231,7 @@ final class Transport {
             endpoints.url(exchange.endpoint), refusal, problem.millis("retry_after"));
     failOver(exchange, failure);
     if (exchange.status() == 503 || exchange.status() == 504) {
-      moveWaitingRequests(exchange);
+      moveWaitingRequests(exchange.endpoint);
     }
     return failure;
   }
@@ -227,6 +258,7 @@ final class Transport {
   private void failOver(Exchange exchange, AttemptException failure) {
     lastFailure = failure;
     if (endpoints.moveOn(exchange.endpoint)) {
+      reconnects.postpone();
       LOG.warn(
           "Failover to {}, because of {}",
           endpoints.url(exchange.endpoint + 1),
@@ -235,8 +267,8 @@ final class Transport {
     }
   }
 
-  private void moveWaitingRequests(Exchange failed) {
-    URI url = endpoints.url(failed.endpoint);
+  private void moveWaitingRequests(int failed) {
+    URI url = endpoints.url(failed);
     for (Exchange other : connections.exchanges) {
       if (other.request.kind == Request.Kind.WAITING && endpoints.url(other.endpoint).equals(url)) {
         other.move();

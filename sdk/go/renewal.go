@@ -1,0 +1,139 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	maxOpenKeepalives   = 3
+	maxKeepaliveBackoff = 500 * time.Millisecond
+)
+
+var errOvertaken = errors.New("a later keepalive was faster")
+
+// A renewal renews a session once, with hedged keepalives.
+//
+// No attempt has a timeout before the session's deadline. A timeout would close a connection, and
+// the handshakes of many clients would make a slow member slower.
+type renewal struct {
+	session    *session
+	transport  *transport
+	hedgeDelay time.Duration
+	pending    context.Context // ends at the first confirmation, or at the deadline
+	finish     context.CancelFunc
+
+	mu       sync.Mutex
+	attempts int
+	open     map[int]int // the endpoint of each open attempt, by its number
+}
+
+// renew returns by the session's present deadline. The next keepalive is not due before that.
+func (s *session) renew(untilDeadline time.Duration) {
+	ctx, cancel := context.WithTimeout(s.ctx, untilDeadline)
+	defer cancel()
+	r := &renewal{
+		session:    s,
+		transport:  s.client.transport,
+		hedgeDelay: untilDeadline / maxOpenKeepalives,
+		open:       map[int]int{},
+	}
+	r.pending, r.finish = context.WithCancel(ctx)
+	var senders sync.WaitGroup
+	count := 0
+	for ; count < maxOpenKeepalives && r.isPending(); count++ {
+		if count > 0 {
+			r.transport.reconnects.isKeepaliveOverdue.Store(true)
+			r.transport.observer.setState(Suspended)
+		}
+		senders.Go(func() { r.sendUntilConfirmed(ctx) })
+		sleep(r.pending, r.hedgeDelay, nil)
+	}
+	r.transport.reconnects.isKeepaliveOverdue.Store(false)
+	if count == 1 && r.hedgeDelay < maxStandbyHedgeDelay {
+		r.transport.refreshStandby(s.ctx)
+	}
+	senders.Wait()
+}
+
+func (r *renewal) isPending() bool { return r.pending.Err() == nil && r.session.check() == nil }
+
+func (r *renewal) sendUntilConfirmed(ctx context.Context) {
+	s := r.session
+	keepalive := s.request("POST", "/keepalive", nil)
+	keepalive.header = http.Header{}
+	delays := backoff{limit: maxKeepaliveBackoff}
+	hasNewToken := false
+	for r.isPending() {
+		number, route := r.beginAttempt()
+		response, err := r.transport.exchange(ctx, route, keepalive, nil)
+		r.endAttempt(number)
+		switch {
+		case err == nil:
+			s.locked(func() { s.lease.confirm(response.sentAt, readClocks()) })
+			if r.isPending() {
+				r.finish()
+				// After an election, all healthy members respond at about the same time.
+				r.moveIfOvertaken(ctx, number, route, r.hedgeDelay/2)
+			}
+			return
+		case errors.As(err, new(*transientError)):
+		case problemIn(err).Status == http.StatusUnauthorized && !hasNewToken:
+			hasNewToken = true
+			r.moveIfOvertaken(ctx, number, route, 0) // The login needs a member that responds.
+		case s.noteEnd(err) != nil && ctx.Err() == nil:
+			s.report(err)
+		}
+		sleep(r.pending, delays.next(), nil)
+	}
+}
+
+// beginAttempt chooses an endpoint without an open attempt: the current one, or else the others in turn.
+func (r *renewal) beginAttempt() (number int, chosen *route) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	number = r.attempts
+	r.attempts++
+	endpoints := r.transport.endpoints
+	busy := slices.Collect(maps.Values(r.open))
+	chosen = endpoints.current.Load()
+	for offset := 0; offset < len(endpoints.urls) && slices.Contains(busy, chosen.index); offset++ {
+		chosen = endpoints.afterCurrent(number + offset)
+	}
+	r.open[number] = chosen.index
+	return number, chosen
+}
+
+func (r *renewal) endAttempt(number int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.open, number)
+}
+
+// moveIfOvertaken selects the endpoint of an attempt that got a response, if an earlier attempt is
+// still open at the current endpoint after the margin.
+func (r *renewal) moveIfOvertaken(ctx context.Context, number int, faster *route, margin time.Duration) {
+	current := r.transport.endpoints.current.Load()
+	if r.hasOpenAttemptBefore(number, current) {
+		sleep(ctx, margin, nil)
+	}
+	if r.session.ctx.Err() == nil && r.hasOpenAttemptBefore(number, current) {
+		r.transport.failOver(current, faster.index, errOvertaken)
+	}
+}
+
+func (r *renewal) hasOpenAttemptBefore(number int, at *route) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for other, index := range r.open {
+		if other < number && index == at.index {
+			return true
+		}
+	}
+	return false
+}

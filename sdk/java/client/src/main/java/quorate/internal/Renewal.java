@@ -1,0 +1,134 @@
+package quorate.internal;
+
+import java.util.NavigableMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentSkipListMap;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import quorate.ConnectionState;
+import quorate.ProblemException;
+
+/**
+ * One renewal of a session, with hedged keepalives.
+ *
+ * <p>No attempt has a timeout before the session's deadline. A timeout would close a connection,
+ * and the handshakes of many clients would make a slow member slower.
+ */
+final class Renewal implements Runnable {
+  private record Attempt(int number, int endpoint) {}
+
+  private static final int OPEN_ATTEMPTS_MAX = 3;
+  private static final long BACKOFF_MAX_MS = 500;
+  private static final Logger LOG = LoggerFactory.getLogger(Renewal.class);
+
+  private final Core core;
+  private final Endpoints endpoints;
+  private final Session session;
+  private final Lifetime lifetime;
+  private final Call call;
+  private final long hedgeDelayMs;
+
+  /** Completes at the first confirmation, or at the end of the session. */
+  private final CompletableFuture<Void> finished = new CompletableFuture<>();
+
+  /** The position of each open attempt's endpoint, by the attempt's number. */
+  private final NavigableMap<Integer, Integer> open = new ConcurrentSkipListMap<>();
+
+  private int attempts;
+
+  Renewal(Core core, Session session, Lifetime lifetime) {
+    this.core = core;
+    this.session = session;
+    this.lifetime = lifetime;
+    endpoints = core.transport.endpoints;
+    call = Call.until(session.ended);
+    hedgeDelayMs = lifetime.untilDeadlineMs() / OPEN_ATTEMPTS_MAX;
+  }
+
+  /** Returns at the first confirmation. The other attempts continue. */
+  @Override
+  public void run() {
+    finished.thenRun(session.ended.listen(() -> finished.complete(null)));
+    int count = 0;
+    for (; count < OPEN_ATTEMPTS_MAX && isPending(); count++) {
+      if (count > 0) {
+        core.transport.reconnects.isKeepaliveOverdue = true;
+        core.background.setState(ConnectionState.SUSPENDED);
+      }
+      core.background.execute(this::sendUntilConfirmed);
+      Call.awaitCleanup(finished, Clock.now() + hedgeDelayMs);
+    }
+    finished.join();
+    core.transport.reconnects.isKeepaliveOverdue = false;
+    if (count == 1 && hedgeDelayMs < Standby.HEDGE_DELAY_MAX_MS && session.isAlive()) {
+      core.transport.standby.refreshIfDue(call);
+    }
+  }
+
+  private boolean isPending() {
+    return !finished.isDone() && session.isAlive();
+  }
+
+  private void sendUntilConfirmed() {
+    Backoff backoff = new Backoff(BACKOFF_MAX_MS);
+    boolean hasNewToken = false;
+    while (isPending()) {
+      Attempt attempt = beginAttempt();
+      try {
+        send(attempt);
+        if (finished.complete(null) && hasOvertaken(attempt, endpoints.current())) {
+          // After an election, all healthy members respond at about the same time.
+          call.sleep(hedgeDelayMs / 2);
+          moveIfOvertaken(attempt);
+        }
+      } catch (Transport.AttemptException e) {
+        LOG.debug("A keepalive of session {} failed", session.id, e);
+      } catch (RuntimeException e) {
+        if (e instanceof ProblemException problem && problem.status() == 401 && !hasNewToken) {
+          hasNewToken = true;
+          // The login needs a member that responds.
+          moveIfOvertaken(attempt);
+        } else if (!session.loseIfNotFound(e) && session.isAlive()) {
+          core.background.reporter("A keepalive").accept(e);
+        }
+      }
+      Call.awaitCleanup(finished, Clock.now() + backoff.nextMs());
+    }
+  }
+
+  /** Chooses an endpoint without an open attempt: the current one, or else the others in turn. */
+  private synchronized Attempt beginAttempt() {
+    int number = attempts++;
+    int current = endpoints.current();
+    int choice = current;
+    for (int i = 0; i < endpoints.count() && open.containsValue(endpoints.index(choice)); i++) {
+      choice = current + (number + i) % endpoints.count();
+    }
+    open.put(number, endpoints.index(choice));
+    return new Attempt(number, choice);
+  }
+
+  private void send(Attempt attempt) throws Transport.AttemptException {
+    Request request = session.keepalive();
+    request.endpoint = attempt.endpoint;
+    request.failsOverAtTimeout = false;
+    try {
+      long timeoutMs = Math.max(1, lifetime.untilDeadlineMs());
+      lifetime.confirm(core.transport.attemptOnce(request, call, timeoutMs).sentAt);
+    } finally {
+      open.remove(attempt.number);
+    }
+  }
+
+  private void moveIfOvertaken(Attempt faster) {
+    int current = endpoints.current();
+    if (hasOvertaken(faster, current)) {
+      core.transport.move(current, faster.endpoint, "a later keepalive was faster");
+    }
+  }
+
+  /** Returns whether an earlier attempt is still open at an endpoint. */
+  private boolean hasOvertaken(Attempt attempt, int endpoint) {
+    return open.headMap(attempt.number).containsValue(endpoints.index(endpoint));
+  }
+}

@@ -1,0 +1,134 @@
+//! One renewal of a session, with hedged keepalives.
+//!
+//! No attempt has a timeout before the session's deadline. A timeout would close a connection, and
+//! the handshakes of many clients would make a slow member slower.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dial::{timeout_at_uptime, uptime};
+use futures::future::join_all;
+use http::Method;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::diagnostics::State;
+use super::endpoints::Route;
+use super::session::Session;
+use super::standby::HEDGE_DELAY_MAX;
+use super::time::Backoff;
+use super::transport::Failure;
+
+const OPEN_ATTEMPTS_MAX: u32 = 3;
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+
+pub(super) struct Renewal<'a> {
+    session: &'a Session,
+    hedge_delay: Duration,
+    confirmed: CancellationToken,
+    attempts: Mutex<Attempts>,
+}
+
+#[derive(Default)]
+struct Attempts {
+    count: usize,
+    /// The endpoint of each open attempt, by its number.
+    open: BTreeMap<usize, usize>,
+}
+
+impl<'a> Renewal<'a> {
+    /// Returns by the session's present deadline. The next keepalive is not due before that.
+    pub(super) async fn run(session: &'a Session) {
+        let deadline = session.lease.lock().deadline();
+        let renewal = Self {
+            session,
+            hedge_delay: deadline.saturating_sub(uptime()) / OPEN_ATTEMPTS_MAX,
+            confirmed: CancellationToken::new(),
+            attempts: Mutex::default(),
+        };
+        let hedges = join_all((1..OPEN_ATTEMPTS_MAX).map(|number| renewal.hedge(number)));
+        let all = Box::pin(async { tokio::join!(renewal.send_until_confirmed(), hedges) });
+        timeout_at_uptime(deadline, all).await;
+    }
+
+    async fn hedge(&self, number: u32) {
+        let delay = self.hedge_delay * number;
+        if timeout(delay, self.confirmed.cancelled()).await.is_err() {
+            let transport = &self.session.transport;
+            transport.reconnects.set_keepalive_overdue(true);
+            transport.options.diagnostics.set_state(State::Suspended);
+            self.send_until_confirmed().await;
+        }
+    }
+
+    async fn send_until_confirmed(&self) {
+        let session = self.session;
+        let request = session.request(Method::POST, "/keepalive");
+        let mut backoff = Backoff::up_to(BACKOFF_MAX);
+        let mut has_new_token = false;
+        while !self.confirmed.is_cancelled() {
+            let (number, route) = self.begin_attempt();
+            let result = session.transport.exchange(&route, &request).await;
+            self.attempts.lock().open.remove(&number);
+            match result {
+                Ok(response) => return self.confirm(number, route, response.sent_at).await,
+                Err(Failure::Transient(_)) => {}
+                Err(Failure::Final(error)) if error.is_unauthenticated() && !has_new_token => {
+                    has_new_token = true;
+                }
+                Err(Failure::Final(error)) => session.report(&session.note_end(error)),
+            }
+            backoff.wait().await;
+        }
+    }
+
+    /// Chooses an endpoint without an open attempt: the current one, or else the others in turn.
+    fn begin_attempt(&self) -> (usize, Arc<Route>) {
+        let endpoints = &self.session.transport.endpoints;
+        let mut attempts = self.attempts.lock();
+        let number = attempts.count;
+        attempts.count += 1;
+        let route = std::iter::once(0)
+            .chain(number..number + endpoints.count())
+            .map(|offset| endpoints.after_current(offset))
+            .find(|route| !attempts.open.values().any(|index| *index == route.index))
+            .unwrap_or_else(|| endpoints.current());
+        attempts.open.insert(number, route.index);
+        (number, route)
+    }
+
+    async fn confirm(&self, number: usize, route: Arc<Route>, sent: Duration) {
+        let transport = &self.session.transport;
+        self.session.lease.lock().confirm(sent, uptime());
+        if self.confirmed.is_cancelled() {
+            return;
+        }
+        self.confirmed.cancel();
+        transport.reconnects.set_keepalive_overdue(false);
+        if self.attempts.lock().count == 1 && self.hedge_delay < HEDGE_DELAY_MAX {
+            transport.standby.refresh_if_due(&transport.endpoints);
+        }
+        let current = transport.endpoints.current();
+        let is_overtaken = || {
+            let attempts = self.attempts.lock();
+            let mut earlier = attempts.open.range(..number);
+            earlier.any(|(_, index)| *index == current.index)
+        };
+        if is_overtaken() {
+            // After an election, all healthy members respond at about the same time.
+            sleep(self.hedge_delay / 2).await;
+        }
+        if is_overtaken() {
+            transport.fail_over(&current, route.index, "a later keepalive was faster");
+        }
+    }
+}
+
+impl Drop for Renewal<'_> {
+    fn drop(&mut self) {
+        let reconnects = &self.session.transport.reconnects;
+        reconnects.set_keepalive_overdue(false);
+    }
+}

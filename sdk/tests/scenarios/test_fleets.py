@@ -1,0 +1,115 @@
+"""A failover starts no storm of connections. Each SDK runs each scenario.
+
+A stall of the machine can cause a failover, so a scenario has several tries.
+"""
+
+import time
+from collections import Counter
+
+from harness.driver import Client
+from harness.holding import hold_with_stream
+from harness.proxy import SESSION_STREAM, Action
+from harness.waiting import eventually
+
+TRIES = 5
+
+
+def test_slow_member_gets_no_new_connections(each_sdk):
+    """A keepalive has 5 s. Its response comes between the two hedges."""
+
+    def scenario(client, proxy):
+        def keeps_its_connections(name):
+            held = hold_with_stream(client, proxy, name)
+            stream = proxy.await_success(SESSION_STREAM)
+            eventually(
+                lambda: len({r.member for r in proxy.matching("GET /version")}) >= 2,
+                "idle connections to the other members",
+            )
+            accepted = len(proxy.accepted)
+            slow = proxy.outage(Action.SLOW, "keepalive", seconds=2.6)
+            eventually(
+                lambda: (
+                    held.unread("lost") or sum(r.status == 200 for r in slow.hits) >= 4
+                ),
+                "two renewals, each with a hedge",
+            )
+            slow.end()
+            opened = Counter(proxy.accepted[accepted:])
+            print(name, {member.name: count for member, count in opened.items()})
+            # A reconcile may overlap with a keepalive.
+            is_frugal = opened.pop(stream.member, 0) <= 1 and not opened
+            is_hedged = len({request.member for request in slow.hits}) == 2
+            return (
+                is_frugal and is_hedged and stream.is_open and not held.unread("lost")
+            )
+
+        names = (f"{client.driver.sdk}-{number}" for number in range(TRIES))
+        assert any(map(keeps_its_connections, names))
+
+    each_sdk(scenario, ttl=15)
+
+
+def test_stream_follows_the_keepalive_that_got_a_response(each_sdk, cluster):
+    """The stream's member still sends heartbeats, and the next one is down."""
+
+    def scenario(client, proxy):
+        def follows(name):
+            held = hold_with_stream(client, proxy, name)
+            hanging = proxy.session_member()
+            position = cluster.members.index(hanging)
+            down, healthy = (cluster.members[(position + n) % 3] for n in (1, 2))
+            outages = [
+                proxy.outage(Action.HANG, "keepalive", member=hanging),
+                proxy.outage(Action.DROP_REQUEST, member=down),
+            ]
+            eventually(
+                lambda: held.unread("lost") or proxy.session_member() is healthy,
+                "the stream's move",
+            )
+            for outage in outages:
+                outage.end()
+            return not held.unread("lost")
+
+        assert any(follows(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+
+    each_sdk(scenario, ttl=None, endpoints_in_order=True)
+
+
+def test_stream_reconnects_at_once_only_for_a_waiter(each_sdk, api):
+    """Two in three random delays are longer than a second."""
+
+    def scenario(client, proxy):
+        def is_prompt():
+            since = len(proxy.requests)
+            began = time.monotonic()
+            proxy.disconnect()
+            proxy.await_success(SESSION_STREAM, since)
+            return time.monotonic() - began < 1
+
+        name = client.driver.sdk
+        hold_with_stream(client, proxy, name)
+        assert not all(is_prompt() for _ in range(15))
+
+        api.request("POST", f"locks/{name}-taken/claims", {"ttl": "300s"})
+        client.do("lock", name=f"{name}-taken")
+        api.expect(f"locks/{name}-taken", {"waiting": 1})
+        assert any(all(is_prompt() for _ in range(5)) for _ in range(TRIES))
+
+    each_sdk(scenario)
+
+
+def test_clients_of_a_member_move_to_different_ones(start_driver, api, proxy):
+    driver = start_driver()
+    successors = {}
+
+    def takes_another_successor():
+        client = Client(driver, {"endpoints": proxy.urls, "namespace": api.namespace})
+        client.opening.expect("open")
+        since = len(proxy.requests)
+        proxy.inject(Action.FAIL)
+        client.do("counter_add", name="x", by=1).expect("counter")
+        client.close()
+        first, second, *_ = (request.member for request in proxy.requests[since:])
+        return successors.setdefault(first, second) is not second
+
+    assert any(takes_another_successor() for _ in range(30))

@@ -1,0 +1,120 @@
+// One renewal of a session, with hedged keepalives.
+//
+// No attempt has a timeout before the session's deadline. A timeout would close
+// a connection, and the handshakes of many clients would make a slow member
+// slower.
+
+import type { Deadline } from "./deadline.js";
+import type { Endpoint } from "./exchange.js";
+import { Request } from "./request.js";
+import type { Session } from "./session.js";
+import { Backoff, clock, Condition, sleep, within } from "./time.js";
+import { hasStatus } from "./values.js";
+
+const OPEN_ATTEMPTS = 3;
+/** A session with a longer hedge delay has time for a handshake. */
+const STANDBY_BELOW_MS = 2000;
+
+export class Renewal {
+    readonly #hedgeDelayMs: number;
+    readonly #changed = new Condition();
+    /** The endpoint of each open attempt, by its number. */
+    readonly #open = new Map<number, Endpoint>();
+    #attempts = 0;
+    #isConfirmed = false;
+
+    /** The signal aborts at the end of the session. */
+    constructor(
+        private readonly session: Session,
+        private readonly deadline: Deadline,
+        private readonly signal: AbortSignal,
+    ) {
+        this.#hedgeDelayMs = (deadline.lostAt - clock()) / OPEN_ATTEMPTS;
+    }
+
+    /** Returns at the first confirmation. The other attempts continue. */
+    async run(): Promise<void> {
+        const { diagnostics, transport } = this.session.context;
+        for (let count = 0; count < OPEN_ATTEMPTS && !this.#isOver(); count++) {
+            if (count > 0) {
+                transport.reconnects.isKeepaliveOverdue = true;
+                diagnostics.setState("suspended");
+            }
+            diagnostics.spawn(() => this.#sendUntilConfirmed());
+            await this.#changed.waitFor(
+                () => this.#isOver(),
+                within(this.#hedgeDelayMs, this.signal),
+            );
+        }
+        transport.reconnects.isKeepaliveOverdue = false;
+    }
+
+    #isOver(): boolean {
+        return this.#isConfirmed || !this.session.isAlive();
+    }
+
+    async #sendUntilConfirmed(): Promise<void> {
+        const backoff = new Backoff(500);
+        while (!this.#isOver()) {
+            const number = this.#attempts++;
+            const endpoint = this.#chooseEndpoint(number);
+            try {
+                await this.#attempt(number, endpoint);
+                return await this.#finish(number, endpoint);
+            } catch (error) {
+                // The login needs a member that responds.
+                if (hasStatus(error, 401))
+                    await this.#moveIfOvertaken(number, endpoint, 0);
+                this.session.handleError(error);
+            }
+            await sleep(backoff.next(), this.signal);
+        }
+    }
+
+    /** Prefers the current one, then the others in turn. Skips open attempts. */
+    #chooseEndpoint(number: number): Endpoint {
+        const { transport } = this.session.context;
+        const busy = new Set(this.#open.values());
+        const candidates = [transport.current, ...transport.rotation(number)];
+        return candidates.find((each) => !busy.has(each)) ?? transport.current;
+    }
+
+    async #attempt(number: number, endpoint: Endpoint): Promise<void> {
+        const { context, path } = this.session;
+        const request = new Request("POST", `${path}/keepalive`, { endpoint });
+        const timeoutMs = Math.max(this.deadline.lostAt - clock(), 1);
+        this.#open.set(number, endpoint);
+        try {
+            await context.transport.attempt(request, timeoutMs, this.signal);
+        } finally {
+            this.#open.delete(number);
+        }
+        this.deadline.confirm(request.sentAt);
+    }
+
+    async #finish(number: number, endpoint: Endpoint): Promise<void> {
+        if (this.#isOver()) return;
+        this.#isConfirmed = true;
+        this.#changed.notify();
+        if (this.#attempts === 1 && this.#hedgeDelayMs < STANDBY_BELOW_MS)
+            this.session.context.transport.refreshStandby();
+        // After an election, all healthy members respond at about the same time.
+        await this.#moveIfOvertaken(number, endpoint, this.#hedgeDelayMs / 2);
+    }
+
+    /** Leaves the current endpoint if an earlier attempt stays open there. */
+    async #moveIfOvertaken(
+        number: number,
+        faster: Endpoint,
+        marginMs: number,
+    ): Promise<void> {
+        const { transport } = this.session.context;
+        const isOvertaken = () =>
+            [...this.#open].some(
+                ([other, at]) => other < number && at === transport.current,
+            );
+        if (isOvertaken()) await sleep(marginMs, this.signal);
+        if (isOvertaken() && this.session.isAlive())
+            transport.moveTo(faster, "a later keepalive was faster");
+    }
+}
