@@ -20,7 +20,7 @@ FEATURES := --features seeded-bugs,next-release
 .PHONY: help build test test-all test-long test-build test-program test-run test-doc test-ignored
 .PHONY: test-extra extra-tests extra-lints tools sdk-build clients advisories
 .PHONY: lint lint-format lint-clippy lint-rustdoc lint-other
-.PHONY: docs reference round-trip scenarios restarts
+.PHONY: docs reference round-trip keycloak scenarios restarts fleet
 .PHONY: sim bugs kills overload soak age wan fuzz upgrade macos kubernetes proto openapi limits cluster-version-log bench-build bench bench-summary bench-sdk dist dist-check clean
 
 help: ## Lists the targets
@@ -39,7 +39,7 @@ test-all: ## All that must pass: `make test`, lints, the site, SDKs and real cli
 	$(MAKE) test-extra
 
 # .github/workflows/nightly.yml has a job for each of these.
-test-long: CAMPAIGNS = macos upgrade round-trip scenarios restarts kills overload soak age wan fuzz sim bugs
+test-long: CAMPAIGNS = macos upgrade round-trip keycloak scenarios restarts fleet kills overload soak age wan fuzz sim bugs
 test-long: ## The long campaigns, and the check for macOS: all, or CAMPAIGNS="kills sim"
 	SEEDS=2000 tests/stages.sh $(CAMPAIGNS)
 
@@ -170,6 +170,10 @@ restarts: test-program ## Restarts three replicas of each example service under 
 	tests/clients/run.sh --install services
 	ROUNDS=$(ROUNDS) tests/clients/sdk.sh services "$(TARGET_DIR)/debug/quorate"
 
+fleet: test-program ## nginx, a browser and each SDK follow a configuration through bad releases and outages
+	tests/clients/run.sh --install fleet
+	tests/clients/sdk.sh full-fleet "$(TARGET_DIR)/debug/quorate"
+
 macos: ## Checks that the program compiles for macOS
 	tests/macos.sh
 
@@ -178,6 +182,9 @@ kubernetes: $(if $(PROGRAM),,build) ## The chart in a Kubernetes whose store is 
 
 round-trip: $(if $(PROGRAM),,test-program) ## Moves kube-apiserver from etcd to Quorate and back; takes PROGRAM
 	tests/kubernetes/round-trip.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
+
+keycloak: $(if $(PROGRAM),,test-program) ## Follows the OIDC guide with a real Keycloak; takes PROGRAM
+	tests/keycloak/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)"
 
 proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(CARGO) test $(WORKSPACE) --test generated
@@ -211,8 +218,9 @@ bench-summary: bench-build ## Repeats the README's figures and chart, in bench/s
 	"$(TARGET_DIR)/release/bench" --summary --servers etcd,quorate \
 		$(PROFILES:%=--quorate "$(TARGET_DIR)/%/quorate") $(ARGS)
 
-bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside Curator and redis-py; takes PROGRAM and ARGS
+bench-sdk: $(if $(PROGRAM),,build) ## Measures the SDKs beside their rivals, and fleets in failovers; takes PROGRAM, ARGS and FLEET_ARGS
 	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
+	bench/sdk/fleet.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(FLEET_ARGS)
 
 dist: ## Writes archives, packages, an OCI image and the chart to dist/; takes PROGRAM or DIST_PROFILE
 	deploy/dist.sh $(PROGRAM)

@@ -17,6 +17,7 @@ from subprocess import PIPE
 
 import servers
 from servers import HERE, TIMEOUT
+from tables import row, table
 
 
 @dataclass
@@ -172,16 +173,6 @@ def judge(ours, theirs, target):
 
 def spread(samples):
     return f"{median(samples):.2f} ({min(samples):.2f} to {max(samples):.2f})"
-
-
-def row(*cells):
-    print("|", " | ".join(map(str, cells)), "|", flush=True)
-
-
-def table(title, *columns):
-    print(f"\n## {title}\n")
-    row(*columns)
-    row(*["---"] * len(columns))
 
 
 def parse_options():

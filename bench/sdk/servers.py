@@ -33,10 +33,11 @@ def java(*arguments):
 
 def wait_until(condition, what, interval=0.02):
     deadline = time.monotonic() + TIMEOUT
-    while not condition():
+    while not (result := condition()):
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {TIMEOUT} s for {what}")
         time.sleep(interval)
+    return result
 
 
 def rest(address, path, body=None):

@@ -6,6 +6,8 @@
 #     sdk.sh each PROGRAM       runs each scenario with each SDK
 #     sdk.sh services PROGRAM   restarts the replicas of each example service, ROUNDS times
 #     sdk.sh guides PROGRAM     runs the code of the guides with each SDK
+#     sdk.sh fleet PROGRAM      takes nginx, a browser and Python through bad releases and outages
+#     sdk.sh full-fleet PROGRAM does that with each SDK, and cuts each member off
 set -euo pipefail
 . "$(dirname "$0")/tools.sh"
 work=$(mktemp -d)
@@ -30,6 +32,11 @@ services)
     ;;
 guides)
     sdk/tests/run.sh guides --quiet --numprocesses=0 "${languages[@]/#/--guide=}"
+    ;;
+fleet | full-fleet)
+    options=(--follower=python)
+    [ "$1" = fleet ] || options=(--cut-each "${languages[@]/#/--follower=}")
+    CHROMIUM=$(browser) NODE_PACKAGES=$tools/node sdk/tests/run.sh fleet --numprocesses=0 "${options[@]}"
     ;;
 python)
     python=$tools/python-sdk/bin/python
@@ -57,7 +64,7 @@ typescript)
     npm test --silent
     ;;
 go)
-    gofmt -d sdk/go examples/go bench/sdk/go | diff /dev/null -
+    gofmt -d sdk/go examples/go bench/sdk/{go,fleet} | diff /dev/null -
     go -C examples/go vet ./...
     for module in sdk/go sdk/go/gocron; do
         go -C "$module" vet ./...
