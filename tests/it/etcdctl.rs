@@ -462,7 +462,7 @@ fn configurations_of_the_command_line(quorate: &mut dyn FnMut(&[&str], &str) -> 
             "colour: \"red\" -> \"blue\"\n0 created, 1 replaced, 0 deleted",
         ),
         (
-            &["publish", "shop/prod", "--steps", "50,100"],
+            &["publish", "shop/prod", "--steps", "50,100", "--min-acks=1"],
             "",
             &format!("version 4\ncolour: \"red\" -> \"blue\"\n{running}"),
         ),

@@ -100,7 +100,7 @@ groups:
       - alert: QuorateRESTRequestsSlow
         expr: |
           histogram_quantile(0.99, sum by (job, instance, le) (
-            rate(quorate_rest_request_duration_seconds_bucket{job=~".*quorate.*", route!~".*:(export|import)"}[5m])
+            rate(quorate_rest_request_duration_seconds_bucket{job=~".*quorate.*"}[5m])
           )) > 0.25
         for: 10m
         labels: { severity: warning }
@@ -127,6 +127,14 @@ groups:
           summary: A certificate of {{ $labels.instance }} expires within two weeks, or has expired.
           description: Replace {{ $labels.file }}. The member needs no restart.
           runbook: docs/runbooks/QuorateCertificateExpiring.md
+      - alert: QuorateServiceTokenExpiring
+        expr: max by (job) (quorate_service_tokens_expiring{job=~".*quorate.*"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A service token of {{ $labels.job }} expires within two weeks, or has expired.
+          description: Find it with "quorate token list". Give its service a new token, and revoke the old one.
+          runbook: docs/runbooks/QuorateServiceTokenExpiring.md
       - alert: QuorateBackupFailing
         expr: quorate_backup_failed{job=~".*quorate.*"} == 1
         for: 15m
@@ -254,6 +262,13 @@ groups:
           summary: The clock of {{ $labels.instance }} differs from those of the other members.
           description: It is off by {{ $value }} s. Repair its time synchronisation.
           runbook: docs/runbooks/QuorateClockOffset.md
+      - alert: QuorateLockStuck
+        expr: max by (job) (quorate_lock_contended_hold_seconds{job=~".*quorate.*"}) > 900
+        labels: { severity: warning }
+        annotations:
+          summary: A lock of {{ $labels.job }} has had one holder for {{ $value }} s, and others wait.
+          description: The holder may hang. Find it with "quorate list locks".
+          runbook: docs/runbooks/QuorateLockStuck.md
       - alert: QuorateQueueIsLong
         expr: max by (job) (quorate_queue_longest_messages{job=~".*quorate.*"}) > 10000
         for: 15m

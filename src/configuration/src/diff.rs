@@ -1,6 +1,7 @@
 //! Differences between two sets of items, as a JSON Patch (RFC 6902) of the object of items.
+//! Also the difference between their schemas.
 
-use recipes::config::Item;
+use recipes::config::{Content, Item};
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -40,6 +41,27 @@ pub enum PatchOperation {
         /// Its value before; `null` for a secret.
         old: Value,
     },
+}
+
+/// A change of the schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct SchemaChange {
+    /// The text of the schema before; absent if there was none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("{}"))]
+    pub old: Option<String>,
+    /// The text of the new schema; absent if the change deletes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples(r#"{"required":["pool.size"]}"#))]
+    pub new: Option<String>,
+}
+
+/// The change from the schema of `before` to that of `after`; `None` if their texts are equal.
+pub fn schema_change(before: &Content, after: &Content) -> Option<SchemaChange> {
+    (before.schema != after.schema).then(|| SchemaChange {
+        old: before.schema.clone(),
+        new: after.schema.clone(),
+    })
 }
 
 /// The patch from `before` to `after`, in the order of the keys.

@@ -20,7 +20,7 @@ pub enum Error {
         /// The column of the error, counted from 1.
         column: Option<usize>,
     },
-    /// A set or an export exceeds a limit. The client must split it.
+    /// A set exceeds a limit. The client must split it.
     #[error("{0}")]
     ConfigTooLarge(String),
     /// One value or schema exceeds a limit. The client must send a smaller one.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use recipes::config::Item;
 use recipes::json_memory;
 use serde_json::Value;
@@ -73,17 +74,6 @@ pub fn plain(item: &Item) -> Value {
     ItemValue::new(item).into_plain()
 }
 
-/// Whether plain JSON expresses an item completely. `null` does not, because it means that there is
-/// no item.
-pub(crate) fn is_plain(item: &Item) -> bool {
-    let is_complete = match ItemValue::new(item) {
-        ItemValue::Json(value) => essence(item) == JSON && !value.is_null(),
-        ItemValue::Text(_) => matches!(essence(item).as_str(), "text/plain" | ""),
-        ItemValue::Binary(_) => false,
-    };
-    is_complete && !is_sealed(&item.value)
-}
-
 /// The item for a value in plain JSON: `text/plain` for a string, else `application/json`.
 pub fn plain_item(value: &Value) -> Item {
     let (value, content_type) = match value {
@@ -93,6 +83,14 @@ pub fn plain_item(value: &Value) -> Item {
     Item {
         value: value.into(),
         content_type: Some(content_type.to_owned()),
+    }
+}
+
+/// The item for a file. Its media type `application/octet-stream` tells it from a text value.
+pub fn file_item(bytes: Bytes) -> Item {
+    Item {
+        value: bytes,
+        content_type: Some("application/octet-stream".to_owned()),
     }
 }
 
@@ -199,33 +197,24 @@ mod tests {
                 (&*item.value, item.content_type.as_deref()),
                 (bytes.as_bytes(), Some(content_type))
             );
-            assert!(is_plain(&item) && plain(&item) == value, "{value}");
+            assert_eq!(plain(&item), value);
         }
     }
 
     #[test]
     fn the_media_type_decides_about_the_value() {
-        for (value, content_type, expected, is_all) in [
-            (&b"50"[..], "text/plain", json!("50"), true),
-            (b"50", "", json!("50"), true),
-            (b"50", "application/json; charset=utf-8", json!(50), true),
-            (b"50", "application/vnd.a+json", json!(50), false),
-            (b"50", "text/x-b", json!("50"), false),
-            (b"null", JSON, json!(null), false),
-            (b"{", JSON, json!("{"), false),
-            (b"\xff", "", json!("/w=="), false),
+        for (value, content_type, expected) in [
+            (&b"50"[..], "text/plain", json!("50")),
+            (b"50", "", json!("50")),
+            (b"50", "application/json; charset=utf-8", json!(50)),
+            (b"50", "application/vnd.a+json", json!(50)),
+            (b"50", "text/x-b", json!("50")),
+            (b"null", JSON, json!(null)),
+            (b"{", JSON, json!("{")),
+            (b"\xff", "", json!("/w==")),
         ] {
             let item = item(value, content_type);
-            assert_eq!(
-                (plain(&item), is_plain(&item)),
-                (expected, is_all),
-                "{value:?} {content_type}"
-            );
+            assert_eq!(plain(&item), expected, "{value:?} {content_type}");
         }
-    }
-
-    #[test]
-    fn a_secret_is_not_plain() {
-        assert!(!is_plain(&item(b"quorate-secret-1:x", TEXT)));
     }
 }

@@ -18,7 +18,5 @@ pub mod schema;
 pub mod secret;
 pub mod selection;
 pub mod set;
-pub mod transfer;
-pub mod yaml;
 
 pub use error::{Error, SchemaError, Violation};

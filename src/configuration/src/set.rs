@@ -92,7 +92,8 @@ pub fn check_item(key: &str) -> Result<(), Error> {
     }
     Err(Error::invalid(format!(
         "an item's key has 1 to {KEY_BYTES_MAX} bytes and no control characters; no part between \
-         slashes is empty, '.' or '..'"
+         slashes is empty, '.' or '..'; this one begins with {:?}",
+        format!("{key:.100}")
     )))
 }
 

@@ -6,12 +6,19 @@ from pathlib import Path
 JOB = {"job.sh": "#!/bin/sh\necho working\n"}
 FILES = {
     "docs/recipes/config.md": {"reload.sh": "#!/bin/sh\ncat\n"},
+    "docs/recipes/config/files.md": {
+        "nginx.conf": "events {}\n",
+        "server": "#!/bin/sh\nprintenv SHOP_POOL_SIZE\n",
+        # It checks the path of the file. The test of a whole fleet in sdk/tests runs the real nginx.
+        "bin/nginx": '#!/bin/sh\n[ "$1" != -t ] || shift\ngrep -q events "$2"\n',
+    },
     "docs/command-line.md": JOB,
     "docs/recipes/lock.md": JOB,
     "docs/recipes/queue.md": JOB,
     "docs/recipes.md": JOB,
     "docs/recipes/schedule.md": JOB,
     "docs/recipes/lock/shell.md": JOB,
+    "docs/recipes/election/program.md": JOB,
     "docs/operations/grow.md": {
         "n4.env": """ETCD_NAME="n4"
 ETCD_INITIAL_CLUSTER="n4=http://127.0.0.1:2386,n3=http://127.0.0.1:2384,n2=http://127.0.0.1:2382,n1=http://127.0.0.1:2380"
@@ -40,6 +47,9 @@ PRODUCTION = """export QUORATE_ELECTION_TIMEOUT=5000; mkdir backups
 member() { "$WORK/bin/quorate" "$@" >>member.log 2>&1 & }
 lose_all_disks() { kill -KILL $(jobs -p); wait; rm -r prod/n?/data; }"""
 FIRST_RELEASE = """member && curl localhost:2379/v1/configs/shop/prod/releases --json '{"changes": {"pool.size": 40}}'"""
+WITH_FOLLOWER = FIRST_RELEASE + r"""
+session=$(curl localhost:2379/v1/sessions --json '{"ttl": "1h"}' | grep -oP '"id":"\K\w+')
+curl --fail -X PUT localhost:2379/v1/configs/shop/prod/clients/web-1 --json '{"session": "'$session'", "version": 1, "status": "applied"}'"""
 WITH_ROOT = "echo secret >password; member --initial-root-password-file password --bcrypt-cost 4; export QUORATE_USER=root:secret"
 OPEN_PORTS = """member --name n1 --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://10.0.0.1:2380
 for port in client peer; do retry grep "every process that reaches the $port port" member.log; done"""
@@ -74,7 +84,10 @@ quorate snapshot restore backup --config-file prod/n1/quorate.yaml && start n1""
 WITH_SECRET = f"""{INIT_THREE}start n1 n2 n3; writer=$(quorate token create writer --scope config:admin)
 curl --fail -X PUT "$MEMBER/v1/configs/shop/prod/draft/db.password?secret=true" -H "Authorization: Bearer $writer" --json '"swordfish"' &&
 quorate config publish shop/prod"""
+EXPIRED_HOLD = """member && curl localhost:2379/v1/locks/my-job/claims --json '{"ttl": "2s", "name": "billing-7"}' &&
+curl localhost:2379/v1/locks/my-job/claims --json '{"ttl": "10m", "name": "billing-3", "wait": "60s"}'"""
 SETTINGS = {
+    ("docs/recipes/lock/history.md", "Why did my job lose its lock?"): (EXPIRED_HOLD, None),
     **{(f"docs/runbooks/{page.name}", "Diagnosis"): (INCIDENTS.get(page.stem, INIT_ONE), None) for page in RUNBOOKS.glob("Quorate*.md")},
     ("docs/runbooks/README.md", "Prepare your shell"): (INIT, None),
     ("docs/operations/rotate.md", "Rotate keys and the CA"): (f"export QUORATE_ELECTION_TIMEOUT=5000; {WITH_SECRET}", None),
@@ -83,15 +96,18 @@ SETTINGS = {
     ("docs/production.md", "Warnings about open ports"): (OPEN_PORTS, None),
     ("README.md", "A cluster"): ("true", None),
     ("docs/tokens.md", "Tokens for services"): (WITH_ROOT, None),
+    ("docs/access/rate-limits.md", "Limit request rates"): (WITH_ROOT, None),
     ("docs/access/scopes.md", "What a token allows"): (f"{WITH_ROOT}; QUORATE_TOKEN=$(quorate token create billing)", None),
     ("docs/access/revoke.md", "Revoke access"): (WITH_USER, None),
     ("docs/access/root-password.md", "Reset the root password"): (WITH_ROOT, None),
     ("docs/access/root-password.md", "Without any credentials"): (f"{WITH_ROOT}; unset QUORATE_USER", None),
     ("docs/recipes/config/publish.md", "Edit and publish"): (FIRST_RELEASE, None),
-    ("docs/recipes/config/rollouts.md", "Roll out and roll back"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/rollouts.md", "Roll out and roll back"): (WITH_FOLLOWER, None),
+    ("docs/recipes/config/outage.md", "Read during an outage"): (FIRST_RELEASE, None),
     ("docs/recipes/config/follow.md", "Follow over HTTP"): (FIRST_RELEASE, None),
     ("docs/recipes/config/schemas.md", "Validate with a schema"): (FIRST_RELEASE, None),
-    ("docs/recipes/config/export.md", "Export and import"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/files.md", "Configure any program"): (FIRST_RELEASE, None),
+    ("docs/recipes/config/git.md", "Publish from Git"): (f"{WITH_ROOT}; quorate config follow shop/prod true 2>follow.log & true", None),
     ("docs/recipes/config/storage.md", "Read a configuration as keys"): (FIRST_RELEASE, None),
     ("docs/recipes/config/secrets.md", "Keep a secret"): ("true", None),
     ("docs/tutorial.md", "1. Start a member"): ("true", None),
@@ -132,7 +148,6 @@ INSTEAD = {
     "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml": "from-etcd OLD:2379 --config-file prod/n1/quorate.yaml --yes |& stop_etcd_when_asked",
     "/var/lib/etcd": "moved.etcd",
     "OLD_ID": "$(quorate status | grep -oP 'confirm-recovery \\K\\w+')",
-    "$EDITOR": "touch",
     "quorate user add root": "quorate user add root:PASSWORD",
     "quorate user passwd root": "echo NEW_PASSWORD | quorate user passwd root --interactive=false",
     "/var/lib/quorate": "moved",
@@ -142,10 +157,15 @@ INSTEAD = {
     "clients.pem": "ca.pem",
     "quorate …": f"quorate {ALONE}",
     "n1=https://127.0.0.1:2380,n2=https://127.0.0.1:2382,n3=https://127.0.0.1:2384": "n1=https://127.0.0.1:2380",
+    "curl -f localhost:8008": "retry curl -f localhost:8008",
     "quorate watch": "until_stopped quorate watch",
     "quorate unlock": "curl localhost:2379/v1/locks/my-job/claims --json '{\"ttl\": \"60s\"}' >claim.json; quorate unlock",
     "quorate queue take emails.dead": "quorate queue send emails.dead ann@example.com; quorate queue take emails.dead",
-    "quorate config follow": "until_output quorate config follow",
+    "quorate config follow shop/prod ./reload.sh": "until_output quorate config follow shop/prod ./reload.sh",
+    "--to /etc/web --check": "--to /etc/web --once --check",
+    "/etc/web": "$PWD/web",
+    "$(cat deploy.token)": "$(cat deploy.token); until quorate config clients shop/prod | grep -q applied; do sleep 0.1; done",
+    "--steps 10,100 --bake 1m": "--steps 10,100 --bake 0s",
     "quorate config publish shop/prod --steps canary=yes,10": "until_stopped quorate config publish shop/prod --steps canary=yes,10",
     "node examples": "until_stopped node examples",
     "examples/curl/watch_sse.sh": "until_stopped examples/curl/watch_sse.sh",
@@ -174,9 +194,10 @@ NOT_RUN = {
     "make dist": "takes most of an hour",
     "apt install ": "installs a system package",
     "helm ": "`make kubernetes` tests the chart",
+    "keycloak=": "`make keycloak` runs it",
     "kubectl ": "there is no Kubernetes here",
     "systemctl ": "systemd does not run here",
     "quorate check perf": "writes for a minute",
     "quorate member update": "no member moves here",
-    "const { url }": "runs in a browser",
+    "async function followInPage(": "runs in a browser",
 }

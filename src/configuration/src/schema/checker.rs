@@ -97,7 +97,7 @@ fn stop(mut supervisor: Child, mut socket: UnixStream) -> io::Result<ExitStatus>
 }
 
 /// Parses the text of a schema, without checking it.
-pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
+fn parse(text: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(text).map_err(|error| Error::Syntax {
         detail: format!("the schema is not JSON: {error}"),
         line: Some(error.line()),

@@ -19,7 +19,6 @@ mod child;
 mod protocol;
 mod validation;
 
-pub(crate) use checker::parse;
 pub use checker::{Checker, Instance, SCHEMA_BYTES_MAX};
 pub use child::run_if_checker;
 pub use protocol::Limits;

@@ -57,12 +57,21 @@ pub enum Error {
         /// Store revision of the check.
         revision: Revision,
     },
+    /// The live release is not the one on which the client has built. The client must read it again.
+    #[error("another release is live by now; nothing was written")]
+    LiveChanged,
     /// A rollout is active. The client must wait for its end, or abort it.
     #[error("release {version} is being rolled out")]
     RolloutActive {
         /// The release of that rollout.
         version: u64,
     },
+    /// No client would report to a rollout. The client must publish without one, or set `min_acks`.
+    #[error(
+        "no client reports on this configuration, so a rollout would not advance; publish without \
+         steps, or set min_acks; to give a flag to a share of users, use \"fractional\""
+    )]
+    NoClients,
     /// Other clients changed the set during each attempt. The client may retry.
     #[error("other requests changed the draft or the live release during each attempt")]
     Contended,

@@ -4,25 +4,27 @@
 //! release must not have changed since this member read them. Otherwise it starts again. So no
 //! release loses a concurrent change.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use configuration::item::file_item;
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, Revision};
 use recipes::Outcome;
 use recipes::config::{
-    Content, ItemMeta, Plan, Publish, PublishOutcome, REVERTED_MAX, ReleaseLimit, Rollout, Write,
-    number, part,
+    CLIENTS_MAX, Content, ITEMS_MAX, ItemMeta, Plan, Publish, PublishOutcome, REVERTED_MAX,
+    ReleaseLimit, Rollout, Write, number, part,
 };
 use serde_json::{Map, Value};
 
 use crate::config::draft::{self, ATTEMPTS_MAX, Draft};
 use crate::config::error::Error;
 use crate::config::metadata::ReleaseMetadata;
-use crate::config::release;
-use crate::config::rollout::{self, RequestedPlan};
 use crate::config::settings::Settings;
 use crate::config::store::read_together;
 use crate::config::validation::check_content;
+use crate::config::{release, secrets};
 use crate::coordinator::Coordinator;
 
 /// A request for a release.
@@ -41,7 +43,7 @@ pub struct PublishRequest {
     /// Whether the release replaces an active rollout, whose changes then leave the draft.
     pub aborts_rollout: bool,
     /// The steps by which clients get the release; `None` makes it live at once.
-    pub rollout: Option<RequestedPlan>,
+    pub rollout: Option<Plan>,
 }
 
 /// The origin of a release's content.
@@ -49,12 +51,24 @@ pub struct PublishRequest {
 pub enum Source {
     /// The draft.
     Draft,
-    /// The live release with these values in plain JSON. `null` deletes an item. The draft gets the
-    /// changes too.
-    Changes(Map<String, Value>),
+    /// The live release with these changes. The draft gets them too.
+    Changes(Edits),
     /// The release with this number. The draft loses the changes that the live release has against
     /// it.
     Rollback(u64),
+}
+
+/// Changes of the live release.
+#[derive(Clone, Debug, Default)]
+pub struct Edits {
+    /// New values in plain JSON. `null` deletes an item.
+    pub values: Map<String, Value>,
+    /// Items that are stored byte for byte. The caller has checked their keys.
+    pub files: BTreeMap<String, Bytes>,
+    /// The text of the new schema. `Some(None)` deletes the schema, and `None` keeps it.
+    pub schema: Option<Option<String>>,
+    /// Only if this release is live; 0: only if none is. Otherwise [`Error::LiveChanged`].
+    pub base: Option<u64>,
 }
 
 /// A release that a request has made.
@@ -88,7 +102,7 @@ pub struct Preview {
 /// # Errors
 ///
 /// Those of [`preview`], and [`Error::LatestChanged`], [`Error::RolloutActive`],
-/// [`Error::Contended`] or [`Error::Write`].
+/// [`Error::NoClients`], [`Error::Contended`] or [`Error::Write`].
 ///
 /// # Cancel safety
 ///
@@ -102,11 +116,10 @@ pub async fn publish(
     if let Some(published) = stored_response(coordinator, caller).await? {
         return Ok(published);
     }
-    let plan = rollout::plan(coordinator, caller, &request.set, request.rollout.as_ref()).await?;
     for _ in 0..ATTEMPTS_MAX {
         let preview = preview(coordinator, caller, settings, request).await?;
         let written = draft::written_by(coordinator, caller);
-        let command = preview.into_command(request, written, plan.clone());
+        let command = preview.into_command(request, written);
         let (revision, outcome) = coordinator
             .handle
             .run(caller.clone(), command)
@@ -115,6 +128,7 @@ pub async fn publish(
         match outcome {
             PublishOutcome::Published { version } => return Ok(Published { version, revision }),
             PublishOutcome::Outdated => {}
+            PublishOutcome::NoClients => return Err(Error::NoClients),
             // A rollout has begun since this request looked for one.
             PublishOutcome::RolloutActive { .. } if request.aborts_rollout => {}
             PublishOutcome::RolloutActive { version } => {
@@ -142,13 +156,29 @@ pub async fn preview(
     request: &PublishRequest,
 ) -> Result<Preview, Error> {
     let set = &request.set;
-    let preview = compose(coordinator, caller, settings, request).await?;
+    let mut preview = compose(coordinator, caller, settings, request).await?;
+    secrets::seal(
+        coordinator,
+        caller,
+        set,
+        &settings.vault,
+        &mut preview.content,
+    )
+    .await?;
     // The command decides. This check serves dry runs, and bounds the work of the validation.
     let may_revert = request.rollout.is_some() || request.source.rollback_to().is_some();
     let base = (may_revert && preview.base.is_some()).then_some(&*preview.base_content);
     if let Some(limit) = ReleaseLimit::exceeded_by(&preview.content, base) {
         return Err(too_large(set, limit));
     }
+    let live = &preview.base_content.items;
+    let changed = preview
+        .content
+        .items
+        .iter()
+        .filter(|(key, item)| live.get(*key) != Some(*item))
+        .collect();
+    secrets::check_readable(coordinator, caller, set, &settings.vault, changed).await?;
     check_content(coordinator, caller, set, settings, &preview.content).await?;
     Ok(preview)
 }
@@ -168,12 +198,7 @@ impl Preview {
         self.base.is_some() && self.active_rollout.is_none() && self.content == *self.base_content
     }
 
-    fn into_command(
-        self,
-        request: &PublishRequest,
-        written: ItemMeta,
-        rollout: Option<Plan>,
-    ) -> Publish {
+    fn into_command(self, request: &PublishRequest, written: ItemMeta) -> Publish {
         let rollback_to = request.source.rollback_to();
         let about = ReleaseMetadata {
             message: request.message.clone(),
@@ -194,7 +219,7 @@ impl Preview {
             draft: self.draft_revision,
             expect: request.expected_latest,
             aborts: self.active_rollout.filter(|_| request.aborts_rollout),
-            rollout,
+            rollout: request.rollout.clone(),
         }
     }
 }
@@ -225,21 +250,19 @@ async fn compose(
             }
             content
         }
-        Source::Changes(changes) => {
-            let changes =
-                draft::stored_changes(coordinator, caller, set, &settings.vault, changes).await?;
-            writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
-            let mut content = Content::clone(&base_content);
-            for (key, item) in changes {
-                match item {
-                    Some(item) => _ = content.items.insert(key, item),
-                    None => _ = content.items.remove(&key),
-                }
+        Source::Changes(edits) => {
+            if edits
+                .base
+                .is_some_and(|expected| expected != base.unwrap_or(0))
+            {
+                return Err(Error::LiveChanged);
             }
+            let mut content = Content::clone(&base_content);
+            writes = edit(coordinator, caller, settings, set, edits, &mut content).await?;
             content
         }
         Source::Rollback(version) => {
-            Arc::unwrap_or_clone(release::content(coordinator, caller, set, *version).await?)
+            secrets::restored(coordinator, caller, set, &settings.vault, *version).await?
         }
     };
     Ok(Preview {
@@ -250,6 +273,49 @@ async fn compose(
         draft_revision,
         writes,
     })
+}
+
+/// Makes `edits` in `content`. Returns the writes that make them in the draft.
+async fn edit(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    settings: &Settings,
+    set: &ConfigSet,
+    edits: &Edits,
+    content: &mut Content,
+) -> Result<Vec<Write>, Error> {
+    if edits.files.len() > ITEMS_MAX {
+        return Err(draft::too_large(set));
+    }
+    let vault = &settings.vault;
+    let mut changes = draft::stored_changes(coordinator, caller, set, vault, &edits.values).await?;
+    if !edits.files.is_empty() {
+        let secret_keys = secrets::keys(coordinator, caller, set).await?;
+        for (key, bytes) in &edits.files {
+            let item = vault.stored_form(
+                set,
+                key,
+                file_item(bytes.clone()),
+                secret_keys.contains(key),
+            )?;
+            changes.insert(key.clone(), Some(item));
+        }
+    }
+    let mut writes = draft::writes_of(&changes, &draft::written_by(coordinator, caller));
+    for (key, item) in changes {
+        match item {
+            Some(item) => _ = content.items.insert(key, item),
+            None => _ = content.items.remove(&key),
+        }
+    }
+    if let Some(schema) = &edits.schema {
+        content.schema.clone_from(schema);
+        writes.push(Write {
+            key: part::SCHEMA.into(),
+            value: schema.clone().map(Bytes::from),
+        });
+    }
+    Ok(writes)
 }
 
 /// Reads the draft, if the request depends on it.
@@ -310,6 +376,10 @@ async fn stored_response(
 fn too_large(set: &ConfigSet, limit: ReleaseLimit) -> Error {
     match limit {
         ReleaseLimit::Items => draft::too_large(set),
+        ReleaseLimit::Clients => Error::too_large(format!(
+            "a rollout has at most {CLIENTS_MAX} clients, and fewer with large reports or many \
+             steps; divide the configuration"
+        )),
         ReleaseLimit::Changes => Error::too_large(format!(
             "a rollout or a rollback changes at most {REVERTED_MAX} items; publish the changes in \
              parts, or move the label \"live\" to the older release"

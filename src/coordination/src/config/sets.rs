@@ -102,10 +102,14 @@ async fn counts(at: ReadAt<'_>, set: &ConfigSet, live: Option<u64>) -> Result<Se
     let removed = names(KeyRange::Single(set.key(part::REMOVED)))
         .await
         .map_err(Error::Read)?;
+    let schema = names(KeyRange::Single(set.key(part::SCHEMA)))
+        .await
+        .map_err(Error::Read)?;
     let changed = items
         .kvs
         .iter()
         .chain(&removed.kvs)
+        .chain(&schema.kvs)
         .map(|kv| kv.mod_revision)
         .max();
     let counted = CountedState {
@@ -122,7 +126,10 @@ async fn counts(at: ReadAt<'_>, set: &ConfigSet, live: Option<u64>) -> Result<Se
     let flags = live.as_ref().map_or(0, |live| live.flag_keys().len());
     let live = live.map_or_else(Arc::default, |live| Arc::clone(live.content()));
     let draft_changes = match draft::read_at(at.coordinator, at.caller, set, at.revision).await {
-        Ok(draft) => Some(diff::count(&live.items, &draft.content.items)),
+        Ok(draft) => {
+            let schemas = usize::from(live.schema != draft.content.schema);
+            Some(diff::count(&live.items, &draft.content.items) + schemas)
+        }
         Err(Error::Content(ConfigTooLarge(_) | Invalid(_))) => None,
         Err(error) => return Err(error),
     };

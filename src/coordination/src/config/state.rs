@@ -51,7 +51,7 @@ pub(super) struct TransitionKey {
 /// The state of a set that was counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CountedState {
-    /// Revision of the last write or deletion of an item in the draft.
+    /// Revision of the last write or deletion in the draft.
     pub(super) changed: Revision,
     /// Number of items in the draft. Other clients can delete an item without raising `changed`.
     pub(super) items: usize,
@@ -63,7 +63,7 @@ pub(super) struct CountedState {
 pub struct SetCounts {
     /// Flags of the live release.
     pub flags: usize,
-    /// Number of items that a release of the draft would change. `None`: the draft cannot be
-    /// published.
+    /// Number of items that a release of the draft would change, plus one for the schema. `None`:
+    /// the draft cannot be published.
     pub draft_changes: Option<usize>,
 }

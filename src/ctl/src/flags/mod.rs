@@ -23,16 +23,22 @@ mod keys;
 mod positional;
 mod recipes;
 
-pub(crate) use access::{Auth, Permission, Role, Token, TokenCreate, User, UserAdd, UserGet};
+pub(crate) use access::{
+    Auth, Permission, Quota, QuotaLimit, QuotaSet, Role, Token, TokenCreate, User, UserAdd, UserGet,
+};
 pub(crate) use cluster::{
     Alarm, Check, Completion, Defrag, Downgrade, Endpoint, EndpointTask, Member, MemberAdd,
     MemberList, Snapshot, Workload,
 };
 pub(crate) use keys::{
-    Compaction, Del, Elect, Get, KeepAlive, Lease, Lock, MakeMirror, Put, TimeToLive, Txn, Watch,
+    Campaign, Compaction, Del, Elect, Get, KeepAlive, Lease, Lock, MakeMirror, Put, TimeToLive,
+    Txn, Watch,
 };
 pub(crate) use positional::Positional;
-pub(crate) use recipes::{Config, Follow, Queue, Recipe, Release, Schedule, Session, Take};
+pub(crate) use recipes::{
+    Apply, Config, ConfigFormat, ConfigGet, Exec, Follow, Queue, Recipe, Release, Schedule,
+    Session, Take,
+};
 
 use positional::named;
 use recipes::EXIT_CODES_WITH_COMMAND;
@@ -311,13 +317,15 @@ pub fn commands(name: &str) -> clap::Command {
     };
     let all = Ctl::command()
         .mut_subcommand("lock", with_claim_flags)
-        .mut_subcommand("elect", ClaimFlags::augment_args);
+        .mut_subcommand("elect", |elect| {
+            Campaign::augment_args(with_claim_flags(elect))
+        });
     let all = Recipe::augment_subcommands(all).mut_arg("write_out", own_format);
     let add_flag = |all: clap::Command, name: &str| {
         all.mut_subcommand(name, |command| command.arg(Namespace::flag()))
     };
     let all = [
-        "lock", "elect", "list", "unlock", "config", "queue", "schedule", "session",
+        "lock", "elect", "history", "list", "unlock", "config", "queue", "schedule", "session",
     ]
     .into_iter()
     .fold(all, add_flag);
@@ -354,7 +362,7 @@ impl Ctl {
             }
             _ => ClaimFlags::default(),
         };
-        let command = if matches
+        let mut command = if matches
             .subcommand_name()
             .is_some_and(Recipe::has_subcommand)
         {
@@ -362,6 +370,11 @@ impl Ctl {
         } else {
             Command::from_arg_matches(matches)?
         };
+        if let (Command::Elect(elect), Some((_, flags))) = (&mut command, matches.subcommand())
+            && namespace.is_some()
+        {
+            elect.campaign = Campaign::from_arg_matches(flags)?;
+        }
         Ok(Self {
             global,
             command,
@@ -375,6 +388,8 @@ impl Ctl {
     pub(crate) fn passes_on_exit_code(&self) -> bool {
         let program = match &self.command {
             Command::Lock(flags) => &flags.exec,
+            Command::Elect(flags) => &flags.campaign.exec,
+            Command::Recipe(Recipe::Config(Config::Exec(flags))) => &flags.exec,
             Command::Recipe(Recipe::Queue(Queue::Take(flags))) => &flags.exec,
             _ => return false,
         };

@@ -2,9 +2,12 @@
 //! `schedule`, `session` and `token`. They use the REST API.
 
 use std::ffi::OsString;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use model::{GoDurationError, go_duration};
+use regex::Regex;
 use serde_json::{Value, json};
 
 /// Exit codes of these commands, for scripts.
@@ -42,9 +45,23 @@ pub(crate) enum Recipe {
     #[command(after_help = EXIT_CODES)]
     Unlock {
         name: String,
-        /// Reason, for the member's log and for the events of the holder's session
+        /// Reason, for the history, the leader's log, and the events of the holder's session
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
+    },
+    /// Prints who held a lock or led an election, and why that ended
+    ///
+    /// A member forgets its history when it restarts. This command merges those of all endpoints
+    #[command(after_help = EXIT_CODES)]
+    History {
+        /// Kind of the resource
+        #[arg(value_parser = ["lock", "election"])]
+        kind: String,
+        /// Name of the lock or the election
+        name: String,
+        /// Prints only holds that began at or before this time, such as 2026-12-18T03:00:00Z
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
     },
     /// Reads, edits and publishes configurations
     #[command(subcommand, after_help = EXIT_CODES)]
@@ -61,19 +78,19 @@ pub(crate) enum Recipe {
     /// Creates, lists and revokes the tokens of services
     #[command(subcommand, after_help = EXIT_CODES)]
     Token(super::Token),
+    /// Shows and sets the quotas and the rate limits of a namespace
+    #[command(subcommand, after_help = EXIT_CODES)]
+    Quota(super::Quota),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     /// Prints the published values, or one of them
-    Get {
-        #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
-        set: String,
-        /// Item to print [default: all]
-        // `key` is the name of a flag of all commands.
-        #[arg(value_name = "KEY")]
-        item: Option<String>,
-    },
+    Get(ConfigGet),
+    /// Publishes the content of files as one release, if clients would get anything new
+    ///
+    /// It keeps secrets, and publishes no edits of the draft
+    Apply(Box<Apply>),
     /// Edits the draft, which clients see after "publish"
     Set {
         #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
@@ -86,6 +103,9 @@ pub(crate) enum Config {
         /// Takes all values as text, also null
         #[arg(long, requires = "edits")]
         string: bool,
+        /// Reads the value of this item from stdin, and stores it encrypted
+        #[arg(long, value_name = "KEY", conflicts_with = "edits")]
+        secret: Option<String>,
     },
     /// Prints what a release of the draft would change, with old and new values
     Diff {
@@ -148,28 +168,142 @@ pub(crate) enum Config {
         #[arg(long)]
         wait: bool,
     },
-    /// Prints the published values, or runs a command with them, now and after each change
+    /// Prints each release, writes it to files, or runs a command with it
     Follow(Follow),
+    /// Runs a program with the published values as environment variables
+    #[command(
+        after_help = "Exit codes: that of COMMAND, or 128+N if signal N has ended it; 128 \
+        invalid argument; 125 any other error."
+    )]
+    Exec(Exec),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ConfigGet {
+    #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
+    pub(crate) set: String,
+    /// Item to print [default: all]
+    // `key` is the name of a flag of all commands.
+    #[arg(value_name = "KEY")]
+    pub(crate) item: Option<String>,
+    /// Prints a file of this format, with flat keys
+    #[arg(long, conflicts_with = "item")]
+    pub(crate) format: Option<ConfigFormat>,
+    /// Also reads the secrets, which needs the right to reveal them
+    #[arg(long)]
+    pub(crate) secrets: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ConfigFormat {
+    Json,
+    Yaml,
+    Properties,
+    Env,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("input").required(true).multiple(true))]
+pub(crate) struct Apply {
+    #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
+    pub(crate) set: String,
+    /// YAML, JSON, TOML, .properties or .env file, whose nested keys become dotted keys. Can be
+    /// repeated; a later file wins. The release deletes the values that the files lack
+    #[arg(short = 'f', long, group = "input", value_name = "PATH")]
+    pub(crate) values: Vec<PathBuf>,
+    /// Document to read from a YAML file that has several, counted from 1
+    #[arg(long, requires = "values", value_name = "N")]
+    pub(crate) document: Option<NonZeroUsize>,
+    /// File to store byte for byte, as one item: PATH, or KEY=PATH. The default key is the file's
+    /// name. Can be repeated
+    #[arg(long, group = "input", value_name = "PATH", value_parser = keyed_file)]
+    pub(crate) file: Vec<(String, PathBuf)>,
+    /// File of flagd, in JSON or YAML. The release deletes the flags that it lacks
+    #[arg(long, group = "input", value_name = "PATH")]
+    pub(crate) flags: Option<PathBuf>,
+    /// JSON Schema of the items
+    #[arg(long, group = "input", value_name = "PATH")]
+    pub(crate) schema: Option<PathBuf>,
+    /// Deletes all that this command does not give: values, flags, files and the schema. Secrets
+    /// stay
+    #[arg(long)]
+    pub(crate) prune: bool,
+    /// Validates the release and prints its changes, but publishes nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) release: Release,
 }
 
 #[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("names").required(true).multiple(true))]
+pub(crate) struct Exec {
+    #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
+    pub(crate) set: String,
+    /// Program and its arguments. The item db.host is its variable DB_HOST, unless that is set
+    /// already
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    pub(crate) exec: Vec<OsString>,
+    /// Passes only the variables with these names, without the prefix. A star matches any text
+    #[arg(
+        long,
+        group = "names",
+        value_name = "PATTERN,...",
+        value_delimiter = ',',
+        value_parser = variable_pattern
+    )]
+    pub(crate) only: Vec<Regex>,
+    /// Puts this text before each name, such as SHOP_
+    #[arg(long, group = "names", value_name = "TEXT", value_parser = variable_name)]
+    pub(crate) prefix: Option<String>,
+    /// Restarts the program when a release changes its variables, after a random delay of up to 5s.
+    /// Rollouts see whether it fails
+    #[arg(long)]
+    pub(crate) restart: bool,
+    /// Also reads the secrets, which needs the right to reveal them
+    #[arg(long)]
+    pub(crate) secrets: bool,
+    /// Name of this service in rollouts, different for each process [default: the host name]
+    #[arg(long, requires = "restart", value_name = "NAME")]
+    pub(crate) client: Option<String>,
+    /// Label by which a step of a rollout can select this service, such as canary=yes. Can be
+    /// repeated
+    #[arg(long, requires = "restart", value_name = "NAME=VALUE", value_parser = label)]
+    pub(crate) label: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("receiver").args(["exec", "to"]).multiple(true))]
 pub(crate) struct Follow {
     #[arg(value_name = "APP/ENV", value_parser = config_set, help = CONFIG_SET)]
     pub(crate) set: String,
     /// Command that gets the values as JSON on standard input. Rollouts see whether it succeeds,
-    /// and the end of its standard error if not. Without a command, the values are printed
+    /// and the end of its standard error if not. Without a command or --to, the values are printed
     #[arg(
         trailing_var_arg = true,
         allow_hyphen_values = true,
         value_name = "COMMAND"
     )]
     pub(crate) exec: Vec<String>,
+    /// Folder that gets a file for each item. All files change at once, before COMMAND runs
+    #[arg(long, value_name = "DIR")]
+    pub(crate) to: Option<PathBuf>,
+    /// Shell command that checks the new files in $QUORATE_CONFIG_DIR. If it fails, the old files
+    /// stay
+    #[arg(long, requires = "to", value_name = "SCRIPT")]
+    pub(crate) check: Option<String>,
+    /// Ends after the first release. In an outage, it succeeds if DIR has earlier files
+    #[arg(long, requires = "receiver")]
+    pub(crate) once: bool,
+    /// Also reads the secrets, which needs the right to reveal them
+    #[arg(long)]
+    pub(crate) secrets: bool,
     /// Name of this service in rollouts, different for each process [default: the host name]
-    #[arg(long, requires = "exec", value_name = "NAME")]
+    #[arg(long, requires = "receiver", value_name = "NAME")]
     pub(crate) client: Option<String>,
     /// Label by which a step of a rollout can select this service, such as canary=yes. Can be
     /// repeated
-    #[arg(long, requires = "exec", value_name = "NAME=VALUE", value_parser = label)]
+    #[arg(long, requires = "receiver", value_name = "NAME=VALUE", value_parser = label)]
     pub(crate) label: Vec<(String, String)>,
 }
 
@@ -187,9 +321,20 @@ pub(crate) struct Release {
     /// Reaction to a client that cannot apply the release
     #[arg(long, requires = "steps", default_value = "halt", value_parser = ["halt", "rollback"])]
     pub(crate) on_failure: String,
-    /// Time for which enough clients must have the release before the next step begins, such as 10m
+    /// Time for which enough clients must have the release before the next step begins. Keep it
+    /// above the TTL of their sessions [default: 30s]
     #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
     pub(crate) bake: Option<String>,
+    /// Time beyond the bake after which a step fails [default: 10m]
+    #[arg(long, requires = "steps", value_name = "DURATION", value_parser = rest_duration)]
+    pub(crate) step_timeout: Option<String>,
+    /// Number of clients that must apply the release in each step [default: follows the number of
+    /// selected clients]
+    #[arg(long, requires = "steps", value_name = "N")]
+    pub(crate) min_acks: Option<u32>,
+    /// Number of clients that may fail or be lost, or a percentage such as 5% [default: 0]
+    #[arg(long, requires = "steps", value_name = "N", value_parser = max_failures)]
+    pub(crate) max_failures: Option<Value>,
     /// Prints the progress until the rollout ends or waits for "promote". The exit code is 1 if it
     /// was halted, rolled back or aborted
     #[arg(long, requires = "steps")]
@@ -294,6 +439,39 @@ fn label(text: &str) -> Result<(String, String), String> {
         .split_once('=')
         .ok_or("a label has the form NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+fn keyed_file(text: &str) -> Result<(String, PathBuf), String> {
+    if let Some((key, path)) = text.split_once('=') {
+        return Ok((key.to_owned(), path.into()));
+    }
+    let name = Path::new(text)
+        .file_name()
+        .ok_or("the path names no file")?;
+    Ok((name.to_string_lossy().into_owned(), text.into()))
+}
+
+fn variable_name(text: &str) -> Result<String, String> {
+    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if text.is_empty() || !text.bytes().all(is_word) {
+        return Err("the name of a variable has letters, digits and underscores".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn variable_pattern(text: &str) -> Result<Regex, String> {
+    variable_name(&text.replace('*', "_"))?;
+    let pattern = text.to_ascii_uppercase().replace('*', ".*");
+    Regex::new(&format!("^{pattern}$")).map_err(|error| error.to_string())
+}
+
+/// Converts a number or a percentage to the format of the REST API. The member checks a percentage.
+fn max_failures(text: &str) -> Result<Value, String> {
+    match text.parse::<u32>() {
+        Ok(count) => Ok(count.into()),
+        Err(_) if text.ends_with('%') => Ok(text.into()),
+        Err(_) => Err("expected a number such as 3, or a percentage such as 5%".to_owned()),
+    }
 }
 
 /// Converts a step of a rollout to the format of the REST API.

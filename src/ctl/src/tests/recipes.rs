@@ -184,7 +184,7 @@ async fn roll_out(config: &Config) {
             Ok(())
         );
         let publish = "quorate config publish shop/prod --steps 100 --bake 100ms --on-failure \
-            rollback --wait";
+            rollback --min-acks 1 --step-timeout 5m --max-failures 0% --wait";
         let reported = async {
             while newest(config).await != version {
                 sleep(Duration::from_millis(20)).await;
@@ -223,7 +223,11 @@ async fn roll_out(config: &Config) {
         Ok(())
     );
     assert_eq!(
-        run(config, "quorate config publish shop/prod --steps zone=a").await,
+        run(
+            config,
+            "quorate config publish shop/prod --steps zone=a --bake 0s"
+        )
+        .await,
         Ok(())
     );
     let report =
@@ -357,10 +361,11 @@ fn operators_see_releases_and_failed_clients() {
     let lines = "web-1, version 1 applied, should run version 3, version 2 failed: no memory\n\
         web-2, version 2 failed: no memory\n";
     assert_eq!(clients(&listed), lines);
-    let state = json!({"version": 2, "state": "halted", "step": 1, "applied": 2, "failed": 1, "steps": [{"min_acks": 1}],
+    let state = json!({"version": 2, "state": "halted", "step": 1, "applied": 2, "failed": 1, "steps": [{}],
+        "min_acks": 1, "lost_clients": ["web-3"],
         "failures": [{"name": "web-2", "error": "no memory"}]});
     let lines = "version 2, halted, step 1 of 1, 2 applied, 1 required, 1 failed\nweb-2 failed: \
-        no memory\n";
+        no memory\nweb-3 was lost: its session did not end cleanly\n";
     assert_eq!(rollout::lines(&state), lines);
 }
 
@@ -402,7 +407,7 @@ fn a_step_is_a_percentage_or_a_label() {
 async fn a_failed_command_reports_its_last_lines() {
     let give = async |script: &str| {
         let command = ["sh", "-c", script].map(str::to_owned);
-        pipe_to_command(&json!({}), &command)
+        pipe_to_command(&json!({}), &command, None)
             .await
             .map_err(|error| error.to_string())
     };

@@ -40,16 +40,6 @@ impl RequestKey {
         }
     }
 
-    /// Returns the key for step `at` of a request that makes several changes.
-    #[must_use]
-    pub fn part(&self, at: usize) -> Self {
-        // No client can choose this name, because names have no control characters.
-        Self {
-            name: format!("{}\n{at}", self.name),
-            ..self.clone()
-        }
-    }
-
     /// Returns a command that executes `command` at most once for `identity`. Without a `command`,
     /// it only returns an earlier response.
     pub(crate) fn once(

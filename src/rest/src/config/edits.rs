@@ -1,16 +1,16 @@
 //! A draft as a whole: shows its items and pending changes, edits several items in one revision,
 //! and resets it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::State;
 use axum::http::header::{ETAG, IF_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use configuration::diff::{JsonPatch, diff};
+use configuration::diff::{JsonPatch, SchemaChange, diff, schema_change};
 use configuration::item::size;
 use coordination::config::draft::{Edited, LastWrite};
-use coordination::config::{draft, release};
+use coordination::config::{draft, release, secrets};
 use recipes::config::Item;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -44,8 +44,15 @@ pub(crate) struct DraftDocument {
     /// With `view=full`: the items with their metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) items: Option<BTreeMap<String, DraftItemDocument>>,
+    /// With `view=full`: the keys whose values are encrypted, also those without an item now.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schema(examples(json!(["db.password"])))]
+    pub(crate) secret_keys: BTreeSet<String>,
     /// The changes that a release of the draft would bring to clients now, as a JSON Patch.
     pub(crate) changes: JsonPatch,
+    /// The change of the schema; absent if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema_change: Option<SchemaChange>,
     /// Whether the draft has a schema.
     pub(crate) has_schema: bool,
     /// Store revision of this response. To publish exactly this draft, send it as `draft_revision`.
@@ -146,6 +153,10 @@ pub(crate) async fn show(
         return Ok(rest.coordinator.render(&caller, bytes, response).await);
     }
     let live = release::live_content(&rest.coordinator, &caller, &set).await?;
+    let secret_keys = match view {
+        View::Full => secrets::keys(&rest.coordinator, &caller, &set).await?,
+        View::Document | View::Values => BTreeSet::new(),
+    };
     let response = || {
         let items = draft.content.items.iter().zip(draft.written.values());
         let items = items
@@ -153,7 +164,9 @@ pub(crate) async fn show(
         let document = DraftDocument {
             plain: Plain::new(&draft.content.items),
             items: (view == View::Full).then(|| items.collect()),
+            secret_keys,
             changes: diff(&live.items, &draft.content.items),
+            schema_change: schema_change(&live, &draft.content),
             has_schema: draft.content.schema.is_some(),
             revision: revision.get(),
         };
@@ -224,7 +237,7 @@ pub(crate) async fn edit(
     ))
 }
 
-/// Discards all edits: the draft holds the items and the schema of the live release again.
+/// Discards all edits. The draft holds the items and the schema of the live release again.
 /// Repeating it is safe.
 #[utoipa::path(
     delete,
@@ -244,6 +257,12 @@ pub(crate) async fn reset(
     Guarded(rest): Guarded,
     Call(caller, SetPath(set)): Call<SetPath>,
 ) -> Result<Response, Problem> {
-    let edited = draft::reset(&rest.coordinator, &caller, &set).await?;
+    let edited = draft::reset(
+        &rest.coordinator,
+        &caller,
+        &set,
+        &rest.config_settings.vault,
+    )
+    .await?;
     Ok(no_content(edited.revision))
 }

@@ -38,6 +38,8 @@ impl From<Error> for Problem {
             Error::RolloutActive { version } => {
                 problem(Kind::RolloutActive).with(current_version(version))
             }
+            Error::NoClients => problem(Kind::NoClients),
+            Error::LiveChanged => problem(Kind::VersionConflict),
             Error::Contended => problem(Kind::DraftChanged),
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod edits;
 pub(crate) mod effective;
 mod error;
 pub(crate) mod flags;
+pub(crate) mod freshness;
 pub(crate) mod item;
 pub(crate) mod releases;
 pub(crate) mod schema;
@@ -18,7 +19,6 @@ pub(crate) mod selection;
 pub(crate) mod set;
 pub(crate) mod set_list;
 pub(crate) mod stream;
-pub(crate) mod transfer;
 pub(crate) mod watch;
 
 use crate::deletion;
@@ -62,15 +62,7 @@ pub(crate) fn table() -> Vec<Route> {
             rollout::promote: Publishers, Write, Nothing, scope "publish", audit Change;
             rollout::abort: Publishers, Write, Nothing, scope "publish", audit Change;
             clients::list: Readers, Read, Nothing, scope "read", audit Read;
-            clients::acknowledge: Owners, Write, Nothing, scope "read", audit Change;
-        },
-        routes! {
-            Target::AllConfigs;
-            transfer::export: Readers, Read, Nothing, scope "read", audit Read;
-            transfer::import: Writers, Write, Nothing, scope "write", audit Change;
-        },
-        routes! {
-            Target::Config;
+            clients::acknowledge: Owners, Write, Nothing, scope "read", audit Routine;
             ofrep::evaluate_all: Readers, Read, Nothing, scope "read", audit Read;
             ofrep::evaluate_one: Readers, Read, Nothing, scope "read", audit Read;
             flag_events::follow: Readers, Read, Stream, scope "read", audit Read;

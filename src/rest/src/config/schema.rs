@@ -126,13 +126,7 @@ pub(crate) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    // Checking a schema takes time from other clients. So the permission is
-    // checked first.
-    let own = KeyRange::Single(set.key(part::SCHEMA));
-    let auth = rest.handle().auth();
-    auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own))
-        .await
-        .map_err(Problem::from_write_error)?;
+    permit_edit(&rest, &caller, &set).await?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await
 }
@@ -159,6 +153,20 @@ pub(crate) async fn delete(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     write(&rest, &caller, &set, &headers, None).await
+}
+
+/// Refuses a caller that may not edit the schema. Call it first, because the check of a schema
+/// takes time from other clients.
+pub(crate) async fn permit_edit(
+    rest: &Rest,
+    caller: &Caller,
+    set: &ConfigSet,
+) -> Result<(), Problem> {
+    let own = KeyRange::Single(set.key(part::SCHEMA));
+    let auth = rest.handle().auth();
+    auth.with_catch_up(caller, || auth.permit_some(caller, Right::Edit, &own))
+        .await
+        .map_err(Problem::from_write_error)
 }
 
 async fn write(

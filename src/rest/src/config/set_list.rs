@@ -81,8 +81,8 @@ pub(crate) struct ListedConfig {
     pub(crate) clients: i64,
     /// Number of flags in the live release.
     pub(crate) flags: usize,
-    /// Number of items that a release of the draft would change for clients now. Absent if the
-    /// draft cannot be published.
+    /// Number of items that a release of the draft would change for clients now, plus one for a
+    /// changed schema. Absent if the draft cannot be published.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) draft_changes: Option<usize>,
     /// The newest rollout, without `reverted` and `kept`.
@@ -90,7 +90,7 @@ pub(crate) struct ListedConfig {
     pub(crate) rollout: Option<RolloutDocument>,
 }
 
-/// Lists the configurations of the namespace, including those that have only a draft.
+/// Lists the configurations of the namespace. It includes those that have only a draft.
 #[utoipa::path(
     get,
     path = "/configs",

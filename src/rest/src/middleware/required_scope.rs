@@ -226,14 +226,7 @@ mod tests {
             "POST /v1/configs/shop/prod/releases?dry_run=true",
             "config:read /pay/config/shop",
         ),
-        (
-            "GET /v1/configs:export?app=shop",
-            "config:read /pay/config/",
-        ),
-        (
-            "POST /v1/ns/shop/configs:import",
-            "config:write /shop/config/",
-        ),
+        ("GET /v1/configs", "config:read /pay/config/"),
         ("PUT /v1/kv/a/b", "kv:write a/b"),
         ("GET /v1/kv?limit=9&prefix=a%2Fb", "kv:read a/b"),
         ("GET /v1/watch?key=a", "kv:read a"),

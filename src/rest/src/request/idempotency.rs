@@ -20,6 +20,7 @@ use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
 use crate::lock::if_lock::Guarded;
+use crate::operation::{Operation, Target};
 use crate::problem::{Kind, Problem};
 use crate::request::body::{self, LARGE_JSON_BYTES_MAX};
 use crate::request::path::Params;
@@ -53,7 +54,12 @@ where
         // The handler itself may allow less.
         let bytes_max = LARGE_JSON_BYTES_MAX.max(rest.handle().config().request_bytes_max);
         let body = body::read(body, bytes_max, Kind::RequestTooLarge).await?;
-        let fingerprint = fingerprint(&parts.method, &parts.uri, &body);
+        let mut fingerprint = fingerprint(&parts.method, &parts.uri, &body);
+        // The store keeps the fingerprint, and the body may contain a secret.
+        let operation = Operation::from_extensions(&parts.extensions);
+        if operation.is_some_and(|operation| operation.facts.target == Target::Config) {
+            fingerprint = rest.config_settings.vault.keyed(fingerprint);
+        }
         let request = RequestKey::new(namespace.responses(), name, fingerprint);
         let rest = rest.for_request(request);
         let body = B::from_request(Request::from_parts(parts, Body::from(body)), &rest).await?;
@@ -70,15 +76,6 @@ impl Rest {
                 .with_handle(self.handle().for_request(request)),
             shared: Arc::clone(&self.shared),
         }
-    }
-
-    /// A copy for step `at` of a repeatable request. Without an idempotency key this changes
-    /// nothing.
-    pub(crate) fn for_part(&self, at: usize) -> Self {
-        self.handle().request().map_or_else(
-            || self.clone(),
-            |request| self.for_request(request.part(at)),
-        )
     }
 }
 

@@ -74,12 +74,7 @@ async fn a_token_is_limited_to_its_scopes_and_prefixes() {
             "sync:read",
             "/pay/counters/a",
         ),
-        (
-            Method::GET,
-            "/v1/configs:export",
-            "config:read",
-            "/pay/config/",
-        ),
+        (Method::GET, "/v1/configs", "config:read", "/pay/config/"),
         (Method::DELETE, "/v1/kv/a", "kv:write", "a"),
     ] {
         let refused = call(client, &token, method, path, "").await;
@@ -261,15 +256,22 @@ async fn a_ticket_opens_a_stream_without_a_token() {
         client.call(Method::HEAD, url, &accept, "").await.status,
         401
     );
-    client
-        .events(Method::GET, url, &accept)
-        .await
-        .expect("snapshot")
-        .await;
-    client
-        .call(Method::GET, url, &accept, "")
-        .await
-        .problem(401, "unauthenticated");
+    for _ in 0..2 {
+        let mut events = client.events(Method::GET, url, &accept).await;
+        events.expect("snapshot").await;
+    }
+    assert!(
+        seconds(&ticket["expires_in"]) < 43_200.0,
+        "the token ends first"
+    );
+    // The token could open these.
+    for other in [
+        url.replace("&ticket", "a&ticket"),
+        url.replace("watch?", "kv?"),
+    ] {
+        let response = client.call(Method::GET, &other, &accept, "").await;
+        response.problem(401, "unauthenticated");
+    }
     // The ticket opens no stream that the token could not.
     let request = json!({"stream": "/v1/watch?prefix="}).to_string();
     let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &request)

@@ -467,10 +467,11 @@ async fn a_secret_is_sealed_where_it_is_kept() {
         .get(&format!("{SET}/draft/password"))
         .await
         .problem(403, "secret-hidden");
-    let exported = client.get("/v1/configs:export").await.expect(200);
-    let value = exported["sets"][0]["items"]["password"]["value"]
-        .as_str()
-        .expect("a text");
+    let stored = client
+        .get("/v1/kv?prefix=/default/config/shop/prod/items/password")
+        .await
+        .expect(200);
+    let value = stored["items"][0]["value"].as_str().expect("a text");
     let copied = client
         .call(
             Method::PUT,
@@ -558,14 +559,19 @@ async fn flags_are_evaluated_as_openfeature_asks() {
             .post(&format!("{flags}/checkout"), context)
             .await
             .expect(200)["value"],
-        false
+        true,
+        "a rollout selects clients, never users"
     );
+    client
+        .post(&format!("{SET}/rollout/promote"), "")
+        .await
+        .expect(200);
     assert_eq!(
         client
             .post(&format!("{flags}/checkout"), "")
             .await
             .expect(200)["value"],
-        true
+        false
     );
     // A client that starts the stream at the announced cursor gets the changes before it connected.
     let mut update = client.events(Method::GET, &stream, &[]).await;

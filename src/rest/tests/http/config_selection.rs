@@ -61,8 +61,6 @@ async fn no_parameter_selects_layers_or_a_label() {
         (Method::POST, "/shop/prod/ofrep/v1/evaluate/flags"),
         (Method::POST, "/shop/prod/ofrep/v1/evaluate/flags/a"),
         (Method::GET, "/shop/prod/ofrep/v1/events"),
-        (Method::GET, ":export"),
-        (Method::POST, ":import"),
     ] {
         for (name, value) in [
             ("layers", "base,prod"),
@@ -78,7 +76,7 @@ async fn no_parameter_selects_layers_or_a_label() {
 }
 
 #[tokio::test]
-async fn no_release_or_import_has_layers_a_label_or_a_time() {
+async fn no_release_has_layers_a_label_or_a_time() {
     let member = published().await;
     let client = member.client;
     let before = member.handle().revision();
@@ -93,16 +91,6 @@ async fn no_release_or_import_has_layers_a_label_or_a_time() {
             &client.post(&format!("{SET}/releases"), &release).await,
             name,
         );
-        let set = json!({"app": "shop", "env": "prod", "values": {"a": false}, name: value});
-        // JSON is also YAML.
-        for format in ["application/json", "application/yaml"] {
-            let import = json!({"sets": [set]}).to_string();
-            let headers = [("content-type", format)];
-            let response = client
-                .call(Method::POST, "/v1/configs:import", &headers, import)
-                .await;
-            assert_refuses(&response, name);
-        }
     }
     assert_eq!(member.handle().revision(), before);
     member.stop().await;

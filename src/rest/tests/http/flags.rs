@@ -19,10 +19,6 @@ async fn each_write_refuses_an_invalid_flag_with_its_pointer() {
     let invalid = flag(&json!({"if": [{"regex": []}, "on"]}));
     let items = json!({"new/checkout": invalid, "pool": 7});
     let release = json!({"changes": items});
-    let import = json!({"sets": [
-        {"app": "shop", "env": "dev", "values": {"pool": 7}},
-        {"app": "shop", "env": "prod", "values": items},
-    ]});
     let revision = member.handle().revision();
     for (method, path, body) in [
         (Method::PUT, "/shop/prod/draft/new/checkout", &invalid),
@@ -30,7 +26,6 @@ async fn each_write_refuses_an_invalid_flag_with_its_pointer() {
         (Method::POST, "/shop/prod/releases", &release),
         (Method::POST, "/shop/prod/releases?dry_run=true", &release),
         (Method::POST, "/shop/default/releases", &release),
-        (Method::POST, ":import", &import),
     ] {
         let path = format!("/v1/configs{path}");
         let response = client.call(method, &path, &[JSON], body.to_string()).await;

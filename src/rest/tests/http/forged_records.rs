@@ -217,40 +217,6 @@ async fn json_that_needs_too_much_memory_is_not_parsed_at_once() {
     member.stop().await;
 }
 
-#[tokio::test]
-async fn exports_count_schemas_and_imports_count_their_responses() {
-    let member = RestMember::start().await;
-    // The estimate does not need valid JSON, so the test does not spend time on parsing.
-    forge(&member, "config/other/prod/schema", &"{".repeat(500_000)).await;
-    member
-        .client
-        .get("/v1/configs:export?app=other")
-        .await
-        .problem(409, "config-too-large");
-    let value = "x".repeat(1_000_000);
-    for number in 0..36 {
-        forge(
-            &member,
-            &format!("config/shop/e{}/items/{number}", number % 3),
-            &value,
-        )
-        .await;
-    }
-    let sets = ["e0", "e1", "e2"].map(|env| json!({"app": "shop", "env": env}));
-    let import = json!({"sets": sets}).to_string();
-    member
-        .client
-        .post("/v1/configs:import?mode=replace&dry_run=true", &import)
-        .await
-        .problem(409, "config-too-large");
-    member
-        .client
-        .post("/v1/configs:import?dry_run=true", &import)
-        .await
-        .expect(200);
-    member.stop().await;
-}
-
 /// Writes more parties of the latch `start` than one command deletes.
 async fn forge_parties(member: &RestMember) {
     for part in 0..42 {

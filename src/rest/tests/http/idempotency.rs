@@ -9,7 +9,7 @@ use model::{Identity, LeaseId, Rejection};
 use node::RequestKey;
 use recipes::queue::{Take, TakeOutcome};
 use recipes::session::Session;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::{Client, RestMember, TestResponse};
 
@@ -439,22 +439,10 @@ async fn a_consumer_that_lost_the_response_finds_its_message() {
 async fn a_repetition_ignores_later_changes() {
     let member = RestMember::start().await;
     let client = member.client;
-    let draft = |value: i32| {
-        json!({"sets": [{
-            "app": "shop",
-            "env": "prod",
-            "values": {"a": value.to_string()}
-        }]})
-    };
-    let imported = post(
-        client,
-        "import",
-        "/v1/configs:import",
-        &draft(1).to_string(),
-    )
-    .await
-    .expect(200);
-    assert_eq!(imported["sets"][0]["edited"]["created"], 1);
+    client
+        .call(Method::PUT, "/v1/configs/shop/prod/draft/a", &[], "1")
+        .await
+        .expect(201);
     let publish = |key: &'static str| post(client, key, "/v1/configs/shop/prod/releases", "{}");
     let first = publish("release").await.expect(201);
     client
@@ -468,18 +456,6 @@ async fn a_repetition_ignores_later_changes() {
         .expect(204);
     publish("another").await.problem(422, "schema-violation");
     assert_eq!(publish("release").await.expect(201), first);
-    let again = post(
-        client,
-        "import",
-        "/v1/configs:import",
-        &draft(1).to_string(),
-    )
-    .await
-    .expect(200);
-    assert_eq!(
-        (&again["sets"][0]["changes"], &again["sets"][0]["edited"]),
-        (&json!([]), &Value::Null)
-    );
     assert_eq!(client.get("/v1/configs/shop/prod/draft/a").await.body, "2");
     member.stop().await;
 }

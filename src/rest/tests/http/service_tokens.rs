@@ -1,12 +1,14 @@
 //! Tokens that the cluster issues, and subjects whose rights are in the settings of their issuer.
 
 use http::Method;
+use model::{AuthCommand, Identity, ServiceToken, TokenDigest};
 use serde_json::{Value, json};
 use testkit::TIMEOUT;
 use tokio::time::timeout;
 
 use crate::access::call;
 use crate::operations::text_of;
+use crate::rate_limits::metrics;
 use crate::support::{Client, ISSUER, Issuer, RestMember, TestResponse, secured, until_written};
 
 /// A client with a token.
@@ -188,16 +190,23 @@ async fn an_editor_cannot_test_a_guess_of_a_secret() {
             responses.push(editor.send(&dry_run).await.expect(status)["errors"].take());
         }
         editor.succeeds(&format!("DELETE {SET}/schema")).await;
-        let import = json!({"sets": [{"app": "shop", "env": "prod", "values": values}]});
-        for request in [
-            format!("{dry_run} {}", json!({"changes": values})),
-            format!("POST configs:import?dry_run=true {import}"),
-        ] {
-            responses.push(editor.send(&request).await.expect(200));
-        }
+        let request = format!("{dry_run} {}", json!({"changes": values}));
+        responses.push(editor.send(&request).await.expect(200));
         responses
     };
     assert_eq!(responses_to(1234).await, responses_to(4321).await);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_publisher_cannot_remove_the_schema_without_the_right_to_edit() {
+    let (member, admin) = start().await;
+    let publisher = admin
+        .create(json!({"name": "publisher", "scopes": ["config:publish"]}))
+        .await;
+    let release = r#"POST configs/shop/prod/releases {"changes":{"a":1},"schema":null}"#;
+    publisher.send(release).await.expect(403);
+    admin.succeeds(release).await;
     member.stop().await;
 }
 
@@ -279,6 +288,9 @@ async fn an_invalid_request_creates_no_token() {
         json!({"name": ""}),
         json!({"name": "a#b"}),
         json!({"name": "a", "namespace": "a/b"}),
+        json!({"name": "a", "prefix": ""}),
+        json!({"name": "a", "prefix": "a\n"}),
+        json!({"name": "a", "prefix": "/".repeat(67)}),
         json!({"name": "a", "scopes": []}),
         json!({"name": "a", "scopes": ["locks:write"]}),
         json!({"name": "a", "expires_in": "0d"}),
@@ -328,5 +340,129 @@ async fn a_service_account_of_kubernetes_has_the_rights_of_its_subject() {
     ] {
         account(changes).is_refused(reason).await;
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_prefix_covers_exactly_one_configuration() {
+    let (member, admin) = start().await;
+    for scopes in [
+        json!(["config:write", "config:publish"]),
+        json!(["cluster:admin"]),
+    ] {
+        let request = json!({"name": "deploy", "scopes": scopes, "prefix": "shop/staging/"});
+        let deploy = admin.create(request).await;
+        for request in [
+            "PUT configs/SET/draft/size 1",
+            r#"POST configs/SET/releases {"changes":{"size":2}}"#,
+            "GET configs/SET",
+            "GET configs/SET/releases",
+            r#"POST configs/SET/releases {"changes":{"size":3}}"#,
+        ] {
+            deploy
+                .succeeds(&request.replace("SET", "shop/staging"))
+                .await;
+            for other in ["shop/prod", "shop/staging2", "shop2/staging"] {
+                deploy
+                    .send(&request.replace("SET", other))
+                    .await
+                    .expect(403);
+            }
+        }
+        deploy.send("GET tokens").await.expect(403);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_longest_prefix_limits_locks_and_keys() {
+    let (member, admin) = start().await;
+    let prefix = "p".repeat(200);
+    let namespace = "n".repeat(63);
+    let request = json!({"name": "a", "namespace": namespace, "prefix": prefix});
+    let service = admin.create(request).await;
+    service.succeeds(r#"PUT sessions/a1 {"ttl":"5m"}"#).await;
+    for (name, status) in [(prefix.as_str(), 201), ("other", 403)] {
+        for request in [
+            format!("PUT locks/{name}/claims/a1"),
+            format!("PUT kv//{namespace}/kv/{name} 1"),
+        ] {
+            service.send(&request).await.expect(status);
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_records_its_creator() {
+    let (member, admin) = start().await;
+    admin.create(billing()).await;
+    let listed = admin.send("GET tokens").await.expect(200);
+    assert_eq!(listed["items"][0]["created_by"], Value::Null);
+    assert_eq!(listed["items"][1]["created_by"], "quorate#admin");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn administrators_get_a_warning_before_a_long_lived_token_expires() {
+    const HOUR_MS: u64 = 3600 * 1000;
+    const DAY_MS: u64 = 24 * HOUR_MS;
+    let (member, admin) = start().await;
+    let short_lived = admin
+        .create(json!({"name": "job", "expires_in": "14d"}))
+        .await;
+    let findings = async |caller: &Service| {
+        caller.send("GET cluster").await.expect(200)["health"]["findings"].to_string()
+    };
+    let now_ms = member.handle().wall_clock_ms();
+    for (end_ms, warning) in [
+        (now_ms + 14 * DAY_MS + HOUR_MS, None),
+        (now_ms + 14 * DAY_MS, Some("billing expires within 14 days")),
+        (now_ms + 2 * HOUR_MS, Some("billing expires within a day")),
+        (now_ms, Some("billing has expired")),
+    ] {
+        let token = ServiceToken {
+            digest: TokenDigest([1; 32]),
+            name: "billing".to_owned(),
+            namespace: None,
+            prefix: None,
+            scopes: Vec::new(),
+            created_by: None,
+            created_at_ms: end_ms - 90 * DAY_MS,
+            expires_at_ms: Some(end_ms),
+        };
+        let id = token.id();
+        let add = AuthCommand::ServiceTokenAdd(token.into());
+        member
+            .handle()
+            .auth()
+            .change(Identity::cluster(), add)
+            .await
+            .expect("the cluster may");
+
+        let found = findings(&admin).await;
+        match warning {
+            Some(text) => assert!(found.contains(text), "{found}"),
+            None => assert!(!found.contains("token"), "{found}"),
+        }
+        assert!(!findings(&short_lived).await.contains("token"));
+        let count = u8::from(warning.is_some());
+        let sample = format!("quorate_service_tokens_expiring {count}\n");
+        assert!(metrics(&member).await.contains(&sample), "{sample}");
+        let listed = admin.send("GET tokens").await.expect(200);
+        assert_eq!(listed["items"][1]["needs_rotation"], warning.is_some());
+        admin.succeeds(&format!("DELETE tokens/{id}")).await;
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn signing_out_keeps_a_service_token() {
+    let (member, admin) = start().await;
+    assert_eq!(
+        admin.send("DELETE login").await.expect(200)["revoked"],
+        false
+    );
+    admin.succeeds("GET me").await;
     member.stop().await;
 }

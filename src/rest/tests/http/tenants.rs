@@ -340,11 +340,6 @@ async fn a_request_that_changes_nothing_needs_the_permission_too() {
         (Method::DELETE, "configs/shop/prod/draft", ""),
         (
             Method::POST,
-            "configs:import",
-            r#"{"sets":[{"app":"shop","env":"prod"}]}"#,
-        ),
-        (
-            Method::POST,
             "configs/shop/prod/releases",
             r#"{"changes":{"a":1}}"#,
         ),

@@ -1,12 +1,16 @@
 //! Command `config set`: edits the draft, and keeps the types of its values. Also the output of
 //! changes.
 
+use std::io::{IsTerminal, Read, stdin};
+
+use etcd_client::escaped;
 use etcd_client::http::Method;
 use serde_json::{Map, Value, json};
+use similar::TextDiff;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{Document, call, plain};
+use crate::recipes::rest::{Document, call, plain, request, send};
 
 /// Edits the draft. `is_text`: all values in `words` are strings.
 pub(crate) async fn edit(
@@ -25,7 +29,7 @@ pub(crate) async fn edit(
     let live = match call(
         context,
         Method::GET,
-        &format!("configs/{set}?view=full"),
+        &format!("configs/{set}?view=full&consistency=linearizable"),
         None,
     )
     .await
@@ -33,9 +37,17 @@ pub(crate) async fn edit(
         Err(exit) if exit.is_absent() => Value::Null,
         live => live?,
     };
-    let present = |key: &str| draft["items"].get(key).or_else(|| live["items"].get(key));
+    let deleted_secret = json!({ "secret": true });
+    let secret_keys = draft["secret_keys"].as_array().cloned().unwrap_or_default();
+    let present = |key: &str| {
+        let secret = secret_keys.contains(&key.into()).then_some(&deleted_secret);
+        draft["items"]
+            .get(key)
+            .or(secret)
+            .or_else(|| live["items"].get(key))
+    };
     let edits: Map<String, Value> = if words.is_empty() {
-        let read = serde_json::from_reader(std::io::stdin().lock());
+        let read = serde_json::from_reader(stdin().lock());
         read.map_err(|error| Exit::invalid_input(format!("stdin has no JSON object: {error}")))?
     } else {
         let edit = |word: &String| {
@@ -72,6 +84,45 @@ pub(crate) async fn edit(
         )
     };
     context.out.show(&Document { json, lines })
+}
+
+/// Writes a secret from stdin to the draft. Other users could see an argument.
+pub(crate) async fn put_secret(context: &Context, set: &str, key: &str) -> Result<(), Exit> {
+    let value = read_secret(key).map_err(|error| Exit::io(&error))?;
+    if value.is_empty() {
+        return Err(Exit::invalid_input("stdin has no value for the secret"));
+    }
+    let media_type = match str::from_utf8(&value) {
+        Ok(_) => "text/plain; charset=utf-8",
+        Err(_) => "application/octet-stream",
+    };
+    let path = format!("configs/{set}/draft/{}?secret=true", escaped(key));
+    let put = request(context, Method::PUT, &path)?.body(value);
+    let mut json = send(put.header("content-type", media_type)).await?;
+    if let Some(releases) = json.get("shown_in") {
+        eprintln!(
+            "the releases {releases} still show an earlier value of {key}; do not use that value \
+             again"
+        );
+    }
+    json["key"] = key.into();
+    let lines = |item: &Value| format!("{} is a secret in the draft\n", plain(&item["key"]));
+    context.out.show(&Document { json, lines })
+}
+
+/// Reads stdin. A single line of text loses its line break, which `echo` adds. A file with several
+/// lines, such as a private key, stays as it is.
+fn read_secret(key: &str) -> std::io::Result<Vec<u8>> {
+    if stdin().is_terminal() {
+        return rpassword::prompt_password(format!("Value of {key}: ")).map(String::into_bytes);
+    }
+    let mut value = Vec::new();
+    stdin().read_to_end(&mut value)?;
+    let lines: Vec<&str> = str::from_utf8(&value).unwrap_or_default().lines().collect();
+    Ok(match lines[..] {
+        [line] => line.into(),
+        _ => value,
+    })
 }
 
 /// Converts the text of an edit to the new value of an item: JSON, or else text. A string stays a
@@ -117,7 +168,7 @@ fn change(key: &str, item: Option<&Value>, value: &Value) -> Value {
 }
 
 /// Formats the changes, one per line: the item, its old value and its new one, both as JSON, and
-/// the types if they differ.
+/// the types if they differ. A text with several lines, and the schema, get a diff by lines.
 pub(crate) fn changes(document: &Value) -> String {
     let line = |change: &Value| {
         let key = plain(&change["path"])
@@ -125,18 +176,40 @@ pub(crate) fn changes(document: &Value) -> String {
             .replace("~1", "/")
             .replace("~0", "~");
         let [old, new] = ["old", "value"].map(|side| change.get(side));
+        if let [Some(old), Some(new)] = [old, new].map(|side| side.map_or(Some(""), Value::as_str))
+            && (old.contains('\n') || new.contains('\n'))
+        {
+            return line_diff(&key, old, new);
+        }
         let types = match (old.and_then(type_of), new.and_then(type_of)) {
             (Some(old), Some(new)) if old != new => format!(" ({old} becomes {new})"),
             _ => String::new(),
         };
         format!("{key}: {} -> {}{types}\n", shown(old), shown(new))
     };
-    document["changes"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(line)
-        .collect()
+    let schema = document.get("schema_change").map(|change| {
+        let [old, new] =
+            ["old", "new"].map(|side| indented(change[side].as_str().unwrap_or_default()));
+        line_diff("(schema)", &old, &new)
+    });
+    let changes = document["changes"].as_array().into_iter().flatten();
+    changes.map(line).chain(schema).collect()
+}
+
+fn line_diff(title: &str, old: &str, new: &str) -> String {
+    let diff = TextDiff::from_lines(old, new).unified_diff().to_string();
+    // An escape sequence could hide a change from the reviewer.
+    let is_unsafe = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    format!(
+        "{title}:\n{}",
+        diff.replace("\r\n", "\n").replace(is_unsafe, "\u{fffd}")
+    )
+}
+
+/// Formats JSON with one member on each line. Other text stays as it is.
+fn indented(text: &str) -> String {
+    serde_json::from_str::<Value>(text)
+        .map_or_else(|_| text.to_owned(), |json| format!("{json:#}\n"))
 }
 
 fn shown(value: Option<&Value>) -> String {

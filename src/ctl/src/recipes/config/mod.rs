@@ -1,8 +1,13 @@
-//! Command `config`: prints published values, publishes releases if they change anything, and lists
-//! releases and clients.
+//! Command `config`: runs its subcommands. Those here print published values, releases and clients.
 
+mod apply;
 pub(crate) mod draft;
+mod exec;
+mod folder;
 pub(crate) mod follow;
+mod formats;
+mod live;
+mod publish;
 pub(crate) mod rollout;
 
 use etcd_client::http::Method;
@@ -10,19 +15,33 @@ use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::flags::{Config, Release};
+use crate::flags::{Config, ConfigGet};
 use crate::recipes::config::draft::changes;
+use crate::recipes::config::live::items;
+use crate::recipes::config::publish::Publication;
+use crate::recipes::config::rollout::reason;
 use crate::recipes::rest::{Document, call, list, plain};
+use crate::stdout;
 
 pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
     match task {
-        Config::Get { set, item } => get(context, set, item.as_deref()).await,
-        Config::Set { set, edits, string } => draft::edit(context, set, edits, *string).await,
+        Config::Get(flags) => get(context, flags).await,
+        Config::Apply(flags) => apply::run(context, flags).await,
+        Config::Exec(flags) => exec::run(context, flags).await,
+        Config::Set {
+            set,
+            secret: Some(key),
+            ..
+        } => draft::put_secret(context, set, key).await,
+        Config::Set {
+            set, edits, string, ..
+        } => draft::edit(context, set, edits, *string).await,
         Config::Diff { set } => {
-            let mut draft =
-                call(context, Method::GET, &format!("configs/{set}/draft"), None).await?;
-            let json =
-                json!({ "changes": draft["changes"].take(), "revision": draft["revision"].take() });
+            let draft = call(context, Method::GET, &format!("configs/{set}/draft"), None).await?;
+            let json = ["changes", "schema_change", "revision"]
+                .into_iter()
+                .filter_map(|field| Some((field, draft.get(field)?.clone())))
+                .collect();
             context.out.show(&Document {
                 json,
                 lines: changes,
@@ -50,7 +69,9 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
                         .await?["revision"]
                         .take(),
                 };
-            publish(context, set, release, json!({ "draft_revision": seen })).await
+            Publication::new(context, set, release, json!({ "draft_revision": seen }))
+                .publish()
+                .await
         }
         Config::Releases { set } => {
             let json = list(context, &format!("configs/{set}/releases")).await?;
@@ -75,7 +96,9 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
                 Some(version) => json!(version),
                 None => live_before(context, set).await?,
             };
-            publish(context, set, release, json!({ "rollback_to": version })).await
+            Publication::new(context, set, release, json!({ "rollback_to": version }))
+                .publish()
+                .await
         }
         Config::Rollout { set, action, wait } => {
             rollout::run(context, set, action.as_deref(), *wait).await
@@ -84,21 +107,26 @@ pub(crate) async fn run(context: &Context, task: &Config) -> Result<(), Exit> {
     }
 }
 
-async fn get(context: &Context, set: &str, key: Option<&str>) -> Result<(), Exit> {
-    let mut values = call(
-        context,
-        Method::GET,
-        &format!("configs/{set}?view=values"),
-        None,
-    )
-    .await?;
-    let Some(key) = key else {
+async fn get(context: &Context, flags: &ConfigGet) -> Result<(), Exit> {
+    let set = &flags.set;
+    let mut release = live::read(context, set, flags.secrets).await?;
+    let Some(key) = &flags.item else {
+        live::name_hidden(&release);
+        if let Some(format) = flags.format {
+            let text = formats::write(&release.values, format).map_err(Exit::failed)?;
+            return stdout::write(text.as_bytes());
+        }
         return context.out.show(&Document {
-            json: values,
+            json: release.values.into(),
             lines: items,
         });
     };
-    let value = values.get_mut(key).map(Value::take);
+    if release.secrets.contains(key) {
+        return Err(Exit::failed(format!(
+            "{key} is a secret; --secrets reveals it"
+        )));
+    }
+    let value = release.values.remove(key);
     let json = value.ok_or_else(|| Exit::absent(format!("{set} has no published value {key}")))?;
     context.out.show(&Document {
         json,
@@ -125,83 +153,6 @@ async fn live_before(context: &Context, set: &str) -> Result<Value, Exit> {
     }
     let before = live.and_then(|live| live.get("base")).cloned();
     before.ok_or_else(|| Exit::absent(format!("{set} has no release before the live one")))
-}
-
-async fn publish(
-    context: &Context,
-    set: &str,
-    release: &Release,
-    mut body: Value,
-) -> Result<(), Exit> {
-    body["message"] = json!(release.message);
-    body["abort_rollout"] = json!(release.abort_rollout);
-    if !release.steps.is_empty() {
-        let mut steps = release.steps.clone();
-        steps
-            .iter_mut()
-            .for_each(|step| step["bake"] = json!(release.bake));
-        body["rollout"] = json!({ "steps": steps, "on_failure": release.on_failure });
-    }
-    let releases = format!("configs/{set}/releases");
-    let planned = call(
-        context,
-        Method::POST,
-        &format!("{releases}?dry_run=true"),
-        Some(&body),
-    )
-    .await?;
-    if planned["unchanged"] == true {
-        let json = json!({ "version": planned["base"], "changes": [] });
-        let lines =
-            |live: &Value| format!("nothing has changed since version {}\n", live["version"]);
-        return context.out.show(&Document { json, lines });
-    }
-    if planned["base"].is_null() && planned["changes"] == json!([]) {
-        return Err(Exit::absent(format!(
-            "{set} has no items to publish; add some with \"config set\""
-        )));
-    }
-    if release.abort_rollout && body.get("rollback_to").is_none() && planned["changes"] == json!([])
-    {
-        return Err(Exit::conflict(
-            "the draft has no other changes than those of the rollout; use \"config rollout\" \
-             with the action \"promote\" to give them to all clients, or with \"abort\" to \
-             withdraw them",
-        ));
-    }
-    let mut released = call(context, Method::POST, &releases, Some(&body)).await?;
-    let version = released["version"].clone();
-    if !release.steps.is_empty() && !release.wait {
-        released["rollout"] = rollout::read(context, set).await?;
-    }
-    let lines = |released: &Value| {
-        let rollout = released
-            .get("rollout")
-            .map(rollout::lines)
-            .unwrap_or_default();
-        format!(
-            "version {}\n{}{rollout}",
-            released["version"],
-            changes(released)
-        )
-    };
-    context.out.show(&Document {
-        json: released,
-        lines,
-    })?;
-    if release.wait {
-        rollout::follow(context, set, &version).await
-    } else {
-        Ok(())
-    }
-}
-
-/// Formats the values, one item per line.
-pub(crate) fn items(values: &Value) -> String {
-    let items = values.as_object().into_iter().flatten();
-    items
-        .map(|(key, value)| format!("{key}={}\n", plain(value)))
-        .collect()
 }
 
 /// Formats releases, one per line: the version, the time, the author, the labels and the message.
@@ -264,12 +215,4 @@ pub(crate) fn clients(clients: &Value) -> String {
         line + "\n"
     };
     clients.as_array().into_iter().flatten().map(line).collect()
-}
-
-/// Formats the error of a client, if it has reported one.
-pub(crate) fn reason(failure: &Value) -> String {
-    failure["error"]
-        .as_str()
-        .map(|error| format!(": {error}"))
-        .unwrap_or_default()
 }

@@ -8,7 +8,6 @@ use tokio::time::sleep;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::config::reason;
 use crate::recipes::rest::{Document, call, list, plain};
 
 /// Interval between two reads of a rollout.
@@ -109,7 +108,7 @@ pub(crate) fn lines(rollout: &Value) -> String {
         .as_u64()
         .and_then(|step| steps.get(usize::try_from(step).ok()?.checked_sub(1)?));
     let current = current.unwrap_or(&Value::Null);
-    let needed = current["min_acks"].as_u64();
+    let needed = rollout["min_acks"].as_u64();
     let selected = rollout["selected"].as_u64();
     let required = needed
         .map(|needed| format!(", {needed} required"))
@@ -124,6 +123,8 @@ pub(crate) fn lines(rollout: &Value) -> String {
             "{selected} connected clients belong to this step. The rollout waits for more, unless \
              you promote or abort it\n"
         )
+    } else if rollout["cause"] == "timeout" {
+        "The step did not pass within its timeout\n".to_owned()
     } else {
         String::new()
     };
@@ -135,6 +136,10 @@ pub(crate) fn lines(rollout: &Value) -> String {
     let failures = rollout["failures"].as_array().into_iter().flatten();
     let failures: String = failures
         .map(|client| format!("{} failed{}\n", plain(&client["name"]), reason(client)))
+        .collect();
+    let lost = rollout["lost_clients"].as_array().into_iter().flatten();
+    let lost: String = lost
+        .map(|name| plain(name) + " was lost: its session did not end cleanly\n")
         .collect();
     let reverted: Vec<_> = rollout["reverted"]
         .as_array()
@@ -150,6 +155,14 @@ pub(crate) fn lines(rollout: &Value) -> String {
     let count = steps.len();
     format!(
         "version {version}, {state}, step {step} of {count}, {applied} applied{required}, \
-         {failed} failed\n{failures}{withdrawn}{hint}"
+         {failed} failed\n{failures}{lost}{withdrawn}{hint}"
     )
+}
+
+/// Formats the error of a client, if it has reported one.
+pub(crate) fn reason(failure: &Value) -> String {
+    failure["error"]
+        .as_str()
+        .map(|error| format!(": {error}"))
+        .unwrap_or_default()
 }

@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, ETAG};
 use axum::response::{IntoResponse, Response};
-use configuration::diff::{JsonPatch, diff};
+use configuration::diff::{JsonPatch, SchemaChange, diff};
 use configuration::item::size;
 use configuration::set::ConfigSet;
 use coordination::bytes_of;
@@ -55,6 +55,9 @@ pub(crate) struct ReleasedDocument {
     pub(crate) label: &'static str,
     /// The changes against `base`, as a JSON Patch.
     pub(crate) changes: JsonPatch,
+    /// The change of the schema; absent if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema_change: Option<SchemaChange>,
     /// Revision of the release.
     pub(crate) revision: i64,
 }

@@ -1,20 +1,26 @@
 //! Publishes a release from the draft, from changes in the request, or from an older release.
 
+use std::collections::BTreeMap;
+
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use configuration::diff::{JsonPatch, diff};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use configuration::diff::{JsonPatch, SchemaChange, diff, schema_change};
 use configuration::item::size;
-use configuration::set::ConfigSet;
+use configuration::set::{ConfigSet, check_item};
 use coordination::config;
-use coordination::config::{Preview, PublishRequest, Published, Source, release};
+use coordination::config::{Edits, Preview, PublishRequest, Published, Source, release};
 use model::Revision;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::config::releases::rollout::PlanRequest;
 use crate::config::releases::{ReleaseSummary, ReleasedDocument};
+use crate::config::schema;
 use crate::config::set::{LIVE, SetParams, SetPath, set_url};
 use crate::lock::if_lock::IfLock;
 use crate::problem::Problem;
@@ -43,6 +49,17 @@ pub(crate) struct ReleaseRequest {
     #[serde(default)]
     #[schema(value_type = Option<serde_json::Map<String, Value>>)]
     pub(crate) changes: Option<Map<String, Value>>,
+    /// With `changes`: more items, each with its bytes in base64. Their media type is
+    /// `application/octet-stream`.
+    #[serde(default)]
+    pub(crate) files: BTreeMap<String, String>,
+    /// With `changes`: the new JSON Schema of the release and of the draft. `null` deletes the
+    /// schema. It needs the right to edit the draft.
+    #[serde(default, deserialize_with = "keep_null")]
+    pub(crate) schema: Option<Value>,
+    /// With `changes`: publishes only if this release is live; 0: only if none is.
+    #[serde(default)]
+    pub(crate) base: Option<u64>,
     /// Publishes the items and the schema of this release again. The draft loses the changes that
     /// the live release has against it, except for items that were edited since.
     #[serde(default)]
@@ -86,20 +103,36 @@ pub(crate) struct DryRun {
     pub(crate) unchanged: bool,
     /// The changes that clients would get, as a JSON Patch.
     pub(crate) changes: JsonPatch,
+    /// The change of the schema; absent if it stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) schema_change: Option<SchemaChange>,
 }
 
 impl DryRunParams {
     /// Whether the request must write nothing.
-    pub(crate) fn is_dry(&self) -> bool {
+    fn is_dry(&self) -> bool {
         self.dry_run == Some(true)
     }
 }
 
 impl ReleaseRequest {
     fn parse(self, set: ConfigSet, headers: &HeaderMap) -> Result<PublishRequest, Problem> {
+        let has_edits = !self.files.is_empty() || self.schema.is_some() || self.base.is_some();
+        if has_edits && self.changes.is_none() {
+            return Err(Problem::invalid(
+                r#""files", "schema" and "base" need "changes", which may be empty"#,
+            ));
+        }
         let source = match (self.changes, self.rollback_to) {
             (None, None) => Source::Draft,
-            (Some(changes), None) => Source::Changes(changes),
+            (Some(values), None) => Source::Changes(Edits {
+                files: decode_files(self.files, &values)?,
+                values,
+                schema: self
+                    .schema
+                    .map(|schema| (!schema.is_null()).then(|| schema.to_string())),
+                base: self.base,
+            }),
             (None, Some(version)) => Source::Rollback(version),
             (Some(_), Some(_)) => {
                 return Err(Problem::invalid(
@@ -163,7 +196,8 @@ impl ReleaseRequest {
             status = 404,
             description = "`config-not-found`: the release in `rollback_to` does not exist"
         ),
-        (status = 409, description = "`rollout-active`, `draft-changed` or `config-too-large`"),
+        (status = 409, description = "`rollout-active`, `draft-changed`, `no-clients`, \
+            `secret-unreadable` or `config-too-large`"),
         (status = 412, description = "`version-conflict`"),
         (status = 422, description = "`schema-violation` or `invalid-flag`, with `errors`"),
     )
@@ -175,6 +209,9 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     Idempotent(rest, LargeJson(request)): Idempotent<LargeJson<ReleaseRequest>>,
 ) -> Result<Response, Problem> {
+    if request.schema.is_some() {
+        schema::permit_edit(&rest, &caller, &set).await?;
+    }
     let request = request.parse(set, &headers)?;
     let settings = &rest.config_settings;
     if params.is_dry() {
@@ -195,6 +232,7 @@ async fn dry_run(rest: &Rest, caller: &Caller, preview: &Preview) -> Response {
             base: preview.base,
             unchanged: preview.is_unchanged(),
             changes: diff(before, after),
+            schema_change: schema_change(&preview.base_content, &preview.content),
         };
         reply(StatusCode::OK, rest.handle().revision(), [], &dry_run)
     };
@@ -220,6 +258,7 @@ async fn released(
             about: ReleaseSummary::new(version, &about),
             label: LIVE,
             changes: diff(&base.items, &release.items),
+            schema_change: schema_change(&base, &release),
             revision: revision.get(),
         };
         reply(StatusCode::CREATED, revision, [location, etag], &document)
@@ -228,6 +267,30 @@ async fn released(
         .coordinator
         .render(caller, size(&base.items) + size(&release.items), response)
         .await)
+}
+
+/// Deserializes a field for which `null` differs from its absence.
+fn keep_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
+}
+
+fn decode_files(
+    files: BTreeMap<String, String>,
+    values: &Map<String, Value>,
+) -> Result<BTreeMap<String, Bytes>, Problem> {
+    let decode = |(key, text): (String, String)| {
+        check_item(&key)?;
+        if values.contains_key(&key) {
+            return Err(Problem::invalid(format!(
+                r#"{key} is in "changes" and in "files""#
+            )));
+        }
+        let bytes = STANDARD
+            .decode(text)
+            .map_err(|error| Problem::invalid(format!("the file {key} is not base64: {error}")))?;
+        Ok((key, Bytes::from(bytes)))
+    };
+    files.into_iter().map(decode).collect()
 }
 
 /// The version that the newest release must have, by the headers. 0 means that there must be none.

@@ -1,0 +1,188 @@
+//! A folder with a file for each item. One rename changes all files, as in Kubernetes' volumes.
+//!
+//! ```text
+//! ..release-XXXXXX/KEY    the files of one release
+//! ..data                  a link to the current ..release-XXXXXX
+//! KEY                     a link to ..data/KEY, for the first part of each key
+//! ```
+//!
+//! The folder itself stays, so it can be a mount point. Files of others in it are never changed.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf, absolute};
+
+const CURRENT: &str = "..data";
+
+/// The new link, until it replaces [`CURRENT`].
+const NEXT: &str = "..next";
+
+const RELEASE_PREFIX: &str = "..release-";
+
+/// A folder that this process has locked.
+pub(crate) struct Folder {
+    path: PathBuf,
+    directory: File,
+}
+
+/// The file of an item.
+pub(crate) struct ItemFile<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) is_secret: bool,
+}
+
+impl Folder {
+    /// Creates the folder if necessary. Fails if another process follows into it.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        fs::create_dir_all(path)?;
+        let directory = File::open(path)?;
+        // Some network file systems cannot lock a folder.
+        if let Err(fs::TryLockError::WouldBlock) = directory.try_lock() {
+            return Err(io::Error::other("another \"config follow\" writes to it"));
+        }
+        Ok(Self {
+            path: absolute(path)?,
+            directory,
+        })
+    }
+
+    /// Returns the absolute path.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the folder of the current release, if there is one.
+    pub(crate) fn current(&self) -> Option<PathBuf> {
+        let name = fs::read_link(self.path.join(CURRENT)).ok()?;
+        Some(self.path.join(name)).filter(|release| release.is_dir())
+    }
+
+    /// Writes and syncs the files of a release, and returns their folder. Readers do not see them.
+    pub(crate) fn stage(&self, files: &[ItemFile<'_>]) -> io::Result<PathBuf> {
+        let release = tempfile::Builder::new()
+            .prefix(RELEASE_PREFIX)
+            .tempdir_in(&self.path)?;
+        let mut folders = BTreeSet::from([Path::new("")]);
+        for file in files {
+            self.check_key(file.key)
+                .and_then(|()| file.write(release.path()))
+                .map_err(|error| io::Error::other(format!("{}: {error}", file.key)))?;
+            folders.extend(Path::new(file.key).ancestors().skip(1));
+        }
+        for folder in folders {
+            File::open(release.path().join(folder))?.sync_all()?;
+        }
+        Ok(release.keep())
+    }
+
+    /// Makes a staged release the current one.
+    pub(crate) fn activate(&self, release: &Path) -> io::Result<()> {
+        // New links dangle until the rename, so their files appear with all other changes.
+        for entry in fs::read_dir(release)? {
+            let name = entry?.file_name();
+            if !self.is_own_link(name.as_ref()) {
+                symlink(Path::new(CURRENT).join(&name), self.path.join(&name))?;
+            }
+        }
+        let next = self.path.join(NEXT);
+        if next.is_symlink() {
+            fs::remove_file(&next)?;
+        }
+        // A relative link also works in a container that mounts the folder elsewhere.
+        symlink(release.file_name().unwrap_or_default(), &next)?;
+        self.directory.sync_all()?;
+        fs::rename(next, self.path.join(CURRENT))?;
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if self.is_own_link(entry.file_name().as_ref()) && !entry.path().exists() {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        self.directory.sync_all()
+    }
+
+    /// Deletes all releases but the current one, also those that a crash has left.
+    pub(crate) fn remove_unused(&self) -> io::Result<()> {
+        let current = self.current();
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            let is_release = entry
+                .file_name()
+                .to_string_lossy()
+                .starts_with(RELEASE_PREFIX);
+            if is_release && Some(entry.path()) != current {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A client of etcd's API can write any key, so the member's check is not enough.
+    fn check_key(&self, key: &str) -> io::Result<()> {
+        if key.starts_with("..") || key.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            return Err(io::Error::other("the key is not a path inside the folder"));
+        }
+        let first = Path::new(key.split('/').next().unwrap_or(key));
+        if self.path.join(first).symlink_metadata().is_ok() && !self.is_own_link(first) {
+            return Err(io::Error::other("the folder has another file of this name"));
+        }
+        Ok(())
+    }
+
+    fn is_own_link(&self, name: &Path) -> bool {
+        fs::read_link(self.path.join(name))
+            .is_ok_and(|target| target == Path::new(CURRENT).join(name))
+    }
+}
+
+impl ItemFile<'_> {
+    fn write(&self, release: &Path) -> io::Result<()> {
+        let path = release.join(self.key);
+        fs::create_dir_all(path.parent().unwrap_or(release))?;
+        let mode = if self.is_secret { 0o600 } else { 0o644 };
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)?;
+        file.write_all(&self.bytes)?;
+        file.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_key_leaves_the_folder_or_replaces_a_foreign_file() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = Folder::open(&parent.path().join("out")).unwrap();
+        fs::write(folder.path().join("foreign"), "kept").unwrap();
+        let absolute = parent.path().join("x").display().to_string();
+        for key in [
+            "../../x",
+            "b/../../../x",
+            &absolute,
+            "..data",
+            "",
+            "foreign",
+            "a/b",
+        ] {
+            let files = ["a", key].map(|key| ItemFile {
+                key,
+                bytes: Vec::new(),
+                is_secret: false,
+            });
+            let error = folder.stage(&files).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{key}: ")), "{error}");
+        }
+        for path in [parent.path(), folder.path()] {
+            assert_eq!(fs::read_dir(path).unwrap().count(), 1);
+        }
+        assert!(Folder::open(folder.path()).is_err(), "it is locked");
+    }
+}

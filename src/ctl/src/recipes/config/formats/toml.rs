@@ -1,0 +1,49 @@
+//! Reads TOML. JSON has no dates, `inf` and `nan`, so they become text.
+
+use serde_json::{Number, Value};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::tree::{Entry, Lines, Node, SyntaxError};
+
+pub(super) fn read(text: &str) -> Result<Node, SyntaxError> {
+    let lines = Lines::new(text);
+    let table = DeTable::parse(text).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        SyntaxError::new(lines.at(offset), error.message())
+    })?;
+    mapping(table.get_ref(), &lines)
+}
+
+fn mapping(table: &DeTable<'_>, lines: &Lines) -> Result<Node, SyntaxError> {
+    let mut entries = Vec::new();
+    for (key, value) in table {
+        entries.push(Entry {
+            key: key.get_ref().to_string(),
+            line: lines.at(key.span().start),
+            node: node(value, lines)?,
+        });
+    }
+    Ok(Node::Mapping(entries))
+}
+
+fn node(value: &Spanned<DeValue<'_>>, lines: &Lines) -> Result<Node, SyntaxError> {
+    let scalar: Value = match value.get_ref() {
+        DeValue::Table(table) => return mapping(table, lines),
+        DeValue::Array(array) => {
+            let nodes = array.iter().map(|value| node(value, lines));
+            return nodes.collect::<Result<_, _>>().map(Node::Sequence);
+        }
+        DeValue::String(text) => text.to_string().into(),
+        DeValue::Boolean(boolean) => (*boolean).into(),
+        DeValue::Datetime(time) => time.to_string().into(),
+        DeValue::Integer(integer) => i64::from_str_radix(integer.as_str(), integer.radix())
+            .map_err(|error| SyntaxError::new(lines.at(value.span().start), error))?
+            .into(),
+        DeValue::Float(float) => {
+            let number = float.as_str().parse().ok().and_then(Number::from_f64);
+            number.map_or_else(|| float.as_str().into(), Value::from)
+        }
+    };
+    Ok(Node::Scalar(scalar))
+}

@@ -1,0 +1,204 @@
+//! Reads YAML 1.2, with merge keys (`<<`).
+//!
+//! It takes the parser's events, because serde does not show how a number was written. A scalar is
+//! a number only if JSON writes it the same way, so `0123` and `1.10` stay text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+
+use serde_json::{Number, Value};
+use serde_saphyr::granit_parser::{Event, Options, Parser, StrInput};
+
+use super::tree::{DEPTH_MAX, EXPANDED_MAX, Entry, Node, SyntaxError, check_unique};
+
+struct Reader<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    /// The line of the last event.
+    line: usize,
+    anchors: BTreeMap<usize, Node>,
+    /// The number of values that anchors and aliases may still copy.
+    budget: usize,
+}
+
+/// Reads the only document. If there are several, `document` selects one, counted from 1. Empty
+/// documents do not count.
+pub(super) fn read(text: &str, document: Option<NonZeroUsize>) -> Result<Node, SyntaxError> {
+    let mut options = Options::default();
+    // As libyaml and PyYAML do.
+    options.block_scalar_eof_without_line_feed = true;
+    let mut reader = Reader {
+        parser: Parser::new_from_str_with_options(text, options),
+        line: 1,
+        anchors: BTreeMap::new(),
+        budget: EXPANDED_MAX,
+    };
+    let mut documents = Vec::new();
+    while let Some(event) = reader.next_event()? {
+        if event.is_node() {
+            let line = reader.line;
+            match reader.node(&event)? {
+                Node::Scalar(Value::Null) => {}
+                node => documents.push((line, node)),
+            }
+        }
+    }
+    let index = match (documents.len(), document) {
+        (0, _) => return Ok(Node::Scalar(Value::Null)),
+        (1, _) => 0,
+        (count, Some(number)) if number.get() <= count => number.get() - 1,
+        (count, _) => {
+            let reason = format!("the file has {count} documents; select one with --document");
+            return Err(SyntaxError::new(documents[1].0, reason));
+        }
+    };
+    Ok(documents.swap_remove(index).1)
+}
+
+impl<'a> Reader<'a> {
+    fn next_event(&mut self) -> Result<Option<Event<'a>>, SyntaxError> {
+        let Some(next) = self.parser.next() else {
+            return Ok(None);
+        };
+        let (event, span) =
+            next.map_err(|error| SyntaxError::new(error.marker().line(), error.info()))?;
+        self.line = span.start.line();
+        Ok(Some(event))
+    }
+
+    /// Returns the first event of the next node; `None` at the end of a collection.
+    fn next_child(&mut self) -> Result<Option<Event<'a>>, SyntaxError> {
+        Ok(self.next_event()?.filter(Event::is_node))
+    }
+
+    /// Reads the node that `event` begins. The parser bounds the nesting.
+    fn node(&mut self, event: &Event<'_>) -> Result<Node, SyntaxError> {
+        let line = self.line;
+        let error = |reason: &str| SyntaxError::new(line, reason);
+        let too_large = || error("the aliases expand too far");
+        if let Some(tag) = event.tag().filter(|tag| !tag.is_yaml_core_schema()) {
+            return Err(error(&format!("unsupported tag {}", tag.original())));
+        }
+        let node = match event {
+            Event::SequenceStart { .. } => self.sequence()?,
+            Event::MappingStart { .. } => self.mapping()?,
+            Event::Alias { anchor_id, .. } => {
+                let anchored = self.anchors.get(anchor_id);
+                let anchored = anchored.ok_or_else(|| error("the alias contains itself"))?;
+                return copy(anchored, DEPTH_MAX, &mut self.budget).ok_or_else(too_large);
+            }
+            _ => {
+                Node::Scalar(scalar(event).ok_or_else(|| error("the value does not fit its tag"))?)
+            }
+        };
+        if let Some(id) = event.anchor_id() {
+            let anchored = copy(&node, DEPTH_MAX, &mut self.budget).ok_or_else(too_large)?;
+            self.anchors.insert(id, anchored);
+        }
+        Ok(node)
+    }
+
+    fn sequence(&mut self) -> Result<Node, SyntaxError> {
+        let mut nodes = Vec::new();
+        while let Some(event) = self.next_child()? {
+            nodes.push(self.node(&event)?);
+        }
+        Ok(Node::Sequence(nodes))
+    }
+
+    fn mapping(&mut self) -> Result<Node, SyntaxError> {
+        let mut entries = Vec::new();
+        let mut inherited = Vec::new();
+        while let Some(event) = self.next_child()? {
+            let line = self.line;
+            let key = match (self.node(&event)?, event.scalar()) {
+                (_, Some((text, _))) => text.to_owned(),
+                (Node::Scalar(Value::String(aliased)), None) => aliased,
+                (_, None) => return Err(SyntaxError::new(line, "a key must be a scalar")),
+            };
+            let value = self.next_child()?;
+            let value = value.ok_or_else(|| SyntaxError::new(line, "the key has no value"))?;
+            let node = self.node(&value)?;
+            if key == "<<" && event.scalar().is_some_and(|(_, style)| style.is_plain()) {
+                inherit(&mut inherited, node, line)?;
+            } else {
+                entries.push(Entry { key, line, node });
+            }
+        }
+        // The mapping's own keys win, and then those of the first merged mapping.
+        let mut keys: BTreeSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
+        inherited.retain(|entry| keys.insert(entry.key.clone()));
+        entries.append(&mut inherited);
+        Ok(Node::Mapping(entries))
+    }
+}
+
+/// Adds the entries in the value of a merge key.
+fn inherit(inherited: &mut Vec<Entry>, node: Node, line: usize) -> Result<(), SyntaxError> {
+    match node {
+        Node::Mapping(entries) => {
+            check_unique(&entries)?;
+            inherited.extend(entries);
+            Ok(())
+        }
+        Node::Sequence(nodes) => nodes
+            .into_iter()
+            .try_for_each(|node| inherit(inherited, node, line)),
+        Node::Scalar(_) => Err(SyntaxError::new(line, "<< merges only mappings")),
+    }
+}
+
+/// Returns the value of a scalar; `None` if it does not fit its tag.
+fn scalar(event: &Event<'_>) -> Option<Value> {
+    let (text, style) = event.scalar()?;
+    match event.tag().and_then(|tag| tag.core_suffix()) {
+        None if style.is_plain() => Some(plain_scalar(text)),
+        None | Some("str") => Some(text.into()),
+        Some("int") => text.parse::<i64>().ok().map(Value::from),
+        Some("float") => Number::from_f64(text.parse().ok()?).map(Value::from),
+        Some("bool") => plain_scalar(text).as_bool().map(Value::from),
+        Some("null") => Some(plain_scalar(text)).filter(Value::is_null),
+        Some(_) => None,
+    }
+}
+
+fn plain_scalar(text: &str) -> Value {
+    match text {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" => true.into(),
+        "false" | "False" | "FALSE" => false.into(),
+        _ => match text.parse::<Number>() {
+            Ok(number) if is_written_as(&number, text) => number.into(),
+            _ => text.into(),
+        },
+    }
+}
+
+fn is_written_as(number: &Number, text: &str) -> bool {
+    // serde_json writes 0.000001 with an exponent.
+    let is_decimal = |float: f64| text.contains('.') && float.to_string() == text;
+    // YAML's writers turn 1e-7 into 1.0e-7, which YAML 1.1 needs.
+    number.to_string() == text.replace(".0e", "e") || number.as_f64().is_some_and(is_decimal)
+}
+
+/// Copies a node; `None` if it is deeper than `depth`, or has more values than `budget`.
+fn copy(node: &Node, depth: usize, budget: &mut usize) -> Option<Node> {
+    let depth = depth.checked_sub(1)?;
+    *budget = budget.checked_sub(1)?;
+    Some(match node {
+        Node::Scalar(value) => Node::Scalar(value.clone()),
+        Node::Sequence(nodes) => {
+            let copies = nodes.iter().map(|node| copy(node, depth, budget));
+            Node::Sequence(copies.collect::<Option<_>>()?)
+        }
+        Node::Mapping(entries) => {
+            let copies = entries.iter().map(|entry| {
+                Some(Entry {
+                    key: entry.key.clone(),
+                    line: entry.line,
+                    node: copy(&entry.node, depth, budget)?,
+                })
+            });
+            Node::Mapping(copies.collect::<Option<_>>()?)
+        }
+    })
+}

@@ -1,0 +1,58 @@
+//! Reads published releases through the SDK, which prefers a member that has a quorum.
+
+use std::io::stderr;
+
+use client::{Quorate, Release};
+use dial::host_name;
+use serde_json::Value;
+use tokio::sync::watch;
+use tracing_subscriber::filter::LevelFilter;
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::recipes::rest::plain;
+
+/// Creates a client with its name in rollouts. Its warnings go to stderr: a stale member, a refused
+/// release or a missing permission.
+pub(crate) fn client(context: &Context, name: Option<&str>) -> Result<Quorate, Exit> {
+    let warnings = tracing_subscriber::fmt()
+        .with_max_level(LevelFilter::WARN)
+        .with_target(false)
+        .with_ansi(false)
+        .with_writer(stderr);
+    let _ = warnings.try_init();
+    let name = name.map_or_else(host_name, str::to_owned);
+    Ok(context.sdk_builder().name(&name).build()?)
+}
+
+/// Reads the live release once. Rollouts do not see this client.
+pub(crate) async fn read(context: &Context, set: &str, reveals: bool) -> Result<Release, Exit> {
+    let (sender, received) = watch::channel(None);
+    let quorate = client(context, None)?;
+    let _settings = quorate
+        .config::<Value>(set)
+        .secrets(reveals)
+        .reports(false)
+        .apply_release(move |release| Ok(sender.send(Some(release.clone()))?))
+        .await?;
+    let release = received.borrow().clone();
+    Ok(release.expect("the start has passed a release"))
+}
+
+/// Names the secrets that a release hides, on stderr.
+pub(crate) fn name_hidden(release: &Release) {
+    if !release.secrets.is_empty() {
+        eprintln!(
+            "hidden secrets: {}; --secrets reveals them",
+            release.secrets.join(", ")
+        );
+    }
+}
+
+/// Formats the values, one item per line.
+pub(crate) fn items(values: &Value) -> String {
+    let items = values.as_object().into_iter().flatten();
+    items
+        .map(|(key, value)| format!("{key}={}\n", plain(value)))
+        .collect()
+}

@@ -1,0 +1,287 @@
+//! Configurations from files, and into files and variables: `config apply`, `get`, `follow --to`
+//! and `exec`.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testkit::Poller;
+
+use crate::commands::{Outcome, quorate};
+use crate::server::{Server, fresh};
+
+/// A member, and the folder in which the commands run.
+struct Site {
+    server: Server,
+    folder: TempDir,
+}
+
+/// A command that ends with its test.
+struct Background(Child);
+
+impl Site {
+    fn start() -> Self {
+        let (folder, data) = fresh();
+        let key = folder.path().join("key");
+        fs::write(&key, "5a".repeat(32)).expect("a file");
+        let flag = format!("--config-secret-key-file={}", key.display());
+        Self {
+            server: Server::start(&data, &[&flag]),
+            folder,
+        }
+    }
+
+    /// Returns a subcommand of `config` for the set `shop/prod`.
+    fn config(&self, line: &str) -> Command {
+        let mut words: Vec<&str> = line.split(' ').collect();
+        words.insert(1, "shop/prod");
+        let mut command = quorate(self.folder.path(), "config");
+        command.args(words).env("QUORATE", &self.server.url);
+        command
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.path(name), content).expect("a file");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    /// Returns the command that applies a YAML text.
+    fn apply(&self, yaml: &str) -> Command {
+        self.write("values.yaml", yaml);
+        self.config("apply -f values.yaml")
+    }
+
+    fn values(&self) -> Value {
+        serde_json::from_str(&self.config("get --format json").succeeds()).expect("JSON")
+    }
+
+    fn publish_secret(&self) {
+        self.write("password", "swordfish\n");
+        let input = File::open(self.path("password")).expect("a file");
+        self.config("set --secret db/password")
+            .stdin(input)
+            .succeeds();
+        self.config("publish").succeeds();
+    }
+
+    /// Waits until the list of clients has a text.
+    fn wait_for_report(&self, text: &str) {
+        wait_until(text, || self.config("clients").succeeds().contains(text));
+    }
+}
+
+impl Background {
+    fn start(command: &mut Command) -> Self {
+        Self(command.spawn().expect("the program runs"))
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        if let Ok(None) = self.0.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
+            let _ = self.0.wait();
+        }
+    }
+}
+
+fn wait_until(expected: &str, holds: impl Fn() -> bool) {
+    let poller = Poller::start();
+    while !holds() {
+        poller.wait_blocking(&format!("still waiting for: {expected}"));
+    }
+}
+
+#[test]
+fn files_become_one_release() {
+    let site = Site::start();
+    let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    site.write("base.yaml", "db: {host: a, pool: 5}\nzip: 0123");
+    site.write("prod.toml", "db.host = 'b'");
+    site.write("site.conf", "one\ntwo\n");
+    site.write("flags.json", json!({"flags": {"new": flag}}).to_string());
+    site.write("schema.json", r#"{"required": ["db.pool"]}"#);
+    let all =
+        "apply -f base.yaml -f prod.toml --file site.conf --flags flags.json --schema schema.json";
+    site.config("set unfinished=1").succeeds();
+    let preview = site.config(all).arg("--dry-run").succeeds();
+    assert!(preview.contains("(schema):\n"), "{preview}");
+    assert_eq!(site.config(all).succeeds(), format!("version 1\n{preview}"));
+    assert_eq!(
+        site.config(all).succeeds(),
+        "nothing has changed since version 1\n"
+    );
+    let expected = json!({
+        "db.host": "b", "db.pool": 5, "zip": "0123", "site.conf": "one\ntwo\n", "new": flag
+    });
+    assert_eq!(site.values(), expected);
+    assert_eq!(site.config("diff").succeeds(), "unfinished: none -> 1\n");
+
+    site.apply("a: 1\na: 2")
+        .fails_with("values.yaml:2: duplicate key a");
+    site.apply("a: 1").fails_with("db.pool");
+    site.apply("a//b: 1").fails_with("a//b");
+    site.apply("").fails_with("no values");
+    site.write("site.conf", "one\n2\n");
+    let diff = "version 2\nsite.conf:\n@@ -1,2 +1,2 @@\n one\n-two\n+2\n";
+    assert_eq!(site.config("apply --file site.conf").succeeds(), diff);
+    site.apply("db.pool: 6").succeeds();
+    assert_eq!(
+        site.values(),
+        json!({"db.pool": 6, "site.conf": "one\n2\n", "new": flag})
+    );
+    site.apply("a: 1").arg("--prune").succeeds();
+    assert_eq!(site.config("get --format env").succeeds(), "A=1\n");
+}
+
+#[test]
+fn a_secret_stays_and_is_revealed_on_request() {
+    let site = Site::start();
+    site.publish_secret();
+    site.apply("a: 1").arg("--prune").succeeds();
+    assert_eq!(
+        site.config("get db/password --secrets").succeeds(),
+        "swordfish\n"
+    );
+    site.config("get db/password")
+        .fails_with("--secrets reveals it");
+    for line in ["get", "follow --once cat", "exec --only DB_* env"] {
+        let hidden = site.config(line).output().expect("the program runs");
+        assert!(!String::from_utf8_lossy(&hidden.stdout).contains("swordfish"));
+        let warning = String::from_utf8_lossy(&hidden.stderr);
+        assert!(warning.contains("hidden secrets: db/password"), "{warning}");
+    }
+    assert!(
+        site.config("follow --secrets --once cat")
+            .succeeds()
+            .contains("swordfish")
+    );
+    let _follower = Background::start(
+        site.config("follow --secrets -- sh -c")
+            .arg("cat >&2; false"),
+    );
+    site.wait_for_report("failed");
+    assert!(!site.config("clients").succeeds().contains("swordfish"));
+
+    site.apply("db/password: clear")
+        .fails_with("db/password is a secret");
+    site.config("set db/password=null").succeeds();
+    site.config("publish").succeeds();
+    site.apply("db/password: clear")
+        .fails_with("db/password is a secret");
+}
+
+#[test]
+fn files_are_exact_and_outlast_the_cluster() {
+    let site = Site::start();
+    site.publish_secret();
+    site.write("binary", b"\xff\0\n");
+    site.config("apply --file keys/store=binary").succeeds();
+    let again = site.config("apply --file keys/store=binary").succeeds();
+    assert_eq!(again, "nothing has changed since version 2\n");
+    let mut once = site.config("follow --to out --once --secrets");
+    let mut without_files = site.config("follow --to empty --once --command-timeout 100ms");
+    once.succeeds();
+    let secret = fs::metadata(site.path("out/db/password")).expect("a file");
+    assert_eq!(secret.permissions().mode() & 0o777, 0o600);
+    let binary = site.path("out/keys/store");
+    site.server.kill();
+    once.env("ETCDCTL_COMMAND_TIMEOUT", "100ms").succeeds();
+    assert_eq!(fs::read(binary).expect("a file"), b"\xff\0\n");
+    without_files
+        .env_remove("ETCDCTL_COMMAND_TIMEOUT")
+        .fails_with("no member responded");
+}
+
+#[test]
+fn a_failed_check_or_command_leaves_the_old_files() {
+    let site = Site::start();
+    site.apply("a: good\nb: 1").succeeds();
+    let check = r#"! grep broken "$QUORATE_CONFIG_DIR/a" >&2"#;
+    let reload = "cat out/a >> reloads; ! grep refused out/a >&2";
+    let _follower = Background::start(
+        site.config("follow --to out --check")
+            .args([check, "--", "sh", "-c", reload]),
+    );
+    site.wait_for_report("version 1 applied");
+    for value in ["broken", "refused"] {
+        site.apply(&format!("a: {value}")).succeeds();
+        site.wait_for_report(&format!("exit status: 1: {value}"));
+        assert_eq!([site.read("out/a"), site.read("out/b")], ["good", "1"]);
+    }
+    site.apply("a: better").succeeds();
+    site.wait_for_report("version 4 applied");
+    assert_eq!(site.read("reloads"), "goodrefusedbetter");
+    let entries = fs::read_dir(site.path("out")).expect("a folder");
+    assert_eq!(
+        entries.count(),
+        3,
+        "one release, its link, and the link of a"
+    );
+}
+
+#[test]
+fn a_program_gets_only_the_chosen_variables() {
+    let site = Site::start();
+    site.apply("db: {host: a, port: 1}\nld.preload: x\nx.y: 1\nx-y: 2")
+        .succeeds();
+    let mut exec = site.config("exec --only DB_* -- sh -c");
+    exec.arg("echo $DB_HOST $DB_PORT $LD_PRELOAD")
+        .env("DB_PORT", "own")
+        .env_remove("LD_PRELOAD");
+    assert_eq!(exec.succeeds(), "a own\n");
+    assert_eq!(
+        site.config("exec --prefix S_ --only LD_* printenv S_LD_PRELOAD")
+            .succeeds(),
+        "x\n"
+    );
+    site.config("exec true").fails_with("--only");
+    site.config("exec --prefix= true").fails_with("letters");
+    site.config("exec --prefix S_ true")
+        .fails_with("x-y and x.y are both the variable X_Y");
+}
+
+#[test]
+fn a_program_that_crashes_fails_the_rollout_and_a_stopped_one_does_not() {
+    let site = Site::start();
+    site.apply("pool: 1").succeeds();
+    let mut exec = site.config("exec --only POOL --restart -- sh -c");
+    exec.arg("printf $POOL >> starts; test $POOL != 0 || exit 9; exec sleep 600");
+    let rollout = ["--steps=100", "--bake=10m", "--on-failure=rollback"];
+    let mut crashing = Background::start(&mut exec);
+    site.wait_for_report("version 1 applied");
+    wait_until("the start", || site.read("starts") == "1");
+    site.apply("pool: 0").args(rollout).succeeds();
+    wait_until("the rollback", || {
+        site.config("rollout").succeeds().contains("rolled-back")
+    });
+    assert_eq!(crashing.0.wait().expect("it ends").code(), Some(9));
+
+    let stopped = Background::start(&mut exec);
+    site.wait_for_report("version 1 applied");
+    wait_until("the start", || site.read("starts") == "101");
+    site.apply("pool: 1\nother: 1").args(rollout).succeeds();
+    site.wait_for_report("version 3 applied");
+    drop(stopped);
+    let state = site.config("rollout").succeeds();
+    assert!(
+        state.contains("running") && state.contains(" 0 failed"),
+        "{state}"
+    );
+    assert_eq!(
+        site.read("starts"),
+        "101",
+        "equal variables need no restart"
+    );
+}
