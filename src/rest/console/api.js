@@ -1,4 +1,5 @@
 // The member that served this page: requests, live data, and signing in.
+import { parseExact } from "./json.js";
 
 const TIMEOUT_MS = 8000;
 const LOGIN_TIMEOUT_MS = 4000;
@@ -45,7 +46,7 @@ export const onChange = (listener) => {
 class ApiError extends Error {
   /**
    * @param {number} status
-   * @param {{ detail?: string, message?: string, title?: string }} body
+   * @param {Partial<Problem>} body
    */
   constructor(status, { detail, message, title, ...fields }) {
     super(detail ?? message ?? title ?? `HTTP ${status}`);
@@ -69,7 +70,8 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
       signal,
       body: isJson ? JSON.stringify(body) : body,
       headers: {
-        accept: "application/json, text/event-stream",
+        // With text/event-stream, a refusal would lose its status and detail.
+        accept: "application/json",
         ...(isJson && { "content-type": "application/json" }),
         ...headers,
         ...(auth.token && { authorization: `Bearer ${auth.token}` }),
@@ -93,9 +95,15 @@ async function send(method, path, { body, headers = {}, signal } = {}) {
 /** @param {Response} response */
 async function readBody(response) {
   const text = await response.text();
-  return response.headers.get("content-type")?.includes("json")
-    ? JSON.parse(text)
-    : text;
+  if (!response.headers.get("content-type")?.includes("json")) return text;
+  // Only configurations have JSON that the console writes back. Other views
+  // calculate with their numbers.
+  if (!/\/v1\/ns\/[^/]+\/configs\//.test(response.url)) return JSON.parse(text);
+  try {
+    return parseExact(text);
+  } catch (error) {
+    throw new ApiError(0, { title: "Cannot show this", detail: error.message });
+  }
 }
 
 /**
@@ -352,6 +360,8 @@ async function* events(path, signal) {
         JSON.parse(field("data") ?? "null"),
       ];
       if (event === "problem") throw new ApiError(data.status, data);
+      if (event === "goaway" && data.code === "no-quorum")
+        throw new ApiError(503, { code: data.code, title: data.reason });
       if (event) yield { id, event, data };
     }
   }
@@ -431,11 +441,16 @@ async function renew() {
   );
 }
 
-export function signOut() {
+// Forgets the token at once, and then ends it in the cluster.
+export async function signOut() {
+  const headers = { authorization: `Bearer ${auth.token}` };
   login = undefined;
   Object.assign(auth, { user: undefined, token: undefined, needsSignIn: true });
   delete sessionStorage.user;
   delete sessionStorage.token;
   [...sources.keys()].forEach(forget);
   changed();
+  await callApi("DELETE", "v1/login", { headers }).catch((error) => {
+    if (error.status !== 401) throw error;
+  });
 }

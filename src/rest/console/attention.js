@@ -71,12 +71,16 @@ export function attention({
       version,
       applied,
       failed,
+      cause,
       ignored_failures: ignored,
     } = {},
   } of configs) {
     const url = href("configuration", [app, env]);
     const rollout = `Rollout of ${app}/${env}`;
-    const failure = `Release ${version} failed on ${plural(failed, "client")}`;
+    const failure =
+      cause === "timeout"
+        ? `A step of release ${version} timed out`
+        : `Release ${version} failed on ${plural(failed, "client")}`;
     if (state === "halted") add("bad", `${rollout} halted`, failure, url);
     if (state === "running" && failed > ignored)
       add("warn", `${rollout} has failures`, failure, url);

@@ -10,6 +10,10 @@ type Strings = Record<string, string>;
 
 declare function SwaggerUIBundle(options: object): unknown;
 
+interface JSON {
+    rawJSON(text: string): Json;
+}
+
 // ---- Requests
 
 interface RequestOptions {
@@ -173,12 +177,6 @@ interface User {
     roles: string[];
 }
 
-interface HolderChange {
-    at: number;
-    token: number;
-    name: string;
-}
-
 // ---- Configuration
 
 type ConfigSet = Api["ListedConfig"];
@@ -199,6 +197,13 @@ interface DiffRow {
     now?: Item;
     change?: boolean;
     note?: string;
+    /** Whether the row stands for the schema, and not for a key. */
+    isSchema?: boolean;
+}
+
+interface DiffLine {
+    sign: " " | "-" | "+";
+    text: string;
 }
 
 /** The data for a tab of a configuration. */
@@ -210,6 +215,13 @@ interface Tab {
     changes: DiffRow[];
     draft: Source;
     chosen?: string;
+}
+
+/** A flag of the live release, and its evaluation for an empty context. */
+interface FlagRow {
+    name: string;
+    value: Json;
+    result: Partial<Api["Evaluated"] & Api["NotEvaluated"]>;
 }
 
 interface Flag {

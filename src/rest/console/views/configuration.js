@@ -3,10 +3,12 @@
 import {
   api,
   bind,
+  callApi,
   check,
   confirm,
   enc,
   errorText,
+  go,
   here,
   href,
   ifMatch,
@@ -43,16 +45,19 @@ import { clients } from "./clients.js";
 import {
   activeRollout,
   compare,
+  compareSchemas,
   difference,
+  indented,
+  isEqual,
   keyOf,
   path,
+  schemaOf,
   states,
   text,
 } from "./items.js";
 import { publish } from "./publishing.js";
 import { releases } from "./releases.js";
 import { rolloutBanner } from "./rollout.js";
-import { isFlagDefinition, sentence } from "./rules.js";
 
 export const title = "Configuration";
 
@@ -95,12 +100,12 @@ const sets = [
 
 /** @param {ConfigSet} configSet */
 function statusCell({ rollout, draft_changes: changes }) {
-  const { state, version, step, steps = [], applied } = rollout ?? {};
+  const { state, version, step, steps = [] } = rollout ?? {};
   if (state === "halted") return h("span.bad", `Release ${version} halted`);
   if (state === "paused") return h("span.warn", `Release ${version} ${state}`);
   if (state === "running")
     return [
-      bar(applied / (steps.at(-1)?.min_acks || 1)),
+      bar((step - 1) / steps.length),
       `Release ${version}, step ${step} of ${steps.length}`,
     ];
   return changes
@@ -118,6 +123,7 @@ export function show() {
     columns: sets,
     words: (set) => [setName(set), set.live?.message],
     filter: "Application or environment",
+    tools: button("New configuration…", () => create(source.items)),
     key: setName,
     url: (set) => href(page.view, [set.app, set.env]),
     empty: emptyState(
@@ -179,11 +185,11 @@ function details(source, app, env, tab, chosen) {
     ),
   );
   const key = `set ${app}/${env}`;
-  const { rows, source: draft } = edits(app, env, set, rollout);
+  const { rows, schemaRows, source: draft } = edits(app, env, set, rollout);
   // Without the list, all values would look new.
   if (!source.value && !source.error)
     return h("section.list", { key }, top, listPlaceholder(source));
-  const changes = rows.filter(({ change }) => change);
+  const changes = [...rows.filter(({ change }) => change), ...schemaRows];
   const [list, detail] = [
     (views[tab] ?? values)({ app, env, set, rows, changes, draft, chosen }),
   ].flat();
@@ -228,7 +234,7 @@ const nothing = { path: "", items: {}, value: { items: {} } };
  * @param {string} env
  * @param {ConfigSet} set
  * @param {Rollout} rollout
- * @returns {{ rows: DiffRow[], source: Source }}
+ * @returns {{ rows: DiffRow[], schemaRows: DiffRow[], source: Source }}
  */
 function edits(app, env, set, rollout) {
   /** @param {number} version */
@@ -247,12 +253,17 @@ function edits(app, env, set, rollout) {
     const note = `release ${rollout.version}, ${states[rollout.state]}`;
     // The draft still has the changes of a rollout. They are published already.
     return compare(now.items, draft.items, draft.changes).map((row) =>
-      rollout && row.change && text(row.now) === text(next.items[row.name])
+      rollout && row.change && isEqual(row.now, next.items[row.name])
         ? { ...row, change: false, note }
         : row,
     );
   });
-  return { rows, source };
+  const change = source.value?.schema_change ?? {};
+  const rolling = rollout && set.live && schemaOf(app, env, values[2]);
+  const isPublished =
+    rolling && indented(rolling.text) === indented(change.new);
+  const schemaRows = isPublished ? [] : compareSchemas(change.old, change.new);
+  return { rows, schemaRows, source };
 }
 
 /**
@@ -286,10 +297,7 @@ function origins(app, env, version) {
 // ---- Values
 
 /** @param {Item} item */
-const shown = (item) =>
-  isFlagDefinition(item)
-    ? [tag("flag"), sentence(item.value)]
-    : h("code", item ? text(item) : "none");
+const shown = (item) => h("code", item ? text(item) : "none");
 
 /** @param {DiffRow} row */
 const brief = (row) =>
@@ -407,16 +415,18 @@ function editor(app, env, row, key, changed) {
   const { error } =
     item.encoding === "json" && edit.isEdited ? parsed(edit.text) : {};
   const seen = revision ? ifMatch(revision) : { "if-none-match": "*" };
-  const headers = {
-    "content-type": item.content_type ?? "text/plain",
-    ...seen,
-  };
   /**
    * @param {string} text
+   * @param {Item} item has the media type
    * @param {string} done
    */
-  const put = (text, done) => () =>
-    mutate("PUT", url, text, { headers, done }).then(edit.save);
+  const put = (text, item, done) => () => {
+    const headers = {
+      "content-type": item.content_type ?? "text/plain",
+      ...seen,
+    };
+    return mutate("PUT", url, text, { headers, done }).then(edit.save);
+  };
   const remove = () =>
     mutate("DELETE", url, undefined, {
       headers: seen,
@@ -442,14 +452,15 @@ function editor(app, env, row, key, changed) {
       "div.actions",
       button(
         edit.isStale ? "Overwrite" : "Save to draft",
-        put(edit.text, `Saved ${key} to the draft.`),
+        put(edit.text, item, `Saved ${key} to the draft.`),
         { class: "primary", disabled: !edit.isEdited || error },
       ),
       edit.discard,
       isChanged &&
         was &&
         !was.secret &&
-        button("Revert", put(editable(was), `Reverted ${key}.`)),
+        was.encoding !== "base64" &&
+        button("Revert", put(editable(was), was, `Reverted ${key}.`)),
       now && button("Delete", remove, risky),
     ),
     definitions({
@@ -475,29 +486,74 @@ const add = (app, env) =>
   confirm({
     title: `Add a value to ${app}/${env}`,
     form: { key: "", value: "" },
-    more: (form) => [
-      field(
-        "Key",
-        "input",
-        bind(form, "key", { autofocus: true, required: true }),
-      ),
-      field("Value", "textarea", bind(form, "value", { rows: 3 })),
-      form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
-      h(
-        "label.choice",
-        h("input", check(form, "secret")),
-        "A secret: encrypt it, and do not show it",
-      ),
-    ],
+    more: itemFields,
     action: "Add to draft",
     done: "Added to the draft.",
-    request: ({ key, value, secret }) => [
-      "PUT",
-      path(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
-      value,
-      { "content-type": typeOf(value), "if-none-match": "*" },
-    ],
+    request: (form) => putNew(app, env, form),
   });
+
+/**
+ * A configuration exists from its first value on.
+ * @param {ConfigSet[]} existing
+ */
+const create = (existing) =>
+  confirm({
+    title: "New configuration",
+    text: "It begins as a draft with one value. Clients get it once you publish.",
+    form: { key: "", value: "" },
+    more: (form) => [
+      field(
+        "Application",
+        "input",
+        bind(form, "app", {
+          autofocus: true,
+          required: true,
+          placeholder: "shop",
+        }),
+      ),
+      field(
+        "Environment",
+        "input",
+        bind(form, "env", { required: true, placeholder: "prod" }),
+      ),
+      itemFields(form),
+    ],
+    action: "Create",
+    done: "Created the draft.",
+    run: async (form) => {
+      const { app, env } = form;
+      if (existing.some((set) => set.app === app && set.env === env))
+        throw new Error(`${app}/${env} exists already.`);
+      const [method, url, body, headers] = putNew(app, env, form);
+      await callApi(method, url, { body, headers });
+      go(href("configuration", [app, env]));
+    },
+  });
+
+/** @param {Form} form */
+const itemFields = (form) => [
+  field("Key", "input", bind(form, "key", { autofocus: true, required: true })),
+  field("Value", "textarea", bind(form, "value", { rows: 3 })),
+  form.value && quiet(`Clients get this as ${typeOf(form.value)}.`),
+  h(
+    "label.choice",
+    h("input", check(form, "secret")),
+    "A secret: encrypt it, and do not show it",
+  ),
+];
+
+/**
+ * @param {string} app
+ * @param {string} env
+ * @param {Form} form
+ * @returns {ApiCall}
+ */
+const putNew = (app, env, { key, value, secret }) => [
+  "PUT",
+  path(app, env, `/draft/${enc(key)}${secret ? "?secret=true" : ""}`),
+  value,
+  { "content-type": typeOf(value), "if-none-match": "*" },
+];
 
 // ---- The schema
 

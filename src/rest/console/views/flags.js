@@ -1,4 +1,5 @@
-// Flags: their rules in words, and a switch that turns a harmful flag off.
+// Flags, and a switch that turns a harmful one off. The server's evaluator says
+// which items are flags, and who gets what. The console interprets no rule.
 import {
   api,
   bind,
@@ -31,35 +32,33 @@ import {
   quiet,
   tag,
 } from "../components.js";
+import { parseExact } from "../json.js";
 import { activeRollout, path } from "./items.js";
 import { abortFirst } from "./rollout.js";
-import { definitionOf, hasRule, isFlag, reach, sentence } from "./rules.js";
 
 export const title = "Flags";
 
-/** @type {Column<Item>[]} */
+const OWN_DEFAULT = "the program’s own default";
+
+/** @type {Column<FlagRow>[]} */
 const columns = [
   named(
     "Flag",
     1,
     (row) => h("code", row.name),
-    (row) => sentence(definitionOf(row)),
+    (row) => sentence(row),
   ),
   {
     head: "Who gets what",
     width: 2,
     from: 640,
-    cell: (row) => sentence(definitionOf(row)),
+    cell: (row) => sentence(row),
   },
   {
     head: "Reach",
     width: "6rem",
-    sort: (row) => reach(definitionOf(row)),
-    cell: (row) =>
-      tag(
-        reach(definitionOf(row)),
-        reach(definitionOf(row)) === "everyone" && "good",
-      ),
+    sort: (row) => reach(row),
+    cell: (row) => tag(reach(row), reach(row) === "everyone" && "good"),
   },
 ];
 
@@ -90,15 +89,25 @@ export function show() {
       head(title),
       listPlaceholder(sets, empty),
     );
-  const source = live(path(set.app, set.env, "?view=full"));
-  const rows = memo("flags", [source.items], () =>
-    Object.entries(source.items)
-      .map(([name, item]) => ({ ...item, name }))
-      .filter(
-        (item) =>
-          isFlag(item) && matches(item.name, sentence(definitionOf(item))),
-      ),
+  const release = live(path(set.app, set.env, "?view=full"));
+  const evaluations = live(
+    `POST ${path(set.app, set.env, "/ofrep/v1/evaluate/flags")}`,
   );
+  const source = release.value ? evaluations : release;
+  const rows = memo("flags", [release.items, evaluations.value], () => {
+    /** @type {FlagRow["result"][]} */
+    const results = evaluations.value?.flags ?? [];
+    return (
+      results
+        .map((result) => ({
+          name: result.key,
+          value: release.items[result.key]?.value,
+          result,
+        }))
+        // For a moment, the two responses can be of different releases.
+        .filter((row) => definitionOf(row) && matches(row.name, sentence(row)))
+    );
+  });
   return [
     listing({
       title,
@@ -138,6 +147,52 @@ export function show() {
 
 // ---- One flag
 
+/**
+ * A plain boolean appears as a flag with two variants.
+ * @param {FlagRow} flag
+ * @returns {Flag}
+ */
+function definitionOf({ value }) {
+  if (typeof value !== "boolean") return value;
+  return {
+    state: "ENABLED",
+    variants: { on: true, off: false },
+    defaultVariant: value ? "on" : "off",
+  };
+}
+
+/** @param {Flag} flag */
+const hasRule = ({ targeting }) =>
+  targeting && Object.keys(targeting).length > 0;
+
+/**
+ * The variant that every context gets, if there is one.
+ * @param {FlagRow} flag
+ */
+function staticVariant({ value, result }) {
+  if (result.reason !== "STATIC") return undefined;
+  if (typeof value !== "boolean") return result.variant;
+  return result.value ? "on" : "off";
+}
+
+/** @param {FlagRow} flag */
+function sentence(flag) {
+  const { reason, errorCode, errorDetails } = flag.result;
+  if (errorCode === "PARSE_ERROR") return `invalid: ${errorDetails}`;
+  if (reason === "STATIC") return `${staticVariant(flag)} for everyone`;
+  if (reason === "DISABLED") return `disabled: ${OWN_DEFAULT}`;
+  return hasRule(flag.value) ? "its rule decides for each user" : OWN_DEFAULT;
+}
+
+/** @param {FlagRow} flag */
+function reach({ value, result }) {
+  if (result.errorCode === "PARSE_ERROR") return "invalid";
+  if (result.reason === "DISABLED") return "disabled";
+  if (result.reason === "STATIC")
+    return result.value === false ? "no one" : "everyone";
+  return hasRule(value) ? "by rule" : "no one";
+}
+
 /** @param {string} variant */
 const verb = (variant) =>
   ({ on: "Turn on", off: "Turn off" })[variant] ?? `Set to ${variant}`;
@@ -145,7 +200,7 @@ const verb = (variant) =>
 /**
  * @param {ConfigSet} set
  * @param {Source} source
- * @param {Item} flag
+ * @param {FlagRow} flag
  * @param {string} key
  */
 function details(set, source, flag, key) {
@@ -155,15 +210,15 @@ function details(set, source, flag, key) {
       title,
       quiet(source.value ? "This flag does not exist." : "Loading…"),
     );
-  const { variants, defaultVariant, targeting } = definitionOf(flag);
-  const isRuled = hasRule(definitionOf(flag));
+  const { variants = {}, defaultVariant, targeting } = definitionOf(flag);
+  const isRuled = hasRule(flag.value);
   const values = Object.entries(variants).map(([variant, value]) => [
     variant,
     h("code", JSON.stringify(value)),
   ]);
   return panel(
     title,
-    h("p.sentence", sentence(definitionOf(flag)), "."),
+    h("p.sentence", sentence(flag), "."),
     h(
       "div.actions",
       Object.keys(variants)
@@ -175,7 +230,7 @@ function details(set, source, flag, key) {
             `${verb(variant)} for everyone…`,
             () => setForEveryone(set, flag, variant),
             {
-              disabled: defaultVariant === variant && !isRuled,
+              disabled: staticVariant(flag) === variant,
               class: variant === "off" && "danger quiet",
             },
           ),
@@ -200,7 +255,7 @@ function details(set, source, flag, key) {
 /**
  * Publishes only this flag. Other changes remain in the draft.
  * @param {ConfigSet} set
- * @param {Item} item
+ * @param {FlagRow} flag
  * @param {string} variant
  */
 function setForEveryone(set, { name, value }, variant) {
@@ -210,7 +265,7 @@ function setForEveryone(set, { name, value }, variant) {
     [name]:
       typeof value === "boolean"
         ? variant === "on"
-        : { ...rest, defaultVariant: variant },
+        : { ...rest, state: "ENABLED", defaultVariant: variant },
   };
   confirm({
     title: `${verb(variant)} ${name} for everyone?`,
@@ -251,7 +306,7 @@ function evaluationForm(set, key) {
     evaluation.key = key;
     try {
       evaluation.response = await callApi("POST", url, {
-        body: { context: JSON.parse(evaluation.context) },
+        body: { context: parseExact(evaluation.context) },
       });
     } catch (error) {
       evaluation.response = { error };
@@ -270,7 +325,7 @@ function evaluationForm(set, key) {
         response.error
           ? h("span.bad", errorText(response.error))
           : [
-              h("b", JSON.stringify(response.value)),
+              h("b", JSON.stringify(response.value) ?? OWN_DEFAULT),
               ` ${response.variant ?? ""}, ${response.reason.toLowerCase().replaceAll("_", " ")}`,
             ],
       ),

@@ -1,7 +1,11 @@
 // Items of configurations: their keys and values, and the differences between
 // two sets of items.
-import { api, enc } from "../app.js";
-import { h } from "../components.js";
+import { api, enc, memo, once } from "../app.js";
+import { h, plural, quiet } from "../components.js";
+import { diffLines } from "../diff.js";
+import { isObject, parseExact } from "../json.js";
+
+const CONTEXT_LINES = 3;
 
 /**
  * @param {string} app
@@ -36,6 +40,16 @@ export const text = (item) =>
   !item ? "" : item.secret ? "••••••••" : flat(item.value);
 
 /**
+ * Whether two items are known to be equal. The console cannot compare secrets.
+ * @param {Item} one
+ * @param {Item} other
+ */
+export const isEqual = (one, other) =>
+  !one?.secret &&
+  json(one?.value) === json(other?.value) &&
+  one?.content_type === other?.content_type;
+
+/**
  * The item to which a JSON Pointer of the server belongs.
  * @param {string} pointer
  */
@@ -56,10 +70,7 @@ export function compare(was, now, patch) {
     .sort()
     .map((name) => {
       const [before, after] = [was[name], now[name]];
-      const isChanged = changed
-        ? changed.has(name)
-        : text(before) !== text(after) ||
-          before?.content_type !== after?.content_type;
+      const isChanged = changed ? changed.has(name) : !isEqual(before, after);
       return {
         name,
         was: before,
@@ -69,9 +80,80 @@ export function compare(was, now, patch) {
     });
 }
 
-/** @param {Json} value */
-const isObject = (value) =>
-  value && typeof value === "object" && !Array.isArray(value);
+/**
+ * The row for a change of the schema, if there is one. The arguments are JSON
+ * texts, or absent.
+ * @param {string} before
+ * @param {string} after
+ * @returns {DiffRow[]}
+ */
+export function compareSchemas(before, after) {
+  if (before === after) return [];
+  const [was, now] = [before, after].map(
+    (text) => text && { value: indented(text) },
+  );
+  return [{ name: "Schema", isSchema: true, was, now, change: true }];
+}
+
+/**
+ * Formats a JSON text with one member on each line.
+ * @param {string} text
+ */
+export function indented(text) {
+  try {
+    return `${json(parseExact(text), null, 2)}\n`;
+  } catch {
+    // A client of etcd can store any text.
+    return text;
+  }
+}
+
+/**
+ * The schema of a release, or nothing while it loads. `text` is absent if the
+ * release has none.
+ * @param {string} app
+ * @param {string} env
+ * @param {{ version?: number, has_schema?: boolean }} release
+ * @returns {{ text?: string }}
+ */
+export function schemaOf(app, env, release) {
+  if (!release?.has_schema) return {};
+  const { value } = once(path(app, env, `/schema?version=${release.version}`));
+  return value === undefined ? undefined : { text: json(value) };
+}
+
+/**
+ * The diff of a row whose text has several lines; else nothing.
+ * @param {DiffRow} row
+ */
+function linesOf({ name, was, now }) {
+  const [before, after] = [text(was), text(now)];
+  if (before === after || !(before + after).includes("\n")) return undefined;
+  return memo(`lines of ${name}`, [before, after], () =>
+    diffLines(before, after),
+  );
+}
+
+/**
+ * Shows the changed lines with their context.
+ * @param {DiffLine[]} lines
+ */
+function hunks(lines) {
+  const isShown = lines.map((_, at) =>
+    lines
+      .slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1)
+      .some(({ sign }) => sign !== " "),
+  );
+  const tags = { " ": "span", "-": "del", "+": "ins" };
+  return h(
+    "pre.lines",
+    lines.map(({ sign, text }, at) =>
+      isShown[at]
+        ? h(tags[sign], `${sign} ${text}`)
+        : (at === 0 || isShown[at - 1]) && quiet("…"),
+    ),
+  );
+}
 
 /**
  * @param {string} before
@@ -85,13 +167,20 @@ const pair = (before, after) => [
 
 /**
  * The old and the new value of a row. For objects, only the members that
- * differ.
+ * differ. For a text with several lines, the numbers of changed lines.
  * @param {DiffRow} diffRow
  */
-export function difference({ was, now, change }) {
+export function difference({ name, was, now, change }) {
   if (!change) return h("code", text(now));
+  const lines = linesOf({ name, was, now });
+  if (lines) {
+    const [removed, added] = ["-", "+"].map((sign) =>
+      plural(lines.filter((line) => line.sign === sign).length, "line"),
+    );
+    return h("span.difference", pair(removed, added));
+  }
   const [old, fresh] = [was?.value, now?.value];
-  if (isObject(old) && isObject(fresh)) {
+  if (isObject(old) && isObject(fresh) && text(was) !== text(now)) {
     const members = Object.keys({ ...old, ...fresh }).filter(
       (name) => json(old[name]) !== json(fresh[name]),
     );
@@ -106,7 +195,7 @@ export function difference({ was, now, change }) {
   const isSame = was && now && !now.secret && text(was) === text(now);
   /** @param {Item} item */
   const shown = (item) =>
-    item && `${text(item)}${isSame ? ` ${item.content_type}` : ""}`;
+    item && `${text(item)}${isSame ? ` ${item.content_type ?? ""}` : ""}`;
   return h("span.difference", pair(shown(was), shown(now)));
 }
 
@@ -120,9 +209,8 @@ export const changes = (rows, more) =>
     rows.map((row) =>
       h(
         "li",
-        { key: row.name },
-        h("code", row.name),
-        difference(row),
+        h(row.isSchema ? "b" : "code", row.name),
+        linesOf(row) ? hunks(linesOf(row)) : difference(row),
         more?.(row),
       ),
     ),

@@ -26,8 +26,11 @@ const plan = { steps: "10, 50, 100", failures: 0, onFailure: "halt" };
 let review = {};
 
 /** @param {Tab} tab */
-export function publish({ app, env, set, rows: all, changes: rows, draft }) {
-  if (!all.length) return listPlaceholder(draft);
+export function publish({ app, env, set, rows: all, changes: edited, draft }) {
+  if (!draft.value) return listPlaceholder(draft);
+  // The first release stays in the draft if its rollout is aborted.
+  const kept = set?.live ? [] : all.filter(({ note }) => note);
+  const rows = [...kept, ...edited];
   const id = path(app, env);
   const text = JSON.stringify(rows);
   if (review.id !== id || !review.rows.length) review = { id, rows, text };
@@ -54,6 +57,10 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
     Object.assign(plan, { message: "", abort: false });
     go(href("configuration", [app, env]));
   };
+  // A schema can also refuse a value that has not changed, or that is missing.
+  const others = errors.filter(
+    ({ pointer }) => !review.rows.some(({ name }) => name === keyOf(pointer)),
+  );
   /** @param {DiffRow} diffRow */
   const problems = ({ name }) =>
     errors
@@ -64,6 +71,9 @@ export function publish({ app, env, set, rows: all, changes: rows, draft }) {
     { onsubmit: submit },
     h("h2", `Publish ${plural(review.rows.length, "change")} to ${app}/${env}`),
     changes(review.rows, problems),
+    others.map(({ pointer, detail }) =>
+      h("p.bad", { role: "alert" }, h("code", keyOf(pointer)), " ", detail),
+    ),
     isOutdated &&
       h(
         "p.note.warn",

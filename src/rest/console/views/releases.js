@@ -1,7 +1,14 @@
 // The releases of a configuration: the changes of each, and the way back to it.
 import { confirm, here, ifMatch, live, once } from "../app.js";
 import { ago, button, h, panel, quiet, tableOf, tag } from "../components.js";
-import { activeRollout, changes, compare, path } from "./items.js";
+import {
+  activeRollout,
+  changes,
+  compare,
+  compareSchemas,
+  path,
+  schemaOf,
+} from "./items.js";
 import { abortFirst, controls } from "./rollout.js";
 
 /** @param {Api["ListedRelease"]} row */
@@ -90,23 +97,31 @@ function details(app, env, set, version) {
     back,
   ];
   const [before, patch, live, old] = found;
-  if (!now || found.includes(undefined)) return panel(title, quiet("Loading…"));
+  const schemas = [before, now, live, old].map((release) =>
+    schemaOf(app, env, release),
+  );
+  if (!now || [...found, ...schemas].includes(undefined))
+    return panel(title, quiet("Loading…"));
   /**
-   * @param {{ items: Items }} was
-   * @param {{ items: Items }} now
+   * @param {Api["ReleaseDocument"]} was
+   * @param {Api["ReleaseDocument"]} now
    * @param {Patch} patch
    */
-  const rows = (was, now, patch) =>
-    changes(
-      compare(was.items, now.items, patch).filter(({ change }) => change),
-    );
+  const rows = (was, now, patch) => [
+    ...compare(was.items, now.items, patch).filter(({ change }) => change),
+    ...compareSchemas(
+      schemaOf(app, env, was).text,
+      schemaOf(app, env, now).text,
+    ),
+  ];
+  const undone = rows(live, old, back);
   const rollBack = () =>
     confirm({
       title: `Roll back to release ${target}?`,
       text: `All clients get its values at once, as release ${set.newest.version + 1}. Later edits of the draft stay.`,
       more: (form) => [
-        back.length
-          ? rows(live, old, back)
+        undone.length
+          ? changes(undone)
           : h("p", "Its values are the same as the live ones."),
         abortFirst(form, rollout),
       ],
@@ -134,6 +149,6 @@ function details(app, env, set, version) {
     h("h3", now.base ? `Changes since release ${now.base}` : "Values"),
     lacksBase
       ? quiet(`Release ${now.base} is not available.`)
-      : rows(before, now, patch),
+      : changes(rows(before, now, patch)),
   );
 }

@@ -93,7 +93,7 @@ export function controls(app, env, { version, state, applied }) {
  * @param {Rollout} rollout
  */
 export function rolloutBanner(app, env, rollout) {
-  const { version, state, steps, failed } = rollout;
+  const { version, state, steps, failed, lost, cause } = rollout;
   return h(
     "section.rollout",
     { class: state, key: "rollout" },
@@ -111,6 +111,8 @@ export function rolloutBanner(app, env, rollout) {
           `${plural(failed, "client")} failed`,
         ),
       ],
+      lost > 0 && ` (${count(lost)} lost)`,
+      cause === "timeout" && " · the step timed out",
     ),
     h(
       "ol",
@@ -124,9 +126,8 @@ export function rolloutBanner(app, env, rollout) {
  * @param {Rollout} rollout
  * @param {number} at
  */
-function stage({ state, step, steps, applied, baking }, at) {
-  const { min_acks: needed, selector, percent, bake } = steps[at];
-  const before = at ? steps[at - 1].min_acks : 0;
+function stage({ state, step, steps, applied, baking, min_acks: needed }, at) {
+  const { selector, percent, bake } = steps[at];
   const isDone = at + 1 < step;
   const isNow = at + 1 === step;
   const progress = baking
@@ -134,10 +135,7 @@ function stage({ state, step, steps, applied, baking }, at) {
     : `${count(applied)} of ${count(needed)}`;
   return h(
     "li",
-    bar(
-      isNow ? (applied - before) / (needed - before || 1) : +isDone,
-      state === "halted" && "bad",
-    ),
+    bar(isNow ? applied / (needed || 1) : +isDone, state === "halted" && "bad"),
     h("span", selector ? meta(selector) : `${percent} %`),
     quiet(isNow ? progress : isDone ? "done" : "later"),
   );

@@ -1,5 +1,6 @@
 // Tests of configurations and flags in the console, from an edit to a rollback.
 import assert from "node:assert/strict";
+import { member } from "./members.mjs";
 
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 const dialog = (page) => page.getByRole("dialog");
@@ -12,7 +13,125 @@ async function release(space, values, message = "first") {
   return space.send("POST", "/configs/shop/prod/releases", { message });
 }
 
+async function publish(page, version) {
+  await page.getByLabel("Message").fill("from the console");
+  await page
+    .getByRole("button", { name: `Publish release ${version}` })
+    .click();
+  await page.getByText("Published.", { exact: true }).waitFor();
+}
+
+async function changedLines(parent) {
+  await parent.locator(".lines").waitFor();
+  const lines = await parent.locator(".lines :is(del, ins)").allTextContents();
+  return lines.join("");
+}
+
 export const checks = {
+  "a configuration is created and published": async (page, space) => {
+    await space.open(page, "configuration");
+    await page.getByRole("button", { name: "New configuration…" }).click();
+    const form = {
+      Application: "shop",
+      Environment: "prod",
+      Key: "pool",
+      Value: "5",
+    };
+    for (const [label, text] of Object.entries(form))
+      await dialog(page).getByLabel(label).fill(text);
+    await dialog(page).getByRole("button", { name: "Create" }).click();
+    await page.getByRole("link", { name: "Review 1 change" }).click();
+    await publish(page, 1);
+    assert.deepEqual(await live(space), { pool: 5 });
+  },
+
+  "an edit keeps the other numbers of a value exact": async (page, space) => {
+    const values = '{"job":{"id":1234567890123456789,"rate":1.0,"retries":3}}';
+    await release(space, values);
+    await space.open(page, "configuration", "shop", "prod", "values", "job");
+    const field = details(page).getByLabel("Value of job");
+    await field.fill((await field.inputValue()).replace(": 3", ": 4"));
+    await details(page).getByRole("button", { name: "Save to draft" }).click();
+    await details(page).getByText("not published yet").waitFor();
+    await space.open(page, "configuration", "shop", "prod", "publish");
+    assert.equal(
+      await page.locator(".changes .difference").textContent(),
+      "retries 3 → 4",
+    );
+    await publish(page, 2);
+    const response = await fetch(
+      `${member}${space.path}/configs/shop/prod?view=values`,
+    );
+    assert.equal((await response.text()).trim(), values.replace(":3", ":4"));
+  },
+
+  "a review and a rollback show a change of the schema": async (
+    page,
+    space,
+  ) => {
+    await space.send("PUT", "/configs/shop/prod/schema", { minProperties: 1 });
+    await release(space, { pool: 5 });
+    await space.send("PUT", "/configs/shop/prod/schema", {});
+    await space.open(page, "configuration", "shop", "prod");
+    await page.getByRole("link", { name: "Review 1 change" }).click();
+    assert.match(await changedLines(page), /^- +"minProperties": 1$/m);
+    await publish(page, 2);
+    await space.open(page, "configuration", "shop", "prod", "releases", "2");
+    await details(page)
+      .getByRole("button", { name: "Roll back to release 1…" })
+      .click();
+    assert.match(await changedLines(dialog(page)), /^\+ +"minProperties": 1$/m);
+  },
+
+  "a review compares a file by lines": async (page, space) => {
+    const lines = Array.from({ length: 40 }, (_, at) => `line ${at};\n`);
+    await release(space, { "nginx.conf": lines.join("") });
+    const edited = lines.with(30, "new;\n").toSpliced(5, 1).join("");
+    await space.send("PATCH", "/configs/shop/prod/draft", {
+      "nginx.conf": edited,
+    });
+    await space.open(page, "configuration", "shop", "prod", "publish");
+    assert.equal(await changedLines(page), "- line 5;\n- line 30;\n+ new;\n");
+    assert.match(
+      await page.locator(".lines").textContent(),
+      /line 8;\n… +line 27;/,
+    );
+  },
+
+  "what is said of a flag agrees with its evaluation": async (page, space) => {
+    const flag = {
+      state: "ENABLED",
+      variants: { on: true, off: false },
+      defaultVariant: "off",
+    };
+    await release(space, {
+      half: {
+        ...flag,
+        targeting: {
+          fractional: [
+            ["on", 1],
+            ["off", 1],
+          ],
+        },
+      },
+      wallet: { ...flag, state: "DISABLED" },
+    });
+    await space.open(page, "flags", "shop", "prod", "half");
+    assert.equal(
+      await details(page).locator(".sentence").textContent(),
+      "its rule decides for each user.",
+    );
+    await space.open(page, "flags", "shop", "prod", "wallet");
+    await details(page).getByText("disabled: the program’s own").waitFor();
+    await details(page)
+      .getByRole("button", { name: "Turn on for everyone…" })
+      .click();
+    await dialog(page).getByRole("button", { name: "Turn on" }).click();
+    await details(page).getByText("on for everyone.").waitFor();
+    const url = "/configs/shop/prod/ofrep/v1/evaluate/flags/wallet";
+    assert.equal((await space.send("POST", url, {})).value, true);
+  },
+
   "a value is edited; invalid JSON stays in the field": async (page, space) => {
     await release(space, { limits: { cpu: 2 } });
     await space.open(page, "configuration", "shop", "prod", "values", "limits");
