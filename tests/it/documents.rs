@@ -86,6 +86,7 @@ fn every_documented_flag_and_variable_exists() {
     let helps = [
         output("quorate", &["server", "--help"]),
         output("quorate", &["lock", "--help"]),
+        output("quorate", &["config", "follow", "--help"]),
         output("etcd", &["--help"]),
         output("etcdctl", &["--help"]),
     ];
