@@ -55,7 +55,7 @@ pub use model::CodecError;
 pub use permission::{Owner, RequiredPermission};
 pub use remove::{Remove, RemoveOutcome};
 pub use resource::{Resource, claim_of_key};
-pub use resource_counts::{InUse, ResourceCounts};
+pub use resource_counts::{InUse, ResourceCounts, is_claim_or_session, wait_queue_of};
 pub use resource_kind::{ResourceKind, is_managed};
 pub use stored_json::{OBJECT_BYTES, RecordBound, VALUE_BYTES, json_memory};
 pub use trim_responses::TrimResponses;

@@ -95,22 +95,39 @@ impl ResourceCounts {
     }
 }
 
-fn owner_of(key: &[u8]) -> Option<Owner> {
+/// Whether a key on a lease is a claim, a candidacy, or in the folder of the records of sessions.
+#[must_use]
+pub fn is_claim_or_session(key: &[u8]) -> bool {
+    owner_of(key).is_some()
+}
+
+/// The kind of the lock or the election in which a key contends, and the common prefix of its
+/// keys: `/<namespace>/<folder>/<name>/`.
+#[must_use]
+pub fn wait_queue_of(key: &[u8]) -> Option<(ResourceKind, &[u8])> {
     let (_, rest) = namespace_of(key)?;
-    let mut parts = rest.split(|byte| *byte == b'/');
-    let folder = std::str::from_utf8(parts.next()?).ok()?;
-    let name = parts.next()?;
-    if folder == SESSION_RECORDS.trim_matches('/') {
-        return Some(Owner::Session);
-    }
-    // The key of a claim or a candidate has a session after the name.
-    parts.next()?;
-    let wait_queue = key.len() - rest.len() + folder.len() + 1 + name.len();
-    match ResourceKind::from_folder(folder)?.layout() {
-        Layout::Mutex | Layout::ReadWrite | Layout::Semaphore => Some(Owner::Lock(wait_queue)),
-        Layout::Election => Some(Owner::Election(wait_queue)),
+    let mut parts = rest.splitn(3, |byte| *byte == b'/');
+    let kind = ResourceKind::from_folder(std::str::from_utf8(parts.next()?).ok()?)?;
+    let after_name = parts.nth(1)?;
+    match kind.layout() {
+        Layout::Mutex | Layout::ReadWrite | Layout::Semaphore | Layout::Election => {
+            Some((kind, &key[..key.len() - after_name.len()]))
+        }
         Layout::LockSet | Layout::NoClaims => None,
     }
+}
+
+fn owner_of(key: &[u8]) -> Option<Owner> {
+    let (_, rest) = namespace_of(key)?;
+    if rest.starts_with(&SESSION_RECORDS.as_bytes()[1..]) {
+        return Some(Owner::Session);
+    }
+    let (kind, prefix) = wait_queue_of(key)?;
+    Some(if kind == ResourceKind::Elections {
+        Owner::Election(prefix.len())
+    } else {
+        Owner::Lock(prefix.len())
+    })
 }
 
 #[cfg(test)]

@@ -83,6 +83,8 @@ async fn check_both_apis(outage: Outage) {
         check_hand_off(&server, &["--raw", "job"], outage),
     );
     timeout(TIMEOUT, both).await.expect("the locks pass on");
+    // Even if the network returns in time, the loss must not look like a release.
+    server.logged("a claim ended abnormally").await;
 }
 
 async fn check_hand_off(server: &Server, name: &[&str], outage: Outage) {

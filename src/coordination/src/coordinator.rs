@@ -8,6 +8,7 @@ use node::{Error, Handle, KeyedSemaphore, MemoryReservation, Node};
 use state::Reader;
 
 use crate::config::state::ConfigState;
+use crate::history::recorder::{self, Recorded};
 use crate::metrics::Metrics;
 use crate::queue::census;
 use crate::read_permits::ReadPermits;
@@ -33,6 +34,7 @@ pub(crate) struct Shared {
     member: Privileged,
     metrics: Arc<Metrics>,
     pub(crate) waiters: WaitersHandle,
+    pub(crate) history: Arc<Recorded>,
     pub(crate) give_ups: GiveUps,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) session_streams: OpenStreams,
@@ -66,6 +68,7 @@ impl Coordinator {
             member,
             metrics,
             waiters,
+            history: recorder::start(node),
             give_ups: GiveUps::default(),
             followed_keys: FollowedKeys::default(),
             session_streams: OpenStreams::default(),

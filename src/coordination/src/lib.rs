@@ -9,12 +9,13 @@
 //!
 //! # Tasks
 //!
-//! [`Coordinator::start`] spawns the first three. The member fails if one of them ends.
+//! [`Coordinator::start`] spawns the first four. The member fails if one of them ends.
 //!
 //! | task | owns | when its inbox is full |
 //! |---|---|---|
 //! | waiters | waiting claims, feeds of sessions | it reads all again; requests wait |
 //! | timers | times of schedules and rollouts, on the leader | it reads all timers again |
+//! | history | holds of locks and elections | it reads all claims again, and reports a gap |
 //! | queue census | the last count of messages | further requests count as one |
 //! | job of a due timer | its command, until the term ends | |
 //! | shared follower of a barrier | its keys, the conditions of requests | requests wait |
@@ -26,6 +27,7 @@ pub mod barrier;
 pub mod config;
 mod coordinator;
 pub mod election;
+pub mod history;
 pub mod lock;
 mod metrics;
 pub mod queue;

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::{Event, LeaseId, LogId, LogIndex, Revision, TokenDigest};
+use bytes::Bytes;
+
+use crate::{Event, LeaseEnd, LeaseId, LogId, LogIndex, Revision, TokenDigest};
 
 /// All changes of one revision, in the order of the operations. Shared, never copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +14,34 @@ pub struct Change {
     pub revision: Revision,
     /// At least one event.
     pub events: Arc<[Event]>,
+}
+
+/// A revision that changes claims or the records of sessions, with the facts of its log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimChange {
+    /// The revision and all its events.
+    pub change: Change,
+    /// The proposer's wall clock in milliseconds since 1970.
+    pub at_ms: u64,
+    /// Why claims end in this revision, if any do.
+    pub cause: ClaimEnd,
+}
+
+/// Why a claim ends.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ClaimEnd {
+    /// Its client released it.
+    #[default]
+    Released,
+    /// Its lease ended.
+    WithLease(LeaseEnd),
+    /// A client broke it, or another user deleted its key or revoked its lease.
+    Broken {
+        /// That user; empty while authentication is off.
+        by: String,
+        /// The value of the notice to the claim's session; empty without a notice.
+        notice: Bytes,
+    },
 }
 
 /// A change of a lease.
@@ -59,6 +89,8 @@ pub enum AuthChange {
         /// Revision of users and roles at which the password was checked.
         auth_revision: u64,
     },
+    /// One token became invalid.
+    TokenRevoked(TokenDigest),
     /// All tokens of a user became invalid.
     TokensRevoked {
         /// The user.
@@ -79,6 +111,8 @@ pub struct AppliedBatch {
     pub compact_revision: Revision,
     /// The changes of each revision that the group made, in order.
     pub changes: Vec<Change>,
+    /// Those of the changes that concern claims or sessions, in order.
+    pub claims: Vec<ClaimChange>,
     /// Changes of leases, in order.
     pub leases: Vec<LeaseChange>,
     /// Changes of tokens, in order.

@@ -48,6 +48,8 @@ pub enum Command {
     LeaseRevoke {
         /// The lease.
         id: LeaseId,
+        /// Whether the cause is [`LeaseEnd::Abandoned`].
+        is_abandoned: bool,
     },
     /// End an expired lease. Its keys are deleted in one revision, except locks that its session
     /// keeps taken during the lock delay.
@@ -59,6 +61,8 @@ pub enum Command {
         /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the
         /// same id does not end.
         owner: String,
+        /// Whether the cause is [`LeaseEnd::Disconnected`].
+        is_disconnected: bool,
     },
     /// Save the remaining time to live of leases, so that the next leader continues with it.
     LeaseCheckpoint(Vec<LeaseCheckpoint>),
@@ -99,6 +103,27 @@ pub enum Command {
     SetQuota(SetQuota),
     /// Raise the cluster to this version; no effect if it is there already.
     RaiseClusterVersion(ClusterVersion),
+}
+
+/// Why a lease ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseEnd {
+    /// A client revoked it.
+    Closed,
+    /// Its client revoked it, because no keepalive had succeeded before the client's deadline.
+    Abandoned,
+    /// No keepalive arrived within its TTL.
+    Expired,
+    /// The last stream of its session closed, and no keepalive arrived within the disconnect grace.
+    Disconnected,
+}
+
+impl LeaseEnd {
+    /// Whether the client lost the lease, instead of closing it.
+    #[must_use]
+    pub const fn is_lost(self) -> bool {
+        !matches!(self, Self::Closed)
+    }
 }
 
 /// Remaining time to live of one lease.

@@ -44,6 +44,13 @@ pub struct Event {
 }
 
 impl Event {
+    /// Whether the key has a lease, or had one before.
+    #[must_use]
+    pub fn concerns_lease(&self) -> bool {
+        let previous = self.previous.as_ref();
+        self.kv.lease.is_some() || previous.is_some_and(|previous| previous.lease.is_some())
+    }
+
     /// Whether the event created a key. Then there is no previous version.
     #[must_use]
     pub fn is_create(&self) -> bool {

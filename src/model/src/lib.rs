@@ -32,12 +32,12 @@ mod service_token;
 mod wire;
 
 pub use alarm::{Alarm, AlarmCause, AlarmChange, AlarmKind};
-pub use applied::{AppliedBatch, AuthChange, Change, LeaseChange};
+pub use applied::{AppliedBatch, AuthChange, Change, ClaimChange, ClaimEnd, LeaseChange};
 pub use auth::{AUTH_NAME_BYTES_MAX, Access, AuthCommand, Permission, ROOT, TokenDigest};
 pub use cluster_record::{ClusterRecord, Succession};
 pub use cluster_version::UnsupportedClusterVersion;
 pub use codec::DEPTH_MAX;
-pub use command::{Command, Identity, LeaseCheckpoint, Proposal};
+pub use command::{Command, Identity, LeaseCheckpoint, LeaseEnd, Proposal};
 pub use durations::{DurationCounts, Durations};
 pub use go_duration::{GoDurationError, go_duration};
 pub use grant::{Grant, GrantCache};

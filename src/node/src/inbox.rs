@@ -145,6 +145,7 @@ mod tests {
             revision: Revision::FIRST,
             compact_revision: Revision::ZERO,
             changes: vec![],
+            claims: Vec::new(),
             leases: vec![],
             auth: vec![],
         })

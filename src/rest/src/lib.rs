@@ -26,6 +26,7 @@ mod deletion;
 mod election;
 mod events;
 mod group;
+mod history;
 mod kv;
 mod lists;
 mod lock;
@@ -46,9 +47,7 @@ use coordination::config::Settings;
 use server::{ApiContext, RestApi, RestOperation, RestOperations};
 
 use crate::state::{Rest, RestState};
-use middleware::quota_usage::QuotaUsage;
 use middleware::stack;
-use middleware::tickets::Tickets;
 use request::request_id::RequestIds;
 use routes::Route;
 
@@ -102,12 +101,8 @@ pub fn api(context: &ApiContext) -> RestApi {
 /// crate.
 pub fn router(context: &ApiContext) -> Router {
     let options = &context.options;
-    let vault = Vault::new(
-        options
-            .config_secret_key
-            .as_ref()
-            .map(server::SecretKey::bytes),
-    );
+    let keys = options.config_secret_keys.iter().map(|key| *key.bytes());
+    let vault = Vault::new(&keys.collect::<Vec<_>>());
     let lists = ROUTES
         .iter()
         .filter_map(|route| {
@@ -130,8 +125,7 @@ pub fn router(context: &ApiContext) -> Router {
         },
         user_rates: context.user_rates.clone(),
         access_tokens: options.access_tokens.clone(),
-        quota_usage: QuotaUsage::default(),
-        tickets: Tickets::default(),
+        quota_usage: context.quota_usage.clone(),
         lists,
         wake_queues: context.wake_queues.clone(),
     };

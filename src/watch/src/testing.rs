@@ -118,6 +118,7 @@ impl TestStore {
             revision,
             compact_revision,
             changes,
+            claims: Vec::new(),
             leases: Vec::new(),
             auth: Vec::new(),
         })

@@ -55,7 +55,10 @@ impl Traffic {
         member.apply(leases.map(|_| send()))?;
         held.extend(member.apply(leases.map(take))?);
         member.apply(held.into_iter().map(release).collect::<Result<Vec<_>>>()?)?;
-        member.apply(leases.map(|id| Command::LeaseRevoke { id }))?;
+        member.apply(leases.map(|id| Command::LeaseRevoke {
+            id,
+            is_abandoned: false,
+        }))?;
         Ok(())
     }
 

@@ -155,6 +155,7 @@ async fn a_revocation_is_taken_when_proposals_are_full() {
         identity: model::Identity::default(),
         command: model::Command::LeaseRevoke {
             id: model::LeaseId::new(6),
+            is_abandoned: false,
         },
     };
     let mut proposals: Vec<_> = (0..8).map(|n| put(&format!("k{n}"), "v")).collect();

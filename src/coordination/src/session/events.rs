@@ -39,8 +39,8 @@ use crate::session::claims::{CLAIMS_MAX, ClaimState, SessionClaim, claimed_resou
 use crate::session::disconnect_grace::{DisconnectGrace, disconnect_grace};
 use crate::session::feed::{FeedEvent, SessionChange, SessionFeed};
 use crate::session::notice::{Notice, NoticeKind};
-use crate::session::open::{find_own, follow};
-use crate::session::record::{SessionRecord, find_record};
+use crate::session::open::{find_own, find_record, follow};
+use crate::session::record::SessionRecord;
 
 /// Memory of a known claim and of the wait for its grant, beside the copies of its path.
 const CLAIM_BYTES: usize = 1024;
@@ -617,7 +617,7 @@ impl Events {
         if model::seeded_bug("lost event that is dropped") {
             return;
         }
-        let loss = match Notice::find(&self.coordinator, &self.namespace, self.id).await {
+        let loss = match find_notice(&self.coordinator, &self.namespace, self.id).await {
             Some(notice) if known.is_broken_by(&notice) => Loss::Broken(notice.reason),
             Some(_) | None => Loss::Released,
         };
@@ -635,6 +635,22 @@ impl Events {
             loss,
         });
     }
+}
+
+/// The last notice to the session. The member reads it with its own rights, so show it only to
+/// a client that may read the claim.
+async fn find_notice(
+    coordinator: &Coordinator,
+    namespace: &Namespace,
+    session: SessionId,
+) -> Option<Notice> {
+    let kv = coordinator
+        .latest(&Identity::cluster())
+        .key(namespace.notice_key(session))
+        .await
+        .ok()??;
+    // Any writer of the namespace can write this key without the lease.
+    Notice::read(&kv.value).filter(|_| kv.lease == session.lease())
 }
 
 #[cfg(test)]

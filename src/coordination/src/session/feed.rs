@@ -204,6 +204,7 @@ mod tests {
             revision,
             compact_revision: Revision::ZERO,
             changes,
+            claims: Vec::new(),
             leases,
             auth: Vec::new(),
         }

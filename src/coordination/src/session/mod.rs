@@ -17,7 +17,8 @@ pub use disconnect_grace::{DisconnectGrace, disconnect_grace};
 pub use events::{Event, Events, Loss, Presence, Snapshot};
 pub use notice::{Notice, NoticeKind};
 pub use open::{
-    Session, SessionRequest, find_own, find_to_close, is_open, local_record, open, record, resolve,
+    Session, SessionRequest, find_own, find_record, find_to_close, is_open, local_record, open,
+    record, resolve,
 };
-pub use record::{SessionRecord, TEXT_BYTES_MAX, find_record};
+pub use record::{SessionRecord, TEXT_BYTES_MAX};
 pub use renewal::while_renewing;

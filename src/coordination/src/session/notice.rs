@@ -1,12 +1,9 @@
 //! Notices to a session about its claims. A notice is a key on the session's lease, one for each
 //! session and namespace. The session's streams follow it, and it ends with the session.
 
-use model::Identity;
 use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
-
-use crate::coordinator::Coordinator;
 
 /// A notice to a session about one claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,23 +45,7 @@ impl Notice {
     }
 
     /// Parses a stored notice; `None` for values of other clients.
-    pub(super) fn read(value: &[u8]) -> Option<Self> {
+    pub(crate) fn read(value: &[u8]) -> Option<Self> {
         RecordBound::SMALL.read(value)
-    }
-
-    /// The last notice to the session. The member reads it with its own rights, so show it only to
-    /// a client that may read the claim.
-    pub(super) async fn find(
-        coordinator: &Coordinator,
-        namespace: &Namespace,
-        session: SessionId,
-    ) -> Option<Self> {
-        let kv = coordinator
-            .latest(&Identity::cluster())
-            .key(namespace.notice_key(session))
-            .await
-            .ok()??;
-        // Any writer of the namespace can write this key without the lease.
-        Self::read(&kv.value).filter(|_| kv.lease == session.lease())
     }
 }

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision};
 use node::{Error, Unavailable};
 use recipes::lock::contender_key;
-use recipes::session::{
-    OpenChosenSession, OpenSession, SESSION_BOUND, SessionOutcome, SessionRecord,
-};
+use recipes::names::{Namespace, SessionId};
+use recipes::session::{OpenChosenSession, OpenSession, SESSION_BOUND, SessionOutcome};
 use state::LeaseInfo;
 
 use crate::coordinator::Coordinator;
 use crate::session::feed::SessionFeed;
+use crate::session::record::SessionRecord;
 
 /// Bound of the read of a record, with a reserve for its key.
 const RECORD_KIB_MAX: usize = 2 * SESSION_BOUND.bytes / 1024;
@@ -99,7 +99,7 @@ fn to_open(
     record_prefix: &Bytes,
     value: Bytes,
 ) -> Result<OpenSession, Error> {
-    let record = SessionRecord {
+    let record = recipes::session::SessionRecord {
         key: contender_key(record_prefix, lease),
         value,
     };
@@ -282,4 +282,26 @@ pub fn resolve(
             record,
         )?),
     })
+}
+
+/// The record of a session of `namespace`. A key with its name on another lease does not count.
+///
+/// # Errors
+///
+/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`] or
+/// [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another member.
+pub async fn find_record(
+    coordinator: &Coordinator,
+    caller: &Identity,
+    namespace: &Namespace,
+    id: SessionId,
+) -> Result<Option<SessionRecord>, Error> {
+    let record = record(
+        coordinator,
+        caller,
+        id.lease(),
+        namespace.session_record(id),
+    )
+    .await?;
+    Ok(record.as_ref().map(SessionRecord::from_kv))
 }

@@ -3,15 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::{Identity, KeyValue};
-use node::Error;
+use model::KeyValue;
 use recipes::lock::LockDelay;
-use recipes::names::{Namespace, SessionId};
 use recipes::session::SESSION_BOUND;
 use serde::{Deserialize, Serialize};
-
-use crate::coordinator::Coordinator;
-use crate::session::open::record;
 
 /// Longest name of a session, and longest value of a label, in bytes.
 pub const TEXT_BYTES_MAX: usize = 256;
@@ -58,28 +53,6 @@ impl SessionRecord {
             .expect("a record of texts is always JSON")
             .into()
     }
-}
-
-/// The record of a session of `namespace`. A key with its name on another lease does not count.
-///
-/// # Errors
-///
-/// A rejection, such as a missing permission: report it to the client. [`Error::Unavailable`] or
-/// [`Error::Fault`]: this member cannot serve the read; retry with backoff, or at another member.
-pub async fn find_record(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    namespace: &Namespace,
-    id: SessionId,
-) -> Result<Option<SessionRecord>, Error> {
-    let record = record(
-        coordinator,
-        caller,
-        id.lease(),
-        namespace.session_record(id),
-    )
-    .await?;
-    Ok(record.as_ref().map(SessionRecord::from_kv))
 }
 
 #[cfg(test)]

@@ -226,7 +226,8 @@ fn cluster_record() -> impl Strategy<Value = ClusterRecord> {
         });
     let confirmation = any::<u64>().prop_map(|id| ClusterRecord::Confirmation(ClusterId::new(id)));
     let floor = any::<i64>().prop_map(|floor| ClusterRecord::RevisionFloor(Revision::new(floor)));
-    prop_oneof![removal, succession, confirmation, floor]
+    let key = any::<[u8; 32]>().prop_map(|key| ClusterRecord::TicketKey(key.to_vec().into()));
+    prop_oneof![removal, succession, confirmation, floor, key]
 }
 
 fn proposal() -> impl Strategy<Value = Proposal> {
@@ -250,14 +251,18 @@ fn proposal() -> impl Strategy<Value = Proposal> {
             id: LeaseId::new(id),
             ttl
         }),
-        any::<i64>().prop_map(|id| Command::LeaseRevoke {
-            id: LeaseId::new(id)
-        }),
-        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, stay], owner)| Command::LeaseExpire {
+        any::<(i64, bool)>().prop_map(|(id, is_abandoned)| Command::LeaseRevoke {
             id: LeaseId::new(id),
-            stay: LeaseId::new(stay),
-            owner
+            is_abandoned
         }),
+        (any::<[i64; 2]>(), "[a-z]{0,4}", any::<bool>()).prop_map(
+            |([id, stay], owner, is_disconnected)| Command::LeaseExpire {
+                id: LeaseId::new(id),
+                stay: LeaseId::new(stay),
+                owner,
+                is_disconnected
+            }
+        ),
         (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, remaining], owner)| {
             Command::LeaseShorten {
                 id: LeaseId::new(id),
@@ -443,6 +448,7 @@ fn a_release_is_recognised_without_decoding() {
             user,
             Command::LeaseRevoke {
                 id: LeaseId::new(6),
+                is_abandoned: false,
             },
         );
         assert!(Proposal::frees(&revoke, |_| false));

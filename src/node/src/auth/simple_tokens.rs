@@ -123,6 +123,12 @@ impl SimpleTokens {
         token(&letters, index)
     }
 
+    /// Removes a token at this member. Returns its digest, if it was in the table.
+    pub(crate) fn remove(&self, token: &str) -> Option<TokenDigest> {
+        let digest = digest(parse(token)?.0);
+        self.table.write().tokens.remove(&digest).map(|_| digest)
+    }
+
     /// Removes all tokens, because changes of them were missed.
     pub(crate) fn forget(&self) {
         self.change(&AuthChange::AllTokensRevoked);
@@ -152,6 +158,7 @@ impl SimpleTokens {
                 };
                 table.tokens.insert(*token, granted);
             }
+            AuthChange::TokenRevoked(token) => _ = table.tokens.remove(token),
             AuthChange::TokensRevoked { user } => {
                 table.tokens.retain(|_, granted| granted.user != *user)
             }
@@ -238,6 +245,7 @@ mod tests {
             revision: Revision::FIRST,
             compact_revision: Revision::ZERO,
             changes: Vec::new(),
+            claims: Vec::new(),
             leases: Vec::new(),
             auth,
         }

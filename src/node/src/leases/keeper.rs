@@ -492,6 +492,7 @@ impl Keeper {
         {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
+        let is_disconnected = self.table.is_shortened(id);
         let stay = self.context.proposer.ids().lease();
         let writer = Arc::clone(&self.context.writer);
         let source = Arc::clone(&self.source);
@@ -500,7 +501,12 @@ impl Keeper {
                 let job = source.begin(Payer::from_lease_owner(&owner)).await;
                 // The estimate of a large lease takes a millisecond. Keepalives pass between the jobs.
                 yield_now().await;
-                let expire = Command::LeaseExpire { id, stay, owner };
+                let expire = Command::LeaseExpire {
+                    id,
+                    stay,
+                    owner,
+                    is_disconnected,
+                };
                 // On the heap, so that waiting jobs stay small.
                 let ended =
                     Box::pin(writer.execute_as_leader(term, job, expire, Some(ending))).await;

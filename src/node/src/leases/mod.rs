@@ -128,11 +128,24 @@ impl Leases<'_> {
     /// nothing. [`Error::Unavailable`]: retry with backoff, but if `outcome_unknown()` is true, the
     /// write may still commit. It may also commit after [`Error::Fault`].
     pub async fn revoke(self, identity: Identity, id: LeaseId) -> Result<Revision, Error> {
-        Ok(self
-            .handle
-            .propose(identity, Command::LeaseRevoke { id })
-            .await?
-            .0)
+        let command = Command::LeaseRevoke {
+            id,
+            is_abandoned: false,
+        };
+        Ok(self.handle.propose(identity, command).await?.0)
+    }
+
+    /// As [`Self::revoke`], for a client that has [lost the lease](model::LeaseEnd::Abandoned).
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::revoke`].
+    pub async fn abandon(self, identity: Identity, id: LeaseId) -> Result<Revision, Error> {
+        let command = Command::LeaseRevoke {
+            id,
+            is_abandoned: true,
+        };
+        Ok(self.handle.propose(identity, command).await?.0)
     }
 
     /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or
@@ -344,6 +357,7 @@ impl Leases<'_> {
                 id: lease,
                 stay: self.new_id(),
                 owner,
+                is_disconnected: true,
             }
         };
         self.handle

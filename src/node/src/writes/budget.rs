@@ -81,7 +81,10 @@ mod tests {
         });
         let release = Command::Recipe(release.encode());
         assert_eq!(attempts(&release, 50_000), [50_000, 800_000]);
-        let revoke = Command::LeaseRevoke { id: LeaseId::NONE };
+        let revoke = Command::LeaseRevoke {
+            id: LeaseId::NONE,
+            is_abandoned: false,
+        };
         assert_eq!(attempts(&revoke, 50_000), [50_000, Proposal::UNLIMITED]);
         let guarded = Command::Guarded {
             guards: "any".into(),

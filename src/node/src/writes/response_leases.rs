@@ -66,7 +66,13 @@ async fn end_oldest(context: &Context, quota_bytes: u64) -> bool {
     };
     context
         .proposer
-        .propose_as_leader(term, Command::LeaseRevoke { id })
+        .propose_as_leader(
+            term,
+            Command::LeaseRevoke {
+                id,
+                is_abandoned: false,
+            },
+        )
         .await
         .inspect_err(|error| tracing::debug!(%error, "could not delete old stored responses"))
         .is_ok()

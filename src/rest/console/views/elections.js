@@ -17,6 +17,7 @@ import {
   since,
   timeLeft,
 } from "../components.js";
+import { history, historyLink } from "./history.js";
 
 export const title = "Elections";
 
@@ -86,6 +87,7 @@ export function show() {
       columns,
       words: (row) => [row.name, row.leader?.name, row.leader?.value],
       filter: "Name, leader or value",
+      above: historyLink(),
       empty: emptyState(
         "elections",
         "Lead one for a minute, and tell others your address:",
@@ -110,7 +112,7 @@ function details(election) {
     candidates: [next, ...others],
     etcd_prefix: prefix,
   } = source.value;
-  if (!leader) return panel(title, h("p.bad", "No leader."));
+  if (!leader) return panel(title, h("p.bad", "No leader."), history(path));
   const leaderName = leader.name ?? leader.session;
   const remove = () =>
     confirm({
@@ -151,5 +153,6 @@ function details(election) {
           h("li", { key: row.session }, sessionLink(row), h("code", row.value)),
         ),
       ),
+    history(path),
   );
 }

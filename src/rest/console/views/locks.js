@@ -14,7 +14,6 @@ import {
 import { LONG_QUEUE } from "../attention.js";
 import {
   button,
-  clock,
   count,
   definitions,
   emptyState,
@@ -35,6 +34,7 @@ import {
   tag,
   timeLeft,
 } from "../components.js";
+import { history, historyLink } from "./history.js";
 
 export const title = "Locks";
 
@@ -125,6 +125,7 @@ export function show() {
       source,
       rows,
       filter: "Name, holder or purpose",
+      above: historyLink(),
       columns: columns.filter(
         ({ head }) =>
           head !== "Purpose" || rows.some((lock) => lock.holder?.meta),
@@ -152,9 +153,7 @@ function details(lock) {
   const title = h("h2", name(lock));
   if (!source.value) return panelPlaceholder(title, source);
   const { holder, queue, waiting, etcd_prefix: prefix } = source.value;
-  const changes = remember(path, holder);
-  if (!holder)
-    return panel(title, h("p", "This lock is free."), history(changes));
+  if (!holder) return panel(title, h("p", "This lock is free."), history(path));
   const claim = `${path}/claims/${holder.session}`;
   const holderName = holder.name ?? holder.session;
   return panel(
@@ -188,50 +187,9 @@ function details(lock) {
         ),
       ),
     ),
-    history(changes),
+    history(path),
   );
 }
-
-// Changes of the holder since the details were opened. The store has no history
-// of them.
-const CHANGES_MAX = 50;
-
-/** @type {{ path: string, changes: HolderChange[] }} */
-const log = { path: "", changes: [] };
-
-/**
- * @param {string} path
- * @param {Api["Holder"]} holder
- */
-function remember(path, holder) {
-  if (log.path !== path) Object.assign(log, { path, changes: [] });
-  const { token, name = holder?.session } = holder ?? {};
-  if (log.changes[0]?.token !== token || !log.changes.length)
-    log.changes = [
-      { at: Date.now(), token, name },
-      ...log.changes.slice(0, CHANGES_MAX),
-    ];
-  return log.changes;
-}
-
-/** @param {HolderChange[]} changes */
-const history = (changes) =>
-  changes.length > 1 && [
-    h("h3", "Since you opened this"),
-    h(
-      "ol.entries.bare",
-      changes
-        .slice(0, -1)
-        .map(({ at, name, token }) =>
-          h(
-            "li",
-            { key: at },
-            name ? `${name} took it, token ${token}` : "released",
-            quiet(clock(at)),
-          ),
-        ),
-    ),
-  ];
 
 const by = () =>
   auth.user ? `by ${auth.user} in the console` : "in the console";

@@ -12,6 +12,7 @@ use crate::election::events;
 use crate::election::{self, CandidateRequest, Election, ElectionState, NewCandidateRequest};
 use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
+use crate::history;
 use crate::lists::list_of;
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
@@ -33,11 +34,12 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Elections);
             show: Readers, Read, Nothing, scope "read", audit Read;
-            create: Participants, Write, Waiter, scope "acquire", audit Change;
-            stand: Owners, Write, Waiter, scope "acquire", audit Change;
+            history::of_election: Readers, Read, Nothing, scope "read", audit Read;
+            create: Participants, Write, Waiter, scope "acquire", audit Routine;
+            stand: Owners, Write, Waiter, scope "acquire", audit Routine;
             candidacy: Readers, Read, Waiter, scope "read", audit Read;
-            resign: Owners, Free, Nothing, scope "acquire", audit Change;
-            proclaim: Owners, Write, Nothing, scope "acquire", audit Change;
+            resign: Owners, Free, Nothing, scope "acquire", audit Routine;
+            proclaim: Owners, Write, Nothing, scope "acquire", audit Routine;
             follow: Readers, Read, Stream, scope "read", audit Read;
         },
     ]
@@ -220,8 +222,8 @@ pub(crate) async fn resign(
     election::resign(rest, caller, of, headers).await
 }
 
-/// Proclaims the bytes of the body as the leader's value, with the `Content-Type` of
-/// the request. `If-Match` with the token proves that the caller leads.
+/// Proclaims the leader's value. The value is the body, with the `Content-Type` of the request.
+/// `If-Match` with the token proves that the caller leads.
 #[utoipa::path(
     put,
     path = "/elections/{name}/value",

@@ -2,24 +2,24 @@
 
 use recipes::ResourceKind;
 
-use crate::deletion;
 use crate::lock::claim::routes::{lock_claims, lock_set_claims, rw_lock_claims, semaphore_claims};
 use crate::lock::{self, events, sets, shared};
 use crate::operation::Target;
 use crate::routes::{Route, routes};
+use crate::{deletion, history};
 
 /// The operations on the claims of one kind of lock.
 macro_rules! claims {
     ($kind:ident, $claims:ident) => {
         routes! {
             Target::Resource(ResourceKind::$kind);
-            $claims::create: Participants, Write, Waiter, scope "acquire", audit Change;
-            $claims::claim: Owners, Write, Waiter, scope "acquire", audit Change;
+            $claims::create: Participants, Write, Waiter, scope "acquire", audit Routine;
+            $claims::claim: Owners, Write, Waiter, scope "acquire", audit Routine;
             $claims::show: Readers, Read, Waiter, scope "read", audit Read;
-            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Change;
-            $claims::release: Owners, Free, Nothing, scope "acquire", audit Change;
+            $claims::amend: Owners, Write, Nothing, scope "acquire", audit Routine;
+            $claims::release: Owners, Free, Nothing, scope "acquire", audit Routine;
             $claims::request_revocation:
-                Participants, Write, Nothing, scope "acquire", audit Change;
+                Participants, Write, Nothing, scope "acquire", audit Routine;
         }
     };
 }
@@ -31,6 +31,7 @@ pub(crate) fn table() -> Vec<Route> {
         routes! {
             Target::Resource(ResourceKind::Locks);
             lock::show: Readers, Read, Nothing, scope "read", audit Read;
+            history::of_lock: Readers, Read, Nothing, scope "read", audit Read;
             events::follow: Readers, Read, Stream, scope "read", audit Read;
         },
         claims!(Locks, lock_claims),

@@ -1,7 +1,8 @@
 //! Timestamps in RFC 3339, in UTC with milliseconds, as in `2026-12-18T03:00:00.000Z`.
 
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize, de};
 use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
 
 /// A timestamp in a response.
@@ -16,6 +17,21 @@ impl Timestamp {
         OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000)
             .ok()
             .map(Self)
+    }
+
+    /// Milliseconds since the beginning of 1970; zero for an earlier time.
+    pub(crate) fn as_ms(self) -> u64 {
+        u64::try_from(self.0.unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Timestamp {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        OffsetDateTime::parse(&String::deserialize(deserializer)?, &Rfc3339)
+            .ok()
+            .and_then(|time| time.checked_to_offset(time::UtcOffset::UTC))
+            .map(Self)
+            .ok_or_else(|| de::Error::custom("expected a time such as 2026-12-18T03:00:00Z"))
     }
 }
 

@@ -25,15 +25,17 @@ use model::{Rejection, Revision};
 use node::Error;
 use recipes::names::{SessionId, namespace_url};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::lock::if_lock::IfLock;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
+use crate::request::caller::Caller;
 use crate::request::duration::ApiDuration;
 use crate::request::idempotency::{IdempotencyKey, Idempotent};
 use crate::request::path::{NamespacePath, SessionPath};
+use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::session::claims::{SessionClaim, SessionDelivery};
 use crate::session::lifetime::{Lifetime, expires_in};
@@ -123,7 +125,7 @@ impl Session {
     }
 }
 
-/// Opens a session. The server chooses its id.
+/// Opens a session whose id the server chooses.
 #[utoipa::path(
     post,
     path = "/sessions",
@@ -168,7 +170,7 @@ pub(crate) async fn create(
     ))
 }
 
-/// Opens a session. The client chooses its id. A repetition is safe.
+/// Opens a session whose id the client chooses. A repetition is safe.
 #[utoipa::path(
     put,
     path = "/sessions/{id}",
@@ -369,13 +371,22 @@ pub(crate) async fn keep_alive(
     ))
 }
 
+/// Parameters of closing a session.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CloseParams {
+    /// Whether the client has given the session up, because no keepalive succeeded before its
+    /// deadline. The history then shows its holds as `abandoned`, not as `closed`.
+    lost: Option<bool>,
+}
+
 /// Closes a session, and deletes all its claims and keys in one revision. A repetition is safe.
 #[utoipa::path(
     delete,
     path = "/sessions/{id}",
     operation_id = "closeSession",
     tag = "sessions",
-    params(("id" = String, Path, description = "The session")),
+    params(("id" = String, Path, description = "The session"), CloseParams),
     responses(
         (status = 204, description = "The session does not exist"),
         (status = 404, description = "`session-not-found`: the id belongs to another lease"),
@@ -383,13 +394,12 @@ pub(crate) async fn keep_alive(
 )]
 pub(crate) async fn close(
     State(rest): State<Rest>,
-    Call(
-        caller,
-        SessionPath {
-            namespace,
-            session: id,
-        },
-    ): Call<SessionPath>,
+    caller: Caller,
+    SessionPath {
+        namespace,
+        session: id,
+    }: SessionPath,
+    Query(params): Query<CloseParams>,
 ) -> Result<Response, Problem> {
     let found = session::find_to_close(
         &rest.coordinator,
@@ -407,7 +417,13 @@ pub(crate) async fn close(
             Ok(StatusCode::NO_CONTENT.into_response())
         };
     }
-    match rest.handle().leases().revoke(caller.0, id.lease()).await {
+    let leases = rest.handle().leases();
+    let ended = if params.lost == Some(true) {
+        leases.abandon(caller.0, id.lease()).await
+    } else {
+        leases.revoke(caller.0, id.lease()).await
+    };
+    match ended {
         Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound)) => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use coordination::Coordinator;
+use coordination::{Coordinator, history};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -30,6 +30,11 @@ impl Collector for CoordinationCollector {
                 "quorate_locks_held",
                 "Locks and semaphores with a holder in the cluster.",
                 in_use.locks,
+            ),
+            (
+                "quorate_lock_contended_hold_seconds",
+                "Age of the oldest hold of a lock that has waiters, in the cluster.",
+                history::contended_hold_seconds(&self.0),
             ),
             (
                 "quorate_elections",

@@ -48,7 +48,7 @@ pub(crate) fn permit_command(
         Command::LeaseTtl { id, ttl } => {
             caller()?.may(LeaseAction::SetTtl(*ttl), *id, leases, meter)
         }
-        Command::LeaseRevoke { id } => caller()?.may(LeaseAction::Manage, *id, leases, meter),
+        Command::LeaseRevoke { id, .. } => caller()?.may(LeaseAction::Manage, *id, leases, meter),
         Command::Guarded { command, .. } => permit_command(auth, leases, identity, command, meter),
         Command::Recipe(_) => Ok(()),
         Command::Compact { .. }

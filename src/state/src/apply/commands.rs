@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{
-    AlarmChange, AuthCommand, Change, ClusterRecord, ClusterVersion, Command, Event, EventKind,
-    Identity, KeyRange, LeaseChange, LeaseCheckpoint, LeaseId, LogId, LogIndex, Proposal,
-    Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
+    AlarmChange, AuthCommand, Change, ClaimChange, ClaimEnd, ClusterRecord, ClusterVersion,
+    Command, Event, EventKind, Identity, KeyRange, LeaseChange, LeaseCheckpoint, LeaseEnd, LeaseId,
+    LogId, LogIndex, Proposal, Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
 };
 use recipes::Ledger;
+use recipes::config::SessionEnd;
 use recipes::lock::Guard;
 
 use crate::access::{self, Caller};
@@ -19,7 +20,7 @@ use crate::apply::outcome::Outcome;
 use crate::apply::recipe_ledger::BatchLedger;
 use crate::apply::wait_queues::WaitQueues;
 use crate::apply::write_batch::{WriteBatch, Written};
-use crate::apply::{expiry, txn};
+use crate::apply::{claim_ends, expiry, txn};
 use crate::copies::detach_from_entry;
 use crate::history_bytes::version_bytes;
 use crate::layers::ReadView;
@@ -49,7 +50,7 @@ impl Machine {
                 let operations = txn.compares.len() + txn.success.len().max(txn.failure.len());
                 operations > SHORT_OPERATIONS_MAX || txn.ranges().any(KeyRange::is_wide)
             }
-            Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
+            Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {
                 let leases = self.shared.leases.read();
                 leases.size(*id).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX
             }
@@ -130,7 +131,8 @@ impl Machine {
                     if recipe.is_subject_to_quota() {
                         self.shared.quota_accounts.read().admit(&written.events)?;
                     }
-                    self.apply_writes(group, written)?;
+                    let cause = claim_ends::of_recipe(&recipe, identity);
+                    self.apply_writes(group, identity, cause, written)?;
                     Ok(outcome)
                 })
             }
@@ -157,8 +159,15 @@ impl Machine {
             Command::LeaseTtl { id, ttl } => self
                 .change_ttl(group, identity, id, ttl)
                 .map_err(ReadError::from),
-            Command::LeaseRevoke { id } => {
-                self.end_lease(group, id, |batch, _, keys| expiry::delete(batch, keys))
+            Command::LeaseRevoke { id, is_abandoned } => {
+                let cause = if is_abandoned {
+                    LeaseEnd::Abandoned
+                } else {
+                    LeaseEnd::Closed
+                };
+                self.end_lease(group, identity, id, cause, |batch, _, keys| {
+                    expiry::delete(batch, keys)
+                })
             }
             Command::LeaseExpire { id, owner, .. } | Command::LeaseShorten { id, owner, .. }
                 if self
@@ -173,8 +182,18 @@ impl Machine {
             Command::LeaseShorten { id, remaining, .. } => {
                 Ok(self.checkpoint(group, &[LeaseCheckpoint { id, remaining }]))
             }
-            Command::LeaseExpire { id, stay, .. } => {
-                self.end_lease(group, id, |batch, wait_queues, keys| {
+            Command::LeaseExpire {
+                id,
+                stay,
+                is_disconnected,
+                ..
+            } => {
+                let cause = if is_disconnected {
+                    LeaseEnd::Disconnected
+                } else {
+                    LeaseEnd::Expired
+                };
+                self.end_lease(group, identity, id, cause, |batch, wait_queues, keys| {
                     expiry::expire(batch, wait_queues, (id, stay), keys)
                 })
             }
@@ -253,7 +272,7 @@ impl Machine {
                 command(batch)
             })?;
         self.shared.quota_accounts.read().admit(&written.events)?;
-        self.apply_writes(group, written)?;
+        self.apply_writes(group, identity, ClaimEnd::Released, written)?;
         Ok(outcome)
     }
 
@@ -278,14 +297,22 @@ impl Machine {
         Ok((outcome, written))
     }
 
-    /// Applies the writes of a command to the state.
-    fn apply_writes(&mut self, group: &mut Group, written: Written) -> Result<(), Rejection> {
+    /// Applies the writes of a command to the state. The client's own claims among them end for
+    /// `cause`.
+    fn apply_writes(
+        &mut self,
+        group: &mut Group,
+        identity: &Identity,
+        cause: ClaimEnd,
+        written: Written,
+    ) -> Result<(), Rejection> {
         let Written {
             events,
             granted,
             ended,
             charged,
         } = written;
+        let cause = claim_ends::of_events(&events, identity, cause, &self.shared.leases);
         if let Some((ids, client)) = charged {
             let mut leases = self.shared.leases.write();
             ids.into_iter().for_each(|id| leases.charge(id, &client));
@@ -293,13 +320,20 @@ impl Machine {
         for granted in granted {
             self.grant(group, granted)?;
         }
-        if !ended.is_empty() || events.iter().any(concerns_lease) {
+        if !ended.is_empty() || events.iter().any(Event::concerns_lease) {
             self.shared
                 .leases
                 .write()
                 .follow(&ended, &events, &self.shared.options);
         }
         self.commit(group, events);
+        if let (Some(cause), Some(change)) = (cause, group.changes.last()) {
+            group.claims.push(ClaimChange {
+                change: change.clone(),
+                at_ms: group.now_ms,
+                cause,
+            });
+        }
         group
             .leases
             .extend(ended.into_iter().map(|id| LeaseChange::Revoked { id }));
@@ -373,6 +407,7 @@ impl Machine {
                 cluster_record::record_succession(table, &succession);
             }
             ClusterRecord::Confirmation(former) => cluster_record::confirm(table, former)?,
+            ClusterRecord::TicketKey(key) => cluster_record::record_ticket_key(table, &key),
             ClusterRecord::RevisionFloor(floor) => {
                 self.head.revision = self.head.revision.max(floor);
                 group.view.revision = self.head.revision;
@@ -518,7 +553,9 @@ impl Machine {
     fn end_lease(
         &mut self,
         group: &mut Group,
+        identity: &Identity,
         id: LeaseId,
+        cause: LeaseEnd,
         part: impl FnOnce(
             &mut WriteBatch<'_>,
             &mut WaitQueues,
@@ -537,11 +574,24 @@ impl Machine {
             identity: &Identity::cluster(),
             rights: Rights::all(),
         };
+        let auth = Arc::clone(&self.auth);
         let (outcome, written) = self.write(group, cluster, None, |batch, wait_queues| {
             batch.end_lease(id);
-            part(batch, wait_queues, &keys).map(|()| Outcome::LeaseRevoked)
+            let mut ledger = BatchLedger {
+                batch,
+                wait_queues,
+                auth: &auth,
+                caller: cluster,
+                right: Right::Write,
+                has_space: true,
+                permitted: LeaseId::NONE,
+            };
+            let rollouts = SessionEnd::read(&mut ledger, keys.iter(), cause)?;
+            part(ledger.batch, ledger.wait_queues, &keys)?;
+            rollouts.write(&mut ledger)?;
+            Ok(Outcome::LeaseRevoked)
         })?;
-        self.apply_writes(group, written)?;
+        self.apply_writes(group, identity, ClaimEnd::WithLease(cause), written)?;
         Ok(outcome)
     }
 
@@ -573,14 +623,6 @@ fn rights_of_timer(recipe: &recipes::Command) -> Option<Rights> {
     };
     let granted: Vec<_> = keys.into_iter().map(|range| (rights, range)).collect();
     Some(Rights::new(false, &granted))
-}
-
-fn concerns_lease(event: &Event) -> bool {
-    event.kv.lease.is_some()
-        || event
-            .previous
-            .as_ref()
-            .is_some_and(|previous| previous.lease.is_some())
 }
 
 /// Measures a namespace by reading all its keys.

@@ -48,7 +48,8 @@ mod tests {
         };
         assert!(proposal_frees(&recipe(recipes::Command::GiveUp(give_up))));
         assert!(proposal_frees(&proposal(Command::LeaseRevoke {
-            id: LeaseId::new(6)
+            id: LeaseId::new(6),
+            is_abandoned: false
         })));
         let open = OpenSession {
             lease: LeaseId::new(6),

@@ -14,7 +14,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{AppliedBatch, AuthChange, Change, ClusterVersion, GrantCache, LeaseChange, LogId};
+use model::{
+    AppliedBatch, AuthChange, Change, ClaimChange, ClusterVersion, GrantCache, LeaseChange, LogId,
+};
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
@@ -65,6 +67,7 @@ pub(super) struct Group {
     /// Size of the present command's entry in bytes.
     pub(super) entry_bytes: usize,
     pub(super) changes: Vec<Change>,
+    pub(super) claims: Vec<ClaimChange>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
 }
@@ -266,6 +269,7 @@ impl Machine {
             meter: Meter::unlimited(),
             entry_bytes: 0,
             changes,
+            claims: Vec::new(),
             leases: Vec::new(),
             auth: Vec::new(),
         };
@@ -304,6 +308,7 @@ impl Machine {
         } = self.head;
         let Group {
             changes,
+            claims,
             leases,
             auth,
             ..
@@ -315,6 +320,7 @@ impl Machine {
                 revision,
                 compact_revision,
                 changes,
+                claims,
                 leases,
                 auth,
             },

@@ -1,6 +1,7 @@
 //! Applying log entries: the machine, its commands, and the port through which recipes write.
 
 pub(crate) mod available_messages;
+pub(crate) mod claim_ends;
 pub(crate) mod commands;
 pub(crate) mod discarded;
 pub(crate) mod expiry;

@@ -536,13 +536,11 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
     );
     let set = bytes("/pay/config/a/b/");
     let client = bytes("web");
-    let status = recipes::config::AckStatus::Applied;
     let report = recipes::config::Acknowledge {
         set,
         client,
         lease: LeaseId::new(1),
         version: 1,
-        status,
         value: bytes("{}"),
     };
     let report = recipe(&report.into());
@@ -610,6 +608,7 @@ fn expiry_for(name: &str) -> Command {
         id: LeaseId::new(1),
         stay: LeaseId::new(9),
         owner: member(name).lease_owner().into(),
+        is_disconnected: false,
     }
 }
 

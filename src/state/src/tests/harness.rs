@@ -369,6 +369,7 @@ pub(super) fn grant(lease: i64) -> Command {
 pub(super) fn revoke(lease: i64) -> Command {
     Command::LeaseRevoke {
         id: LeaseId::new(lease),
+        is_abandoned: false,
     }
 }
 

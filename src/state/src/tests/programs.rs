@@ -321,9 +321,14 @@ fn command() -> impl Strategy<Value = Command> {
         1 => revision().prop_map(|revision| Command::Compact { revision }),
         2 => lease().prop_map(|id| Command::LeaseGrant { id, ttl: 10, is_chosen: false }),
         1 => (lease(), 1..20_i64).prop_map(|(id, ttl)| Command::LeaseTtl { id, ttl }),
-        1 => lease().prop_map(|id| Command::LeaseRevoke { id }),
+        1 => lease().prop_map(|id| Command::LeaseRevoke { id, is_abandoned: false }),
         1 => (lease(), lease())
-            .prop_map(|(id, stay)| Command::LeaseExpire { id, stay, owner: String::new() }),
+            .prop_map(|(id, stay)| Command::LeaseExpire {
+                id,
+                stay,
+                owner: String::new(),
+                is_disconnected: false,
+            }),
         1 => (lease(), 0..9_i64).prop_map(|(id, remaining)| {
             Command::LeaseCheckpoint(vec![LeaseCheckpoint { id, remaining }])
         }),

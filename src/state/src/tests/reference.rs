@@ -78,7 +78,10 @@ impl Reference {
         }
         for (key, lease) in over {
             self.bound.remove(&key);
-            self.execute(&Command::LeaseRevoke { id: lease })?;
+            self.execute(&Command::LeaseRevoke {
+                id: lease,
+                is_abandoned: false,
+            })?;
         }
         Ok(())
     }
@@ -119,7 +122,7 @@ impl Reference {
                 Ok(Outcome::LeaseGranted { id: *id, ttl: *ttl })
             }
             // No session of the programs has a lock delay.
-            Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
+            Command::LeaseRevoke { id, .. } | Command::LeaseExpire { id, .. } => {
                 self.leases.remove(id).ok_or(Rejection::LeaseNotFound)?;
                 self.bound.retain(|_, lease| lease != id);
                 for key in self.keys_of(*id) {

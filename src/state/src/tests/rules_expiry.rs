@@ -56,6 +56,7 @@ fn expire(lease: i64, stay: i64) -> Command {
         id: id(lease),
         stay: id(stay),
         owner: String::new(),
+        is_disconnected: false,
     }
 }
 

@@ -1,12 +1,19 @@
 // Tests of locks, elections and sessions in the console, also during quick
 // changes.
 import assert from "node:assert/strict";
+import { audit } from "./browser.mjs";
 import { member, until } from "./members.mjs";
 
 // Parts of a page: a row of the list, the details, and a dialog.
 const row = (page, name) => page.locator(".row", { hasText: name });
 const details = (page) => page.getByRole("complementary", { name: "Details" });
 const dialog = (page) => page.getByRole("dialog");
+
+// The row of the history that matches a pattern.
+const hold = (page, pattern) =>
+  page
+    .getByRole("table", { name: "History" })
+    .getByRole("row", { name: pattern });
 
 // Changes other locks than the displayed ones while `act` runs. `act` can read
 // the number of changes.
@@ -49,7 +56,23 @@ export const checks = {
     await dialog(page).getByRole("button", { name: "Break the lock" }).click();
     assert.equal((await granted).state, "held");
     await details(page).getByText("Held by billing-3").waitFor();
-    await details(page).getByText("billing-3 took it").waitFor();
+    await hold(page, /billing-7.*broken in the console/).waitFor();
+    await hold(page, /billing-3.*not yet/).waitFor();
+  },
+
+  "the history of a free lock says why its holder lost it": async (
+    page,
+    space,
+  ) => {
+    const holder = await space.session("billing-7");
+    await space.claim("nightly", holder);
+    await space.send("DELETE", `/sessions/${holder}?lost=true`);
+    await space.open(page, "locks");
+    await page.getByRole("searchbox").fill("nightly");
+    await page.getByRole("link", { name: "history of nightly" }).click();
+    await details(page).getByText("This lock is free.").waitFor();
+    await hold(page, /billing-7.*abandoned.*keepalives failed/).waitFor();
+    assert.deepEqual(await audit(page), []);
   },
 
   "a holder is asked to release, and its stream has the reason": async (
@@ -98,6 +121,10 @@ export const checks = {
       .click();
     await details(page).getByText("search-2 has led").waitFor();
     await details(page).getByText("10.0.0.2").waitFor();
+    await hold(page, /search-1.*released/).waitFor();
+    await space.send("DELETE", `/sessions/${next}`);
+    await details(page).getByText("No leader.").waitFor();
+    await hold(page, /search-2.*closed/).waitFor();
   },
 
   "a session with two claims is closed only after its name is typed": async (

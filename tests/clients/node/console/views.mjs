@@ -179,7 +179,7 @@ export const checks = {
     await press("Enter");
     await page.getByRole("dialog").waitFor();
     await press("Tab", "Enter");
-    await page.getByText("Broke").waitFor();
+    await page.getByText(/^Broke /).waitFor();
     await press("Escape");
     await details(page).waitFor({ state: "detached" });
     assert.ok(

@@ -65,7 +65,10 @@ async fn a_refusal_does_not_show_the_size_of_forbidden_data() {
         Command::Delete(delete("/victim/")),
         Command::Txn(txn(vec![Op::Delete(delete("/victim/"))])),
         Command::Put(put("/eve/a", 0, id)),
-        Command::LeaseRevoke { id },
+        Command::LeaseRevoke {
+            id,
+            is_abandoned: false,
+        },
     ] {
         let refusal = member
             .handle

@@ -97,7 +97,10 @@ async fn ordinary_writes_are_small_and_need_one_attempt() {
     for command in [
         Command::Put(kept_value),
         Command::Txn(txn(ops)),
-        Command::LeaseRevoke { id },
+        Command::LeaseRevoke {
+            id,
+            is_abandoned: false,
+        },
     ] {
         member
             .handle

@@ -204,11 +204,7 @@ pub(crate) async fn force(
         broken => broken,
     };
     match broken.map_err(Problem::from_write_error)?.1 {
-        GiveUpOutcome::Gone { token } => {
-            tracing::warn!(
-                resource = notice.resource, session = %session, token = token.get(), by = notice.by,
-                reason = notice.reason, "a claim was broken"
-            );
+        GiveUpOutcome::Gone { .. } => {
             Box::pin(break_unlisted(
                 &rest, &caller, &resource, session, seen, None,
             ))

@@ -1,0 +1,234 @@
+//! The task that passes applied changes to the tracker, and logs abnormal ends on the leader.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{Leadership, block_in_place};
+use model::{ClaimChange, LeaseId, Revision};
+use node::privileged::{ApplyEvent, ApplyEventReceiver};
+use node::{Handle, Node};
+use parking_lot::Mutex;
+use recipes::{is_claim_or_session, wait_queue_of};
+use state::{ReadError, Reader};
+use tokio::sync::watch;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::history::hold::End;
+use crate::history::tracker::Tracker;
+use crate::history::warnings::Warnings;
+
+/// Time in which batches collect in the inbox. Waking the task costs more than following a batch.
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// Time until a failed read of the claims is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Number of events or keys after which other tasks run.
+const KEYS_AT_ONCE: usize = 1024;
+
+/// The results of the task.
+#[derive(Debug, Default)]
+pub(crate) struct Recorded {
+    pub(super) tracker: Mutex<Tracker>,
+    /// The tracker has followed the store up to this revision.
+    revision: watch::Sender<Revision>,
+}
+
+impl Recorded {
+    /// Waits until the tracker has followed a revision that this member has applied.
+    pub(super) async fn reach(&self, revision: Revision) {
+        let mut followed = self.revision.subscribe();
+        // The channel cannot close, because `self` has its sender.
+        let _ = followed.wait_for(|followed| *followed >= revision).await;
+    }
+}
+
+struct Recorder {
+    recorded: Arc<Recorded>,
+    handle: Handle,
+    reader: Reader,
+    leadership: watch::Receiver<Leadership>,
+    apply_events: ApplyEventReceiver,
+    revision: Revision,
+    /// The leases whose keys the tracker lacks after missed batches; `None` if it is loaded.
+    unread_leases: Option<Vec<UnreadLease>>,
+    warnings: Warnings,
+    /// Number of events since other tasks last ran.
+    events: usize,
+}
+
+struct UnreadLease {
+    id: LeaseId,
+    from: Bound<Bytes>,
+}
+
+/// Starts the task in a member.
+pub(crate) fn start(node: &mut Node) -> Arc<Recorded> {
+    let member = node.privileged();
+    let recorded = Arc::<Recorded>::default();
+    let recorder = Recorder {
+        recorded: Arc::clone(&recorded),
+        handle: node.handle(),
+        reader: member.reader().clone(),
+        leadership: member.leadership(),
+        // A read waits for the store's revision, so batches without claims count too.
+        apply_events: node.subscribe(|batch| !batch.changes.is_empty()),
+        revision: Revision::ZERO,
+        unread_leases: None,
+        warnings: Warnings::default(),
+        events: 0,
+    };
+    node.spawn("history", recorder.run());
+    recorded
+}
+
+impl Recorder {
+    /// Runs until the apply worker is gone.
+    async fn run(mut self) {
+        loop {
+            let wake = self.warnings.window_end();
+            tokio::select! {
+                biased;
+                () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {
+                    self.warnings.close_window();
+                }
+                event = self.apply_events.recv() => match event {
+                    Some(event) => self.handle_event(event).await,
+                    None => return,
+                },
+            }
+            self.catch_up().await;
+            self.recorded.revision.send_replace(self.revision);
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Empties the inbox, and loads the tracker if necessary. It alternates between the two:
+    /// otherwise the inbox would overflow during each long load.
+    async fn catch_up(&mut self) {
+        loop {
+            self.load_some().await;
+            while let Some(event) = self.apply_events.try_recv() {
+                self.handle_event(event).await;
+            }
+            if self.unread_leases.is_none() {
+                return;
+            }
+        }
+    }
+
+    async fn handle_event(&mut self, event: ApplyEvent) {
+        match event {
+            ApplyEvent::Applied(batch) => {
+                for claims in &batch.claims {
+                    if claims.change.revision > self.revision {
+                        self.follow(claims).await;
+                    }
+                }
+                self.revision = self.revision.max(batch.revision);
+            }
+            ApplyEvent::Missed => self.begin_loading(),
+        }
+    }
+
+    async fn follow(&mut self, claims: &ClaimChange) {
+        let events = &claims.change.events;
+        let end = End {
+            at_ms: claims.at_ms,
+            cause: (&claims.cause).into(),
+        };
+        for event in events.iter() {
+            let abnormal = self.recorded.tracker.lock().record_end(event, &end);
+            if let Some(hold) = abnormal
+                && matches!(*self.leadership.borrow(), Leadership::Leader { .. })
+            {
+                self.warnings.warn(&event.kv.key, &hold, &end);
+            }
+            self.count_event().await;
+        }
+        for event in events.iter() {
+            self.recorded.tracker.lock().follow(event, claims.at_ms);
+            self.count_event().await;
+        }
+    }
+
+    /// The leases list their keys. A scan of the store would also pass all deleted claims.
+    fn begin_loading(&mut self) {
+        self.recorded.tracker.lock().begin_loading();
+        self.revision = self.reader.revision();
+        let leases = self
+            .reader
+            .leases()
+            .into_iter()
+            .map(|(id, ..)| UnreadLease {
+                id,
+                from: Bound::Unbounded,
+            });
+        self.unread_leases = Some(leases.collect());
+    }
+
+    async fn load_some(&mut self) {
+        let Some(unread) = &mut self.unread_leases else {
+            return;
+        };
+        let keys = next_keys(&self.reader, unread);
+        let is_last = unread.is_empty();
+        if let Err(error) = block_in_place(|| self.load(&keys)) {
+            tracing::debug!(%error, "could not read the claims for the history");
+            sleep(RETRY_AFTER).await;
+            self.begin_loading();
+        } else if is_last {
+            self.unread_leases = None;
+            let now_ms = self.handle.wall_clock_ms();
+            self.recorded.tracker.lock().finish_loading(now_ms);
+        }
+        yield_now().await;
+    }
+
+    fn load(&self, keys: &[Bytes]) -> Result<(), ReadError> {
+        for key in keys.iter().filter(|key| is_claim_or_session(key)) {
+            // The store is ahead. A newer key arrives with its batch.
+            if let Some(kv) = self.reader.get_at(key, Revision::ZERO)?
+                && kv.create_revision <= self.revision
+                && kv.lease.is_some()
+            {
+                let since_ms = wait_queue_of(key)
+                    .and_then(|(_, prefix)| self.reader.first_since(prefix, kv.create_revision));
+                self.recorded.tracker.lock().insert(&kv, since_ms);
+            }
+        }
+        Ok(())
+    }
+
+    async fn count_event(&mut self) {
+        self.events += 1;
+        if self.events == KEYS_AT_ONCE {
+            self.events = 0;
+            yield_now().await;
+        }
+    }
+}
+
+/// Takes up to [`KEYS_AT_ONCE`] keys from as many leases.
+fn next_keys(reader: &Reader, unread: &mut Vec<UnreadLease>) -> Vec<Bytes> {
+    let mut keys: Vec<Bytes> = Vec::new();
+    for _ in 0..KEYS_AT_ONCE {
+        let Some(UnreadLease { id, from }) = unread.pop() else {
+            break;
+        };
+        let space = KEYS_AT_ONCE - keys.len();
+        let _ = reader.with_lease_keys(id, |attached| {
+            let rest = attached.range::<Bytes, _>((from, Bound::Unbounded));
+            keys.extend(rest.take(space).cloned());
+        });
+        if let Some(last) = keys.get(KEYS_AT_ONCE - 1) {
+            let from = Bound::Excluded(last.clone());
+            unread.push(UnreadLease { id, from });
+            break;
+        }
+    }
+    keys
+}

@@ -1,0 +1,69 @@
+//! The history on a whole member.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use model::{LeaseEnd, PutRequest};
+use node::testing;
+use recipes::ResourceKind;
+use recipes::lock::contender_key;
+use recipes::names::{Namespace, SessionId};
+
+use super::*;
+
+#[tokio::test]
+async fn a_member_finds_the_claims_from_before_its_start() {
+    const START_MS: u64 = 1_800_000_000_000;
+    static NOW_MS: AtomicU64 = AtomicU64::new(START_MS);
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = testing::start_by(
+        Arc::new(|| NOW_MS.load(Ordering::Relaxed)),
+        directory.path(),
+    )
+    .await;
+    let handle = node.handle();
+    let client = Identity::default;
+    let lock = Resource::new(Namespace::default(), ResourceKind::Locks, "job").unwrap();
+    let leases = [(); 2].map(|()| handle.leases().new_id());
+    for lease in leases {
+        handle.leases().grant(client(), lease, 600).await.unwrap();
+        let record = lock.namespace.session_record(SessionId::from_lease(lease));
+        let claim = contender_key(&lock.prefix(), lease);
+        for (key, value) in [(record, r#"{"name":"worker"}"#), (claim, "")] {
+            let put = PutRequest {
+                key,
+                value: value.into(),
+                lease,
+                ..PutRequest::default()
+            };
+            handle.put(client(), put).await.unwrap();
+        }
+    }
+
+    let coordinator = Coordinator::start(&mut node);
+    let history = async || {
+        read(&coordinator, &client(), &lock, u64::MAX)
+            .await
+            .unwrap()
+    };
+    assert_eq!(history().await.complete_since.abnormal_ms, START_MS);
+    NOW_MS.store(START_MS + 7000, Ordering::Relaxed);
+    assert_eq!(contended_hold_seconds(&coordinator), 7);
+
+    handle.leases().abandon(client(), leases[0]).await.unwrap();
+    let [next, ended] = <[Hold; 2]>::try_from(history().await.holds).unwrap();
+    assert_eq!(
+        (ended.name.as_deref(), ended.since_ms),
+        (Some("worker"), None)
+    );
+    assert_eq!(
+        ended.end.unwrap().cause,
+        Cause::WithSession(LeaseEnd::Abandoned)
+    );
+    assert_eq!(
+        (next.session.lease(), next.since_ms),
+        (leases[1], Some(START_MS + 7000))
+    );
+    assert_eq!(contended_hold_seconds(&coordinator), 0);
+    node.stop().await.unwrap();
+}

@@ -1,0 +1,224 @@
+//! Follows the claims on locks and elections, to find the holds among them.
+//!
+//! An event does not show whether its claim held or waited. So the tracker has one entry of a fixed
+//! size for each live claim on a lease, and the name of each live session. It keeps nothing for a
+//! free lock.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use model::{Event, EventKind, KeyValue, LeaseId, Revision, namespace_of};
+use recipes::lock::is_ended;
+use recipes::names::SessionId;
+use recipes::session::is_session_record;
+use recipes::{ResourceKind, wait_queue_of};
+
+use crate::history::archive::{Archive, NameHash};
+use crate::history::hold::{End, History, Hold};
+use crate::session::SessionRecord;
+
+/// The wait queue and the token of a claim.
+type Position = (NameHash, Revision);
+
+/// Live claims and ended holds.
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    hasher: RandomState,
+    claims: BTreeMap<Position, Claim>,
+    /// The names of sessions, by namespace and lease.
+    names: BTreeMap<(NameHash, LeaseId), Arc<str>>,
+    /// For each lock with waiters, the time at which its hold began, if it is known.
+    contended: BTreeMap<NameHash, Option<u64>>,
+    /// The time since which the tracker has all claims; `None` while it is being loaded.
+    loaded_at_ms: Option<u64>,
+    archive: Archive,
+}
+
+#[derive(Debug)]
+struct Claim {
+    /// [`LeaseId::NONE`] during a lock delay: the claim blocks the lock, but no session holds it.
+    session: LeaseId,
+    /// The time at which it became the first. It has no meaning while the claim waits.
+    since_ms: Option<u64>,
+}
+
+impl Tracker {
+    /// Forgets all live claims, because changes were missed. [`Self::insert`] them again.
+    pub(super) fn begin_loading(&mut self) {
+        self.claims.clear();
+        self.names.clear();
+        self.contended.clear();
+        self.loaded_at_ms = None;
+    }
+
+    pub(super) fn finish_loading(&mut self, now_ms: u64) {
+        self.loaded_at_ms = Some(now_ms);
+        self.archive.note_gap(now_ms);
+    }
+
+    /// Records the hold that an event ends. Returns the claim if its end deserves a warning.
+    ///
+    /// Call this for all events of a revision before [`Self::follow`]. One revision can delete a
+    /// holder together with its name, or with a waiter that never held.
+    pub(super) fn record_end(&mut self, event: &Event, end: &End) -> Option<Hold> {
+        let ended = event.previous.as_ref()?;
+        let (kind, prefix) = wait_queue_of(&ended.key)?;
+        let is_over = event.kind == EventKind::Delete || is_delayed(kind, &event.kv);
+        if !is_over || !ended.lease.is_some() || is_delayed(kind, ended) {
+            return None;
+        }
+        let namespace = self.namespace_of(prefix);
+        let wait_queue = self.hash(prefix);
+        let token = ended.create_revision;
+        let first = self.first(wait_queue);
+        let has_waited = first.is_some_and(|(first, _)| first < token);
+        let own = first.filter(|(first, _)| *first == token);
+        let hold = Hold {
+            token,
+            session: SessionId::from_lease(ended.lease),
+            name: self.names.get(&(namespace, ended.lease)).cloned(),
+            since_ms: own.and_then(|(_, claim)| claim.since_ms),
+            end: Some(end.clone()),
+        };
+        if has_waited {
+            return end.cause.as_break().map(|_| hold);
+        }
+        let abnormal = end.cause.is_abnormal().then(|| hold.clone());
+        if has_history(kind) && self.loaded_at_ms.is_some() {
+            self.archive.add(namespace, wait_queue, hold);
+        }
+        abnormal
+    }
+
+    /// Updates the claims and the names by an event that was proposed at `at_ms`.
+    pub(super) fn follow(&mut self, event: &Event, at_ms: u64) {
+        if event.kv.lease.is_some() {
+            self.insert(&event.kv, event.is_create().then_some(at_ms));
+        }
+        let Some(previous) = &event.previous else {
+            return;
+        };
+        if previous.lease != event.kv.lease && is_session_record(&previous.key, previous.lease) {
+            let namespace = self.namespace_of(&previous.key);
+            self.names.remove(&(namespace, previous.lease));
+        } else if !event.kv.lease.is_some() {
+            self.remove_claim(previous, at_ms);
+        }
+    }
+
+    /// Adds or updates a key on a lease, if it is a claim or the record of a session. A known claim
+    /// keeps its time.
+    pub(super) fn insert(&mut self, kv: &KeyValue, since_ms: Option<u64>) {
+        if let Some((kind, wait_queue)) = self.tracked_wait_queue(&kv.key) {
+            let session = if is_delayed(kind, kv) {
+                LeaseId::NONE
+            } else {
+                kv.lease
+            };
+            self.claims
+                .entry((wait_queue, kv.create_revision))
+                .and_modify(|claim| claim.session = session)
+                .or_insert(Claim { session, since_ms });
+            self.update_contention(kind, wait_queue);
+        } else if is_session_record(&kv.key, kv.lease) {
+            let session = (self.namespace_of(&kv.key), kv.lease);
+            match SessionRecord::from_kv(kv).name {
+                Some(name) => self.names.insert(session, name.into()),
+                None => self.names.remove(&session),
+            };
+        }
+    }
+
+    /// Returns the holds of the wait queue with this prefix that began at or before `at_ms`.
+    pub(super) fn history(&self, prefix: &[u8], at_ms: u64) -> History {
+        let namespace = self.namespace_of(prefix);
+        let wait_queue = self.hash(prefix);
+        let mut history = self.archive.read(namespace, wait_queue, at_ms);
+        if let Some((token, claim)) = self.first(wait_queue)
+            && self.loaded_at_ms.is_some()
+            && claim.session.is_some()
+            && claim.since_ms <= Some(at_ms)
+        {
+            history.holds.push(Hold {
+                token,
+                session: SessionId::from_lease(claim.session),
+                name: self.names.get(&(namespace, claim.session)).cloned(),
+                since_ms: claim.since_ms,
+                end: None,
+            });
+        }
+        history.holds.sort_by_key(|hold| Reverse(hold.token));
+        // Between `record_end` and `follow`, a hold has ended and is still the first.
+        history.holds.dedup_by_key(|hold| hold.token);
+        history
+    }
+
+    /// The beginning of the oldest hold of a lock that has waiters.
+    pub(super) fn contended_since_ms(&self) -> Option<u64> {
+        let loaded_at_ms = self.loaded_at_ms?;
+        let times = self.contended.values();
+        times.map(|since_ms| since_ms.unwrap_or(loaded_at_ms)).min()
+    }
+
+    fn remove_claim(&mut self, kv: &KeyValue, at_ms: u64) {
+        let Some((kind, wait_queue)) = self.tracked_wait_queue(&kv.key) else {
+            return;
+        };
+        self.claims.remove(&(wait_queue, kv.create_revision));
+        if let Some(((_, token), next)) = self.claims.range_mut(positions(wait_queue)).next()
+            && *token > kv.create_revision
+        {
+            next.since_ms = Some(at_ms);
+        }
+        self.update_contention(kind, wait_queue);
+    }
+
+    fn update_contention(&mut self, kind: ResourceKind, wait_queue: NameHash) {
+        let mut claims = self.claims.range(positions(wait_queue));
+        match (claims.next(), claims.next()) {
+            // Candidates are meant to wait for as long as a leader lives.
+            (Some((_, holder)), Some(_)) if kind == ResourceKind::Locks => {
+                self.contended.insert(wait_queue, holder.since_ms)
+            }
+            _ => self.contended.remove(&wait_queue),
+        };
+    }
+
+    fn first(&self, wait_queue: NameHash) -> Option<(Revision, &Claim)> {
+        let ((_, token), claim) = self.claims.range(positions(wait_queue)).next()?;
+        Some((*token, claim))
+    }
+
+    fn tracked_wait_queue(&self, key: &[u8]) -> Option<(ResourceKind, NameHash)> {
+        let (kind, prefix) = wait_queue_of(key)?;
+        has_history(kind).then(|| (kind, self.hash(prefix)))
+    }
+
+    fn namespace_of(&self, key: &[u8]) -> NameHash {
+        self.hash(namespace_of(key).unwrap_or_default().0)
+    }
+
+    fn hash(&self, name: &[u8]) -> NameHash {
+        NameHash(self.hasher.hash_one(name))
+    }
+}
+
+/// Other kinds can have several holders at a time.
+const fn has_history(kind: ResourceKind) -> bool {
+    matches!(kind, ResourceKind::Locks | ResourceKind::Elections)
+}
+
+/// Whether a claim has outlived its session. The value of a candidate can have any content.
+fn is_delayed(kind: ResourceKind, claim: &KeyValue) -> bool {
+    kind == ResourceKind::Locks && is_ended(&claim.value)
+}
+
+fn positions(wait_queue: NameHash) -> RangeInclusive<Position> {
+    (wait_queue, Revision::ZERO)..=(wait_queue, Revision::new(i64::MAX))
+}
+
+#[cfg(test)]
+mod tests;

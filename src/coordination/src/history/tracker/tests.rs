@@ -1,0 +1,169 @@
+//! The tracker with made-up events. The time of an event in milliseconds is its revision.
+
+use model::LeaseEnd;
+
+use super::*;
+use crate::history::hold::Cause;
+
+const EXPIRED: Cause = Cause::WithSession(LeaseEnd::Expired);
+const JOB: &str = "/a/locks/job/";
+
+fn loaded() -> Tracker {
+    let mut tracker = Tracker::default();
+    tracker.finish_loading(0);
+    tracker
+}
+
+fn claim(tracker: &mut Tracker, prefix: &str, at: u32) -> KeyValue {
+    let kv = KeyValue {
+        key: format!("{prefix}{at:x}").into(),
+        create_revision: Revision::new(at.into()),
+        mod_revision: Revision::new(at.into()),
+        version: 1,
+        lease: LeaseId::new(at.into()),
+        ..KeyValue::default()
+    };
+    let event = Event {
+        kind: EventKind::Put,
+        kv,
+        previous: None,
+    };
+    tracker.follow(&event, at.into());
+    event.kv
+}
+
+/// Deletes claims in one revision. Returns the number of warnings.
+fn delete<const N: usize>(
+    tracker: &mut Tracker,
+    claims: [KeyValue; N],
+    at: u32,
+    cause: Cause,
+) -> usize {
+    let end = End {
+        at_ms: at.into(),
+        cause,
+    };
+    let events = claims.map(|claim| Event {
+        kind: EventKind::Delete,
+        kv: KeyValue {
+            key: claim.key.clone(),
+            ..KeyValue::default()
+        },
+        previous: Some(claim),
+    });
+    let warnings = events
+        .iter()
+        .filter_map(|event| tracker.record_end(event, &end))
+        .count();
+    for event in &events {
+        tracker.follow(event, end.at_ms);
+    }
+    warnings
+}
+
+fn cycle(tracker: &mut Tracker, prefix: &str, since: u32, until: u32, cause: Cause) -> usize {
+    let holder = claim(tracker, prefix, since);
+    delete(tracker, [holder], until, cause)
+}
+
+fn tokens(tracker: &Tracker, prefix: &str, at_ms: u64) -> Vec<i64> {
+    let holds = tracker.history(prefix.as_bytes(), at_ms).holds;
+    holds.iter().map(|hold| hold.token.get()).collect()
+}
+
+#[test]
+fn a_hold_begins_at_the_hand_off_and_a_waiter_has_none() {
+    let mut tracker = loaded();
+    let [first, second, third, _] = [1, 2, 3, 4].map(|at| claim(&mut tracker, JOB, at));
+    assert_eq!(delete(&mut tracker, [third], 10, EXPIRED), 0);
+    assert_eq!(delete(&mut tracker, [first, second], 20, EXPIRED), 1);
+    assert_eq!(tokens(&tracker, JOB, 20), [4, 1]);
+    assert_eq!(tokens(&tracker, JOB, 19), [1]);
+    assert_eq!(tokens(&tracker, JOB, 1), [1]);
+}
+
+#[test]
+fn only_a_lock_with_waiters_is_contended() {
+    let mut tracker = loaded();
+    claim(&mut tracker, "/a/elections/job/", 1);
+    claim(&mut tracker, "/a/elections/job/", 2);
+    let first = claim(&mut tracker, JOB, 3);
+    assert_eq!(tracker.contended_since_ms(), None);
+    let [_, third] = [4, 5].map(|at| claim(&mut tracker, JOB, at));
+    assert_eq!(tracker.contended_since_ms(), Some(3));
+    delete(&mut tracker, [first], 6, Cause::Released);
+    assert_eq!(tracker.contended_since_ms(), Some(6));
+    delete(&mut tracker, [third], 7, Cause::Released);
+    assert_eq!(tracker.contended_since_ms(), None);
+}
+
+#[test]
+fn shared_locks_get_only_a_warning() {
+    let mut tracker = loaded();
+    for prefix in ["/a/semaphores/job/claims/", "/a/rw-locks/job/read/"] {
+        assert_eq!(cycle(&mut tracker, prefix, 1, 2, Cause::Released), 0);
+        assert_eq!(cycle(&mut tracker, prefix, 3, 4, EXPIRED), 1);
+    }
+    assert_eq!(tracker.archive.allocated_bytes(), 0);
+}
+
+#[test]
+fn a_history_says_how_far_back_it_is_complete() {
+    let mut tracker = loaded();
+    cycle(&mut tracker, JOB, 1, 1, EXPIRED);
+    for at in 2..=100 {
+        cycle(&mut tracker, JOB, at, at, Cause::Released);
+    }
+    let expected: Vec<i64> = (51..=100).rev().chain([1]).collect();
+    assert_eq!(tokens(&tracker, JOB, u64::MAX), expected);
+    let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
+    assert_eq!((complete.abnormal_ms, complete.short_ms), (0, 50));
+
+    tracker.begin_loading();
+    // The tracker cannot know yet whether this claim holds.
+    cycle(&mut tracker, JOB, 150, 151, EXPIRED);
+    tracker.finish_loading(200);
+    assert_eq!(tokens(&tracker, JOB, u64::MAX), expected);
+    let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
+    assert_eq!((complete.abnormal_ms, complete.long_ms), (200, 200));
+}
+
+#[test]
+fn a_million_names_use_bounded_memory_and_evict_only_their_own_kind() {
+    let mut tracker = loaded();
+    cycle(&mut tracker, JOB, 1, 2, EXPIRED);
+    cycle(&mut tracker, JOB, 3, 1003, Cause::Released);
+    cycle(&mut tracker, JOB, 1004, 1005, Cause::Released);
+    cycle(
+        &mut tracker,
+        "/quiet/locks/job/",
+        1006,
+        1007,
+        Cause::Released,
+    );
+    for at in 1_000_000..2_000_000 {
+        cycle(
+            &mut tracker,
+            &format!("/a/locks/{at}/"),
+            at,
+            at,
+            Cause::Released,
+        );
+    }
+    assert!(tracker.archive.allocated_bytes() <= 4 * 1024 * 1024);
+    assert!(tracker.claims.is_empty() && tracker.contended.is_empty());
+    assert_eq!(tokens(&tracker, JOB, u64::MAX), [3, 1]);
+    assert_eq!(tokens(&tracker, "/quiet/locks/job/", u64::MAX), [1006]);
+    let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
+    let is_kept = |at: u64| !tokens(&tracker, &format!("/a/locks/{at}/"), at).is_empty();
+    assert!(!is_kept(complete.short_ms) && is_kept(complete.short_ms + 1));
+}
+
+#[test]
+fn many_namespaces_use_bounded_memory() {
+    let mut tracker = loaded();
+    for at in 1..30_000 {
+        cycle(&mut tracker, &format!("/{at}/locks/job/"), at, at, EXPIRED);
+    }
+    assert!(tracker.archive.allocated_bytes() <= 4 * 1024 * 1024);
+}

@@ -1,0 +1,105 @@
+//! Log lines for claims that end abnormally. A network outage can end thousands at once, so the
+//! lines have a rate limit, of which one namespace gets a tenth.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::namespace_of;
+use recipes::claim_of_key;
+use recipes::names::Namespace;
+use tokio::time::Instant;
+
+use crate::history::hold::{End, Hold};
+
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// Maximum number of lines in a window.
+const LINES_MAX: usize = 100;
+
+/// Maximum number of lines in a window for one namespace.
+const NAMESPACE_LINES_MAX: usize = 10;
+
+/// The lines of the present window, which begins with its first line.
+#[derive(Debug, Default)]
+pub(super) struct Warnings {
+    window_end: Option<Instant>,
+    lines: usize,
+    lines_by_namespace: BTreeMap<String, usize>,
+    suppressed: u64,
+}
+
+impl Warnings {
+    /// Logs the end of the claim with this key, or counts it.
+    pub(super) fn warn(&mut self, key: &[u8], hold: &Hold, end: &End) {
+        let claim = namespace_in(key).and_then(|namespace| claim_of_key(&namespace, key));
+        let Some((resource, _)) = claim else {
+            return;
+        };
+        if !self.admit(resource.namespace.as_str()) {
+            return;
+        }
+        let details = end.cause.as_break();
+        tracing::warn!(
+            resource = resource.url(),
+            cause = end.cause.name(),
+            session = %hold.session,
+            client = hold.name.as_deref(),
+            token = hold.token.get(),
+            held_ms = hold.since_ms.map(|since_ms| end.at_ms.saturating_sub(since_ms)),
+            by = details.and_then(|details| details.by.as_deref()),
+            reason = details.and_then(|details| details.reason.as_deref()),
+            "a claim ended abnormally"
+        );
+    }
+
+    /// The time for the next call of [`Self::close_window`].
+    pub(super) const fn window_end(&self) -> Option<Instant> {
+        self.window_end
+    }
+
+    /// Logs the number of suppressed lines, if the window is over.
+    pub(super) fn close_window(&mut self) {
+        if self.window_end.is_some_and(|end| end <= Instant::now()) {
+            let count = std::mem::take(self).suppressed;
+            if count > 0 {
+                tracing::warn!(count, "more claims ended abnormally");
+            }
+        }
+    }
+
+    fn admit(&mut self, namespace: &str) -> bool {
+        self.close_window();
+        self.window_end
+            .get_or_insert_with(|| Instant::now() + WINDOW);
+        let own_lines = self.lines_by_namespace.get(namespace).copied().unwrap_or(0);
+        if self.lines == LINES_MAX || own_lines == NAMESPACE_LINES_MAX {
+            self.suppressed += 1;
+            return false;
+        }
+        self.lines += 1;
+        self.lines_by_namespace
+            .insert(namespace.to_owned(), own_lines + 1);
+        true
+    }
+}
+
+fn namespace_in(key: &[u8]) -> Option<Namespace> {
+    let (name, _) = namespace_of(key)?;
+    Namespace::parse(str::from_utf8(name).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_namespace_cannot_use_the_lines_of_all() {
+        let mut warnings = Warnings::default();
+        assert_eq!((0..500).filter(|_| warnings.admit("noisy")).count(), 10);
+        let others = (0..500).filter(|number| warnings.admit(&format!("team-{number}")));
+        assert_eq!(others.count(), 90);
+        assert_eq!(warnings.suppressed, 900);
+        tokio::time::advance(WINDOW).await;
+        assert!(warnings.admit("noisy"));
+    }
+}

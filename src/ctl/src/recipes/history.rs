@@ -1,0 +1,164 @@
+//! The command `history`. A member knows only the holds that ended while it ran, so the command
+//! merges the histories of all endpoints.
+
+use std::collections::BTreeMap;
+
+use client::Method;
+use etcd_client::escaped;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::recipes::rest::plain;
+use crate::show::{Show, Style, Table};
+
+const COLUMNS: [&str; 8] = [
+    "token", "name", "session", "since", "until", "cause", "by", "reason",
+];
+
+/// The fields of a hold. A member omits those that it does not know.
+type Hold = Map<String, Value>;
+
+#[derive(Debug, Deserialize, Serialize)]
+struct History {
+    holds: Vec<Hold>,
+    /// Times by class of holds. They have one format, so their texts sort by time.
+    complete_since: BTreeMap<String, String>,
+}
+
+/// Prints the history of a resource. `kind` is `lock` or `election`.
+pub(crate) async fn run(
+    context: &Context,
+    kind: &str,
+    name: &str,
+    at: Option<&str>,
+) -> Result<(), Exit> {
+    let query = at
+        .map(|at| format!("?at={}", escaped(at)))
+        .unwrap_or_default();
+    let path = format!("{kind}s/{}/history{query}", escaped(name));
+    let endpoints = &context.config.endpoints;
+    let reads = endpoints
+        .iter()
+        .map(|endpoint| read(context, endpoint, &path));
+    let mut histories = Vec::new();
+    let mut failures = Vec::new();
+    for (endpoint, result) in endpoints.iter().zip(join_all(reads).await) {
+        match result {
+            Ok(history) => histories.push(history),
+            Err(error) => failures.push((endpoint, error)),
+        }
+    }
+    for (endpoint, error) in failures {
+        if histories.is_empty() {
+            return Err(error.into());
+        }
+        eprintln!("the history of {endpoint} is missing: {error}");
+    }
+    context.out.show(&merge(histories))
+}
+
+async fn read(context: &Context, endpoint: &str, path: &str) -> Result<History, client::Error> {
+    let member = context.sdk_builder().endpoints([endpoint]).build()?;
+    member.request(Method::GET, path).await?.json()
+}
+
+fn merge(histories: Vec<History>) -> History {
+    let mut by_token = BTreeMap::<_, Hold>::new();
+    let mut complete_since = BTreeMap::<_, String>::new();
+    for history in histories {
+        for hold in history.holds {
+            let token = hold.get("token").and_then(Value::as_i64);
+            by_token.entry(token).or_default().extend(hold);
+        }
+        for (class, time) in history.complete_since {
+            if complete_since.get(&class).is_none_or(|known| time < *known) {
+                complete_since.insert(class, time);
+            }
+        }
+    }
+    History {
+        holds: by_token.into_values().rev().collect(),
+        complete_since,
+    }
+}
+
+impl Show for History {
+    fn simple(&self, _: Style) -> Vec<u8> {
+        let mut text: String = self.holds.iter().map(line).collect();
+        if text.is_empty() {
+            text += "no hold is known\n";
+        }
+        let all = self.complete_since.values().max();
+        if let Some((all, abnormal)) = all.zip(self.complete_since.get("abnormal")) {
+            text += &format!("complete since {all}");
+            if abnormal != all {
+                text += &format!("; abnormal ends since {abnormal}");
+            }
+            text += "\n";
+        }
+        text.into_bytes()
+    }
+
+    fn json(&self, _: Style) -> Option<String> {
+        serde_json::to_string(self).ok()
+    }
+
+    fn table(&self) -> Option<Table> {
+        let row = |hold: &Hold| {
+            COLUMNS
+                .map(|name| field(hold, name).unwrap_or_default())
+                .to_vec()
+        };
+        Some(Table {
+            head: COLUMNS.to_vec(),
+            rows: self.holds.iter().map(row).collect(),
+        })
+    }
+}
+
+fn line(hold: &Hold) -> String {
+    let mut parts: Vec<_> = COLUMNS
+        .into_iter()
+        .filter_map(|name| Some(format!("{name} {}", field(hold, name)?)))
+        .collect();
+    if !hold.contains_key("until") {
+        parts.push("holds now".to_owned());
+    }
+    parts.join(", ") + "\n"
+}
+
+/// Other clients choose names and reasons. Their control characters must not reach the terminal.
+fn field(hold: &Hold, name: &str) -> Option<String> {
+    Some(plain(hold.get(name)?).replace(char::is_control, " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn members_fill_each_others_gaps() {
+        let restarted = json!({
+            "holds": [{"token": 10, "since": "05"}, {"token": 9, "until": "05", "cause": "expired"}],
+            "complete_since": {"abnormal": "04", "short": "04"},
+        });
+        let older = json!({
+            "holds": [{"token": 9, "since": "03"}, {"token": 8, "until": "03", "reason": "a\nb"}],
+            "complete_since": {"abnormal": "01", "short": "02"},
+        });
+        let histories = serde_json::from_value(json!([restarted, older])).unwrap();
+        let text = merge(histories).simple(Style::default());
+        assert_eq!(
+            String::from_utf8(text).unwrap(),
+            "token 10, since 05, holds now\n\
+             token 9, since 03, until 05, cause expired\n\
+             token 8, until 03, reason a b\n\
+             complete since 02; abnormal ends since 01\n"
+        );
+    }
+}

@@ -1,0 +1,168 @@
+//! The history of locks and elections.
+
+use http::Method;
+use model::{Access, AuthCommand, Identity, KeyRange, Permission};
+use serde_json::{Value, json};
+use testkit::Poller;
+
+use crate::support::{Issuer, RestMember, secured};
+use crate::tenants::User;
+
+/// Opens a session that holds the lock `name`. Returns the paths of the session and the claim.
+async fn hold(user: &User, name: &str, mut settings: Value) -> (String, String) {
+    settings["name"] = "worker".into();
+    settings["ttl"] = "5m".into();
+    let opened = user
+        .call(Method::POST, "/v1/sessions", &settings.to_string())
+        .await
+        .expect(201);
+    let id = opened["id"].as_str().expect("an id");
+    let claim = format!("/v1/locks/{name}/claims/{id}");
+    user.call(Method::PUT, &claim, "").await.expect(201);
+    (format!("/v1/sessions/{id}"), claim)
+}
+
+async fn delete(user: &User, path: &str) {
+    user.call(Method::DELETE, path, "").await.expect(204);
+}
+
+/// Waits for the end of the only hold of a lock.
+async fn ended_hold(user: &User, name: &str) -> Value {
+    let poller = Poller::start();
+    loop {
+        let path = format!("/v1/locks/{name}/history");
+        let mut holds = user.call(Method::GET, &path, "").await.expect(200)["holds"].take();
+        assert_eq!(holds.as_array().map(Vec::len), Some(1), "{name}: {holds}");
+        if holds[0]["until"].is_string() {
+            return holds[0].take();
+        }
+        poller.wait(&format!("the hold of {name} shall end")).await;
+    }
+}
+
+#[tokio::test]
+async fn each_end_of_a_hold_has_its_cause() {
+    let issuer = Issuer::new("default");
+    let member = secured(issuer.access_tokens()).await;
+    let owner = User::with(&member, issuer.token("job", "locks:acquire locks:read"));
+    let operator = User::create(&member, "svc").await;
+
+    let (_, claim) = hold(&owner, "release", json!({})).await;
+    delete(&owner, &claim).await;
+    let (session, _) = hold(&owner, "close", json!({})).await;
+    delete(&owner, &session).await;
+    let (session, _) = hold(&owner, "abandon", json!({})).await;
+    delete(&owner, &format!("{session}?lost=true")).await;
+    let (_, claim) = hold(&owner, "break", json!({})).await;
+    delete(&operator, &format!("{claim}?force=true&reason=stuck")).await;
+    let (_, claim) = hold(&owner, "foreign-release", json!({})).await;
+    delete(&operator, &claim).await;
+    let (session, _) = hold(&owner, "foreign-close", json!({})).await;
+    delete(&operator, &session).await;
+    for (name, settings) in [
+        ("expiry", json!({})),
+        ("delay", json!({"lock_delay": "60s"})),
+    ] {
+        let (session, _) = hold(&owner, name, settings).await;
+        let keepalive = format!("{session}/keepalive");
+        owner
+            .call(Method::POST, &keepalive, r#"{"ttl":"2s"}"#)
+            .await
+            .expect(200);
+    }
+    for (name, grace) in [("grace", "1s"), ("no-grace", "0s")] {
+        let (session, _) = hold(&owner, name, json!({"disconnect_grace": grace})).await;
+        let headers = [("authorization", owner.token.as_str())];
+        let path = format!("{session}/events");
+        let mut events = member.client.events(Method::GET, &path, &headers).await;
+        events.expect("session").await;
+    }
+
+    for (name, cause, by, reason) in [
+        ("release", "released", None, None),
+        ("close", "closed", None, None),
+        ("abandon", "abandoned", None, None),
+        ("break", "broken", Some("svc"), Some("stuck")),
+        ("foreign-release", "broken", Some("svc"), None),
+        ("foreign-close", "broken", Some("svc"), None),
+        ("expiry", "expired", None, None),
+        ("delay", "expired", None, None),
+        ("grace", "disconnected", None, None),
+        ("no-grace", "disconnected", None, None),
+    ] {
+        let hold = ended_hold(&operator, name).await;
+        let found = ["name", "cause", "by", "reason"].map(|field| hold[field].as_str());
+        assert_eq!(found, [Some("worker"), Some(cause), by, reason], "{name}");
+        assert!(hold["since"].is_string(), "{name}: {hold}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn another_tenant_reads_nothing_and_names_need_their_own_right() {
+    let member = secured(None).await;
+    let owner = User::create(&member, "svc").await;
+    let (session, _) = hold(&owner, "job", json!({})).await;
+    delete(&owner, &session).await;
+    assert_eq!(ended_hold(&owner, "job").await["name"], "worker");
+
+    let alice = User::create(&member, "alice").await;
+    for path in ["/v1/locks/job/history", "/v1/elections/job/history"] {
+        alice.call(Method::GET, path, "").await.expect(403);
+    }
+    let own = alice
+        .call(Method::GET, "/v1/ns/alice/locks/job/history", "")
+        .await;
+    assert_eq!(own.expect(200)["holds"], json!([]));
+
+    let grant = AuthCommand::RoleGrantPermission {
+        role: "alice".to_owned(),
+        permission: Permission {
+            access: Access::Read,
+            range: KeyRange::prefix("/default/locks/".into()),
+        },
+    };
+    member
+        .handle()
+        .auth()
+        .change(Identity::cluster(), grant)
+        .await
+        .unwrap();
+    let observer = User::create(&member, "alice").await;
+    assert_eq!(ended_hold(&observer, "job").await.get("name"), None);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_election_lists_its_leaders_up_to_a_time() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let first = client.session().await;
+    let second = client.session().await;
+    let candidacy = |session: &str| format!("/v1/elections/db/candidates/{session}");
+    client.put(&candidacy(&first), "{}").await.expect(201);
+    client.put(&candidacy(&second), "{}").await.expect(202);
+    client.delete(&candidacy(&first)).await.expect(204);
+
+    let read = async |query: &str| {
+        client
+            .get(&format!("/v1/elections/db/history{query}"))
+            .await
+    };
+    let holds = read("").await.expect(200)["holds"].take();
+    assert_eq!(holds[0]["session"], second);
+    assert_eq!(holds[0].get("cause"), None);
+    assert_eq!(holds[0]["since"], holds[1]["until"]);
+    assert_eq!(holds[1]["session"], first);
+    assert_eq!(holds[1]["cause"], "released");
+    assert_eq!(
+        read("?at=2999-01-01T00:00:00%2B02:00").await.expect(200)["holds"],
+        holds
+    );
+    assert_eq!(
+        read("?at=1900-01-01T00:00:00Z").await.expect(200)["holds"],
+        json!([])
+    );
+    read("?at=yesterday").await.expect(400);
+    member.stop().await;
+}
