@@ -59,7 +59,9 @@ install_tool() { # TOOL
     etcd-3.4) etcd_34 ;;
     etcd-3.5) etcd_35 ;;
     etcd-3.6) etcd_36 ;;
+    haproxy) has "$1" || from_debian "$1" "$1" || missing HAProxy ;;
     nginx) has nginx || from_conda nginx=1.31.1 nginx || from_debian nginx nginx || missing nginx ;;
+    keycloak) keycloak ;;
     minio) has minio || from_conda minio-server=2025.01.20.14.49.07 minio || missing MinIO ;;
     redis)
         has redis-server || from_conda redis-server=8 redis-server ||
@@ -270,6 +272,17 @@ go_modules() { # FOLDER...
         # Go has no setting for retries.
         go -C "$module" mod download || go -C "$module" mod download
     done
+}
+
+# A test unpacks its own copy, because Keycloak writes into its folder.
+keycloak() {
+    need maven
+    local version=26.7.3
+    local archive=$tools/java/keycloak-quarkus-dist-$version.tar.gz
+    [ -e "$archive" ] || maven --quiet \
+        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy "-DoutputDirectory=$tools/java" \
+        "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz"
+    ln -sf "$archive" "$tools/keycloak.tar.gz"
 }
 
 google_java_format() {

@@ -33,6 +33,7 @@ go           | go.sh              | go-client                            | clien
 generated    | @generated.sh      | python-openapi ruff node-packages    | generated clients (TypeScript, Python)
 flags        | @flags.sh          | node-packages                        | feature flags, compared with flagd
 etcd3-node   | etcd3_node.sh      | node-packages                        | etcd3 (npm)
+haproxy      | !haproxy.sh        | haproxy python                       | HAProxy follows the leader of an election
 tls          | !tls.sh            | etcd-3.4                             | etcdctl and curl over TLS
 etcdctl      | etcdctl.sh         | etcd-3.4                             | etcdctl 3.4
 auth         | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
@@ -46,6 +47,7 @@ sdk-java     | !sdk.sh java       | maven google-java-format             | the S
 sdk-go       | !sdk.sh go         | go-sdk                               | the SDK for Go, its own tests
 sdk-node     | !sdk.sh typescript | node                                 | the SDK for TypeScript, its own tests
 sdk-python   | !sdk.sh python     | python-sdk mypy ruff                 | the SDK for Python, its own tests
+fleet        | !sdk.sh fleet      | $drivers nginx node-packages chromium | a fleet through bad releases and outages
 "
 at_once=3
 # Time limit in seconds, for suites that hang. It is high because some compile their client first,

@@ -9,11 +9,11 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Recipes",
         &[
-            "list", "lock", "unlock", "elect", "queue", "schedule", "config", "session",
+            "list", "lock", "unlock", "elect", "history", "queue", "schedule", "config", "session",
         ],
     ),
     ("Keys", &["get", "put", "del", "txn", "watch", "lease"]),
-    ("Access", &["token", "user", "role", "auth"]),
+    ("Access", &["token", "quota", "user", "role", "auth"]),
     (
         "Backup and migration",
         &["snapshot", "migrate", "import", "export", "make-mirror"],

@@ -36,7 +36,7 @@ use crate::config::Settings;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(exit_code) = configuration::schema::run_if_checker() {
+    if let Some(exit_code) = configuration::schema::run_if_checker().or_else(ctl::run_if_watchdog) {
         return exit_code;
     }
     if let Some(arguments) = invocation::client_arguments(std::env::args_os()) {

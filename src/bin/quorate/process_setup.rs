@@ -1,8 +1,6 @@
 //! Settings of the whole process, made at its start: permissions of new files, and the limit of
 //! open files.
 
-use std::path::PathBuf;
-
 use rustix::fs::Mode;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
@@ -41,18 +39,4 @@ pub(crate) fn raise_open_files() {
             "cannot raise the limit of open files, which limits the number of clients"
         );
     }
-}
-
-/// A path or a name by which this process can start its own program again.
-pub(crate) fn own_program() -> Option<PathBuf> {
-    // Only this link still leads to the running version after an upgrade has replaced the file.
-    let link = PathBuf::from("/proc/self/exe");
-    if link.exists() {
-        return Some(link);
-    }
-    // On Linux, `current_exe` needs `/proc` too. The name from the command line remains valid,
-    // because a member changes neither its working directory nor `PATH`.
-    std::env::current_exe()
-        .ok()
-        .or_else(|| std::env::args_os().next().map(PathBuf::from))
 }

@@ -1,35 +1,25 @@
 //! Child process that runs a user's command while this program holds a lock or a message for it.
-//!
-//! Outside a terminal, the command and its own child processes form a process group, and each
-//! signal goes to the whole group. In a terminal they stay in the foreground group, because only
-//! that group may read from the keyboard. There a signal goes to each descendant of the command.
 
-use std::fs::{read_dir, read_to_string};
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use rustix::process::{
-    Pid, Signal, kill_process, kill_process_group, test_kill_process, test_kill_process_group,
-};
+use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
 use crate::interrupts::Interrupts;
+use crate::process_tree::{POLL_INTERVAL, ProcessTree};
+use crate::watchdog::Watchdog;
 
 /// Maximum time that a command has to end after SIGTERM. Then it gets SIGKILL.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Interval of the checks for a command's child processes, whose end sends no signal here.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// A command that was started.
 pub(crate) struct ChildProcess {
     pub(crate) child: Child,
-    pid: Option<Pid>,
-    is_group: bool,
-    /// The processes without a group that got SIGTERM. If their parent ends, no search finds them.
-    terminated: Vec<Pid>,
+    processes: ProcessTree,
+    watchdog: Option<Watchdog>,
     interrupts: Interrupts,
 }
 
@@ -56,14 +46,29 @@ impl ChildProcess {
         let pid = child
             .id()
             .and_then(|pid| i32::try_from(pid).ok())
-            .and_then(Pid::from_raw);
+            .and_then(Pid::from_raw)
+            .expect("a process has an id until it is awaited");
         Ok(Self {
             child,
-            pid,
-            is_group,
-            terminated: Vec::new(),
+            processes: ProcessTree::new(pid, is_group),
+            watchdog: None,
             interrupts,
         })
+    }
+
+    /// Starts a command that also ends if this program is killed. It then ends within `free_in`.
+    pub(crate) fn start_with_watchdog(
+        command: &mut Command,
+        free_in: Duration,
+    ) -> Result<Self, Exit> {
+        let failed = |error| Exit::failed(format!("could not start the watchdog: {error}"));
+        let mut watchdog = Watchdog::start().map_err(failed)?;
+        let mut running = Self::start(command)?;
+        watchdog
+            .arm(&running.processes, grace_within(free_in))
+            .map_err(failed)?;
+        running.watchdog = Some(watchdog);
+        Ok(running)
     }
 
     /// Waits until the command ends. SIGTERM, SIGHUP and SIGINT are forwarded to it. After SIGTERM,
@@ -77,8 +82,8 @@ impl ChildProcess {
             };
             is_terminated |= signal == Signal::TERM;
             // In a terminal, the kernel sends SIGINT to the command as well.
-            if self.is_group || signal != Signal::INT {
-                self.send(signal);
+            if self.processes.is_group || signal != Signal::INT {
+                self.processes.send(signal);
             }
         };
         if is_terminated {
@@ -90,79 +95,37 @@ impl ChildProcess {
     /// Ends the command, because the lock or the message that it needs is lost. Another client can
     /// get it after `free_in`. The command ends before that.
     pub(crate) async fn stop(mut self, free_in: Duration) {
-        self.send(Signal::TERM);
-        self.end_within(GRACE.min(free_in / 10 * 9)).await;
+        self.processes.send(Signal::TERM);
+        if let Some(watchdog) = &mut self.watchdog {
+            // No time is left for a second grace. If the watchdog is gone, this program is not.
+            let _ = watchdog.arm(&self.processes, Duration::ZERO);
+        }
+        self.end_within(grace_within(free_in)).await;
+    }
+
+    /// Ends the command and its child processes: with SIGTERM, and after `grace` with SIGKILL.
+    pub(crate) async fn terminate(mut self, grace: Duration) {
+        self.processes.send(Signal::TERM);
+        self.end_within(grace).await;
     }
 
     /// Waits for the command and its child processes, and kills those that outlast `grace`.
     async fn end_within(&mut self, grace: Duration) {
         let ended = async {
             let _ = self.child.wait().await;
-            while self.has_processes() {
+            while self.processes.has_survivors() {
                 sleep(POLL_INTERVAL).await;
             }
         };
         if timeout(grace, ended).await.is_err() {
-            self.send(Signal::KILL);
+            self.processes.send(Signal::KILL);
             // A signal takes effect later, and the caller now lets the next client in.
             let _ = self.child.wait().await;
         }
     }
-
-    fn has_processes(&self) -> bool {
-        match self.pid {
-            Some(pid) if self.is_group => test_kill_process_group(pid).is_ok(),
-            _ => self
-                .terminated
-                .iter()
-                .any(|&pid| test_kill_process(pid).is_ok()),
-        }
-    }
-
-    /// Sends a signal to the command and its child processes.
-    fn send(&mut self, signal: Signal) {
-        let Some(pid) = self.pid else { return };
-        if self.is_group {
-            let _ = kill_process_group(pid, signal);
-            return;
-        }
-        let signalled = signal_trees([&[pid], &self.terminated[..]].concat(), signal);
-        if signal == Signal::TERM {
-            self.terminated = signalled;
-        }
-    }
 }
 
-/// Sends a signal to processes and their descendants, and returns them all.
-fn signal_trees(mut pending: Vec<Pid>, signal: Signal) -> Vec<Pid> {
-    let mut found = Vec::new();
-    while let Some(pid) = pending.pop() {
-        if !found.contains(&pid) {
-            // A stopped process cannot start a child that this search would miss.
-            let _ = kill_process(pid, Signal::STOP);
-            found.push(pid);
-            pending.extend(children(pid));
-        }
-    }
-    for &pid in &found {
-        let _ = kill_process(pid, signal);
-        let _ = kill_process(pid, Signal::CONT);
-    }
-    found
-}
-
-/// Returns the child processes of a process. Only Linux lists them: `proc_tid_children(5)`.
-fn children(parent: Pid) -> Vec<Pid> {
-    let Ok(threads) = read_dir(format!("/proc/{}/task", parent.as_raw_nonzero())) else {
-        return Vec::new();
-    };
-    let lists: Vec<String> = threads
-        .flatten()
-        .filter_map(|thread| read_to_string(thread.path().join("children")).ok())
-        .collect();
-    lists
-        .iter()
-        .flat_map(|list| list.split_whitespace())
-        .filter_map(|pid| pid.parse::<i32>().ok().and_then(Pid::from_raw))
-        .collect()
+/// The time between SIGTERM and SIGKILL, if another client can take over after `free_in`.
+fn grace_within(free_in: Duration) -> Duration {
+    GRACE.min(free_in / 10 * 9)
 }

@@ -32,6 +32,8 @@ pub(crate) struct Exit {
     pub(crate) silence: Option<String>,
     /// Whether the cause can be a connection that failed.
     pub(crate) suspects_connection: bool,
+    /// Whether the cause is the loss of a lock or a leadership.
+    pub(crate) is_loss: bool,
     /// Whether the exit code is that of a user's program.
     is_passed_on: bool,
 }
@@ -203,7 +205,10 @@ impl From<client::Error> for Exit {
         match &error {
             client::Error::Problem(problem) => Self::refused(problem),
             client::Error::LockHeld(_) => Self::held(),
-            client::Error::LockLost(_) => Self::conflict(error.to_string()),
+            client::Error::LockLost(_) => Self {
+                is_loss: true,
+                ..Self::conflict(error.to_string())
+            },
             _ => Self::failed(error.to_string()).suspecting_connection(),
         }
     }

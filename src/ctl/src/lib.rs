@@ -20,8 +20,10 @@ mod child_process;
 mod connect;
 mod context;
 mod discovery;
+mod process_tree;
 mod run;
 mod tls_advice;
+mod watchdog;
 
 mod access;
 mod cluster;
@@ -39,6 +41,7 @@ pub use show::table;
 pub use size::byte_size;
 pub use spinner::byte_counter;
 pub use variables::{own_variables, with_own_variables};
+pub use watchdog::{own_program, run_if_watchdog};
 
 #[cfg(test)]
 mod tests;

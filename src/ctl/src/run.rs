@@ -8,7 +8,7 @@ use clap::CommandFactory;
 use clap::error::ErrorKind;
 use etcd_client::Client;
 
-use crate::access::{auth, role, token, user};
+use crate::access::{auth, quota, role, token, user};
 use crate::cluster::snapshot::SnapshotSink;
 use crate::cluster::{check, endpoint, maintenance, member, recovery, snapshot, status};
 use crate::connect;
@@ -20,7 +20,7 @@ use crate::flags::{
     with_command_first,
 };
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
-use crate::recipes::{config, queue, resource, schedule, session};
+use crate::recipes::{config, history, queue, resource, schedule, session};
 use crate::show::Printer;
 use crate::stdout::write;
 use crate::tls_advice;
@@ -226,9 +226,13 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
         Command::Recipe(Recipe::Unlock { name, reason }) => {
             resource::unlock(context, &name, reason.as_deref()).await
         }
+        Command::Recipe(Recipe::History { kind, name, at }) => {
+            history::run(context, &kind, &name, at.as_deref()).await
+        }
         Command::Recipe(Recipe::Config(task)) => config::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,
         Command::Recipe(Recipe::Schedule(task)) => schedule::run(context, &task).await,
+        Command::Recipe(Recipe::Quota(task)) => quota::run(context, &task).await,
         Command::Recipe(Recipe::Token(task)) => token::run(context, &task).await,
         Command::Recipe(Recipe::Session(task)) => session::run(context, &task).await,
         Command::Version | Command::Completion(_) => Ok(()),

@@ -167,8 +167,8 @@ impl ServerFlags {
             client_tls,
             cluster_certificate,
             api: server::Options {
-                schema_program: crate::process_setup::own_program(),
-                config_secret_key: self.secrets.key()?,
+                schema_program: ctl::own_program(),
+                config_secret_keys: self.secrets.keys()?,
                 access_tokens: self.auth.access_tokens()?,
                 ..self.port.options(self.max_request_bytes)?
             },

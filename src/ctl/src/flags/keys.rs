@@ -200,6 +200,24 @@ pub(crate) struct Elect {
     /// Prints the leader, now and after each change, without taking part
     #[arg(short, long)]
     pub(crate) listen: bool,
+    #[arg(skip)]
+    pub(crate) campaign: Campaign,
+}
+
+// Flags of `elect` that etcdctl does not have. clap would take a doc comment here for the
+// description of the command.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct Campaign {
+    /// Command to run for one term, while this candidate leads
+    #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["raw", "listen"])]
+    pub(crate) exec: Vec<OsString>,
+    /// Seconds until the next candidate leads if this program is killed
+    #[arg(long, default_value_t = 10, conflicts_with_all = ["raw", "listen"])]
+    pub(crate) ttl: i64,
+    /// Serves /leader for load balancers: 200 while this candidate leads, else 503. Without
+    /// COMMAND, it campaigns again after a loss
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["raw", "listen"])]
+    pub(crate) probe: Option<String>,
 }
 
 #[derive(Clone, Debug, Args)]

@@ -225,6 +225,11 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     let (name, proposal) = match &flags.words[..] {
         [name] => (name, None),
         [name, proposal] => (name, Some(proposal.as_bytes())),
+        [_, _, _, ..] if namespace(context).is_some() => {
+            return Err(Exit::bad_args(
+                "a command needs \"--\": quorate elect NAME PROPOSAL -- COMMAND",
+            ));
+        }
         _ => {
             return Err(Exit::bad_args(
                 "elect takes one election name argument and an optional proposal argument",
@@ -259,7 +264,7 @@ pub(crate) async fn elect(context: &Context, flags: &Elect) -> Result<(), Exit> 
     };
     if namespace(context).is_some() {
         let name = argument::text(name)?;
-        return recipes::election::campaign(context, name, ELECTION_TTL_SECS, proposal).await;
+        return recipes::election::campaign(context, name, proposal, &flags.campaign).await;
     }
     let (mut session, claim) =
         join(context, ELECTION_TTL_SECS, "elections", &prefix, proposal).await?;

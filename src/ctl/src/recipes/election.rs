@@ -6,23 +6,35 @@ use futures::TryStreamExt;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::lock::{check_connection, connect, hold, show_claim};
+use crate::flags::Campaign;
+use crate::recipes::lock::{Hold, check_connection, connect, show_claim};
+use crate::recipes::probe::Probe;
 
-/// Leads an election until a signal comes.
+/// Leads an election while a command runs. Without a command, leads it until a signal comes.
 pub(crate) async fn campaign(
     context: &Context,
     name: &str,
-    ttl_secs: i64,
     value: &[u8],
+    flags: &Campaign,
 ) -> Result<(), Exit> {
-    let client = connect(context, ttl_secs).await?;
-    let result = hold(
-        context,
-        || client.election(name).campaign(value),
-        value,
-        &[],
-    )
-    .await;
+    let probe = match &flags.probe {
+        Some(address) => Probe::listen(address).await?,
+        None => Probe::default(),
+    };
+    let client = connect(context, flags.ttl).await?;
+    let mut hold = Hold::new(context, flags.ttl, &flags.exec, probe)?;
+    let campaigns_again = flags.probe.is_some() && flags.exec.is_empty();
+    let result = loop {
+        match hold
+            .once(|| client.election(name).campaign(value), value)
+            .await
+        {
+            Err(exit) if exit.is_loss && campaigns_again => {
+                eprintln!("{}; campaigning again", exit.text.unwrap_or_default());
+            }
+            result => break result,
+        }
+    };
     client.close_within(Duration::ZERO).await;
     result
 }

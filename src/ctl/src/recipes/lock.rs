@@ -1,18 +1,21 @@
 //! The command `lock` in a namespace. It uses the SDK, so it needs only the scopes of a service.
 //! `keys/lock.rs` has that of etcdctl and `--raw`.
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
 use client::{Acquire, Error, Held, Method, Quorate};
 use etcd_client::pb::{KeyValue, RangeResponse};
+use rustix::process::Signal;
 use tokio::process::Command;
 
 use crate::child_process::ChildProcess;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::interrupts::Interrupts;
+use crate::recipes::probe::Probe;
 
 /// Holds a lock while a command runs. Without a command, holds it until a signal comes.
 pub(crate) async fn lock(
@@ -22,7 +25,8 @@ pub(crate) async fn lock(
     command: &[OsString],
 ) -> Result<(), Exit> {
     let client = connect(context, ttl_secs).await?;
-    let result = hold(context, || client.lock(name), b"", command).await;
+    let mut hold = Hold::new(context, ttl_secs, command, Probe::default())?;
+    let result = hold.once(|| client.lock(name), b"").await;
     client.close_within(Duration::ZERO).await;
     result
 }
@@ -31,7 +35,7 @@ pub(super) async fn connect(context: &Context, ttl_secs: i64) -> Result<Quorate,
     let ttl @ 1.. = u64::try_from(ttl_secs).unwrap_or(0) else {
         return Err(Exit::bad_args("--ttl is at least 1"));
     };
-    // A command outlives a kill of this program, so the session has no disconnect grace.
+    // After a kill of this program, the watchdog needs time. So there is no disconnect grace.
     let mut builder = context.sdk_builder().ttl(Duration::from_secs(ttl));
     if let Some(name) = &context.claim_flags.client {
         builder = builder.name(name);
@@ -47,27 +51,93 @@ pub(super) async fn check_connection(client: &Quorate) -> Result<(), Exit> {
     Ok(())
 }
 
-pub(super) async fn hold(
-    context: &Context,
-    acquire: impl Fn() -> Acquire,
-    value: &[u8],
-    command: &[OsString],
-) -> Result<(), Exit> {
-    let mut interrupts = Interrupts::watch()?;
-    let held = tokio::select! {
-        held = wait(context, acquire) => held?,
-        _ = interrupts.next() => return Err(Exit::failed("context canceled")),
-    };
-    if let Some((program, arguments)) = command.split_first() {
-        return run(Command::new(program).args(arguments), &held).await;
+/// What `lock` and `elect` do with a claim.
+pub(super) struct Hold<'a> {
+    context: &'a Context,
+    ttl: Duration,
+    command: &'a [OsString],
+    probe: Probe,
+    interrupts: Interrupts,
+}
+
+impl<'a> Hold<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        ttl_secs: i64,
+        command: &'a [OsString],
+        probe: Probe,
+    ) -> Result<Self, Exit> {
+        Ok(Self {
+            context,
+            ttl: Duration::from_secs(ttl_secs.unsigned_abs()),
+            command,
+            probe,
+            interrupts: Interrupts::watch()?,
+        })
     }
-    show_claim(context, held.key(), value, held.token())?;
-    if stderr().is_terminal() {
-        eprintln!("held until you press Ctrl-C");
+
+    /// Waits for the claim, and holds it while the command runs or until a signal comes.
+    pub(super) async fn once(
+        &mut self,
+        acquire: impl Fn() -> Acquire,
+        value: &[u8],
+    ) -> Result<(), Exit> {
+        let held = tokio::select! {
+            held = wait(self.context, acquire) => held?,
+            _ = self.interrupts.next() => return Err(Exit::failed("context canceled")),
+        };
+        self.probe.announce(held.grant());
+        let result = match self.command.split_first() {
+            Some((program, arguments)) => {
+                self.run(Command::new(program).args(arguments), &held).await
+            }
+            None => self.idle(value, &held).await,
+        };
+        self.probe.withdraw();
+        if held.check().is_ok() {
+            // The work is over, so a loss no longer matters.
+            let _ = held.release().await;
+        }
+        result
     }
-    tokio::select! {
-        loss = held.lost() => Err(loss.into()),
-        _ = interrupts.next() => Ok(()),
+
+    async fn idle(&mut self, value: &[u8], held: &Held) -> Result<(), Exit> {
+        show_claim(self.context, held.key(), value, held.token())?;
+        if stderr().is_terminal() {
+            eprintln!("held until you press Ctrl-C");
+        }
+        tokio::select! {
+            loss = held.lost() => Err(loss.into()),
+            _ = self.interrupts.next() => Ok(()),
+        }
+    }
+
+    /// Runs a command, and passes signals on to it. After a loss, stops it before the session
+    /// expires.
+    async fn run(&mut self, command: &mut Command, held: &Held) -> Result<(), Exit> {
+        let token = held.token().to_string();
+        command
+            .env("ETCD_LOCK_KEY", held.key())
+            .env("ETCD_LOCK_REV", &token)
+            .env("LOCK_TOKEN", &token);
+        // Until the client's deadline, the session has at least a third of its TTL left.
+        let mut running = ChildProcess::start_with_watchdog(command, self.ttl / 3)?;
+        let loss = tokio::select! {
+            ended = running.wait() => return ended,
+            loss = held.lost() => loss,
+            never = self.withdraw_at_shutdown() => match never {},
+        };
+        running.stop(held.expires_in()).await;
+        Err(loss.into())
+    }
+
+    /// Keeps new requests away from a command that shuts down. SIGHUP often means only a reload.
+    async fn withdraw_at_shutdown(&mut self) -> Infallible {
+        loop {
+            if self.interrupts.next().await != Signal::HUP {
+                self.probe.withdraw();
+            }
+        }
     }
 }
 
@@ -81,22 +151,6 @@ async fn wait(context: &Context, acquire: impl Fn() -> Acquire) -> Result<Held, 
             result => return result,
         }
     }
-}
-
-/// Runs a command, and passes signals on to it. After a loss, stops it before the session expires.
-async fn run(command: &mut Command, held: &Held) -> Result<(), Exit> {
-    let token = held.token().to_string();
-    command
-        .env("ETCD_LOCK_KEY", held.key())
-        .env("ETCD_LOCK_REV", &token)
-        .env("LOCK_TOKEN", &token);
-    let mut running = ChildProcess::start(command)?;
-    let loss = tokio::select! {
-        ended = running.wait() => return ended,
-        loss = held.lost() => loss,
-    };
-    running.stop(held.expires_in()).await;
-    Err(loss.into())
 }
 
 /// Prints a claim as etcdctl does.

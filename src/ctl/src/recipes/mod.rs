@@ -3,7 +3,9 @@
 
 pub(crate) mod config;
 pub(crate) mod election;
+pub(crate) mod history;
 pub(crate) mod lock;
+mod probe;
 pub(crate) mod queue;
 pub(crate) mod resource;
 pub(crate) mod rest;

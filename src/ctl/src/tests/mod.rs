@@ -359,6 +359,8 @@ fn the_exit_codes_of_a_program_differ_from_those_of_quorate() {
     for (line, passes_on) in [
         ("quorate lock a job", true),
         ("quorate queue take a job", true),
+        ("quorate elect a me -- job", true),
+        ("quorate elect a me", false),
         ("quorate lock a", false),
         ("quorate list", false),
         ("etcdctl lock a job", false),

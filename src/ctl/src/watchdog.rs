@@ -1,0 +1,103 @@
+//! A process that stops a user's command if this program is killed. Otherwise the command would
+//! keep running beside the next holder of its lock.
+//!
+//! The watchdog is this program with a special argument. It reads orders from a pipe, and executes
+//! the last one when the pipe closes. Linux's `PR_SET_PDEATHSIG` would not reach the descendants of
+//! the command, and would give it no grace.
+
+use std::io::{self, PipeWriter, Write};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal};
+
+use crate::process_tree::{POLL_INTERVAL, ProcessTree};
+
+const ARGUMENT: &str = "--internal-watchdog";
+
+/// One line of JSON: the id of the command, whether it leads a group, and its grace.
+type Order = (u32, bool, Duration);
+
+/// A running watchdog. A drop ends it, without a signal to the command.
+pub(crate) struct Watchdog {
+    process: Child,
+    orders: PipeWriter,
+}
+
+impl Watchdog {
+    pub(crate) fn start() -> io::Result<Self> {
+        let (input, orders) = io::pipe()?;
+        let process = Command::new(own_program().ok_or(io::ErrorKind::NotFound)?)
+            .arg0("quorate")
+            .arg(ARGUMENT)
+            // A signal to the group of this program must not reach it.
+            .process_group(0)
+            .stdin(input)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        Ok(Self { process, orders })
+    }
+
+    /// Orders SIGTERM for the processes, and SIGKILL after `grace`.
+    pub(crate) fn arm(&mut self, processes: &ProcessTree, grace: Duration) -> io::Result<()> {
+        let root = processes.root.as_raw_nonzero().get().cast_unsigned();
+        let order: Order = (root, processes.is_group, grace);
+        // One write, so that a kill cannot cut the line.
+        let line = serde_json::to_string(&order)? + "\n";
+        self.orders.write_all(line.as_bytes())
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Runs the watchdog of `lock` or `elect`, if this process was started as one. Call it first in
+/// `main`.
+#[must_use]
+pub fn run_if_watchdog() -> Option<ExitCode> {
+    if std::env::args_os().nth(1)? != ARGUMENT {
+        return None;
+    }
+    if let Some((mut processes, grace)) = last_order() {
+        let began = Instant::now();
+        processes.send(Signal::TERM);
+        while processes.has_survivors() {
+            if began.elapsed() >= grace {
+                processes.send(Signal::KILL);
+                break;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+    Some(ExitCode::SUCCESS)
+}
+
+/// Waits until the pipe closes.
+fn last_order() -> Option<(ProcessTree, Duration)> {
+    let line = io::stdin().lines().map_while(Result::ok).last()?;
+    let (root, is_group, grace): Order = serde_json::from_str(&line).ok()?;
+    let root = Pid::from_raw(i32::try_from(root).ok()?)?;
+    Some((ProcessTree::new(root, is_group), grace))
+}
+
+/// A path or a name by which this process can start its own program again.
+#[must_use]
+pub fn own_program() -> Option<PathBuf> {
+    // Only this link still leads to the running version after an upgrade has replaced the file.
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() {
+        return Some(link);
+    }
+    // On Linux, `current_exe` needs `/proc` too. The name from the command line remains valid,
+    // because this program changes neither its working directory nor `PATH`.
+    std::env::current_exe()
+        .ok()
+        .or_else(|| std::env::args_os().next().map(PathBuf::from))
+}

@@ -1,0 +1,80 @@
+#!/usr/bin/env bash
+# HAProxy follows `elect --probe` of the program at $1 through failovers, with the configuration of
+# the guide. Both services stay up, so only the probes decide where a request goes.
+set -euo pipefail
+. "$(dirname "$0")/tools.sh"
+quorate=$1
+work=$(mktemp -d)
+port=$(free_ports 6)
+export QUORATE=http://127.0.0.1:$((port + 1))
+declare -A service_ports=([a]=$((port + 2)) [b]=$((port + 3)))
+declare -A probe_ports=([a]=$((port + 4)) [b]=$((port + 5)))
+declare -A candidates
+trap 'kill -KILL $(jobs -p) 2>/dev/null || true; wait; rm -rf "$work"' EXIT
+
+eventually() { # COMMAND...
+    local deadline=$((SECONDS + 60))
+    until "$@" >/dev/null; do
+        [ "$SECONDS" -lt "$deadline" ] || { echo "timed out: $*" && exit 1; }
+        sleep 0.1
+    done
+}
+
+campaign() { # REPLICA
+    "$quorate" elect web "$1" --ttl 6 --probe "127.0.0.1:${probe_ports[$1]}" &
+    candidates[$1]=$!
+}
+
+has_standby() {
+    [[ $(curl -s "$QUORATE/v1/elections/web") == *'"waiting":1'* ]]
+}
+
+# With two servers up, HAProxy would alternate.
+routes_only_to() { # REPLICA
+    for _ in 1 2 3 4; do
+        [ "$(curl -s "http://127.0.0.1:$port/")" = "$1" ] || return 1
+    done
+}
+
+"$quorate" --data-dir "$work/data" --listen-client-urls "$QUORATE" &
+for replica in a b; do
+    mkdir "$work/$replica"
+    echo "$replica" >"$work/$replica/index.html"
+    python3 -m http.server -b 127.0.0.1 -d "$work/$replica" "${service_ports[$replica]}" 2>/dev/null &
+    eventually curl -sf "http://127.0.0.1:${service_ports[$replica]}/"
+done
+eventually curl -sf "$QUORATE/readyz"
+
+awk '/^```/ { inside = /haproxy/; next } inside' "$here/../../docs/recipes/election/program.md" |
+    sed -e "s/bind :80/bind 127.0.0.1:$port/" \
+        -e "s/10.0.0.7:8080\(.*\)8008/127.0.0.1:${service_ports[a]}\1${probe_ports[a]}/" \
+        -e "s/10.0.0.8:8080\(.*\)8008/127.0.0.1:${service_ports[b]}\1${probe_ports[b]}/" \
+        >"$work/haproxy.cfg"
+
+campaign a
+eventually curl -sf "http://127.0.0.1:${probe_ports[a]}/leader"
+campaign b
+eventually has_standby
+haproxy -db -n 100 -f "$work/haproxy.cfg" &
+eventually routes_only_to a
+
+echo "the leader freezes, and returns as a candidate"
+kill -STOP "${candidates[a]}"
+eventually routes_only_to b
+kill -CONT "${candidates[a]}"
+if curl -sf "http://127.0.0.1:${probe_ports[a]}/leader"; then
+    echo "the former leader still claims to lead"
+    exit 1
+fi
+eventually has_standby
+
+echo "the leader resigns"
+kill -TERM "${candidates[b]}"
+wait "${candidates[b]}"
+eventually routes_only_to a
+
+echo "the leader is killed"
+campaign b
+eventually has_standby
+kill -KILL "${candidates[a]}"
+eventually routes_only_to b
