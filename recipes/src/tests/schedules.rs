@@ -118,6 +118,18 @@ fn a_time_comes_once_and_only_when_the_last_message_is_done() {
 }
 
 #[test]
+fn a_message_that_nobody_takes_outlasts_later_times_and_a_new_expression() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, "* * * * *", None, 100);
+    tick(&mut ledger, 100, 200);
+    let first = names(&ledger, MESSAGES);
+    set(&mut ledger, "@daily", Some(true), 900);
+    set(&mut ledger, "@daily", Some(false), 900);
+    assert_eq!(tick(&mut ledger, 900, 1800).unwrap().skipped, 1);
+    assert_eq!(names(&ledger, MESSAGES), first);
+}
+
+#[test]
 fn the_same_times_stay_and_a_pause_goes_on() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);

@@ -3,8 +3,10 @@
 //!
 //! - A local time that daylight saving leaves out is due at the moment of the change. One that
 //!   occurs twice is due the first time.
-//! - Both rules are for fixed hours. If the hour field begins with `*`, every matching time that
-//!   the clock shows is due.
+//! - Both rules are for fixed hours. If the hour field begins with `*` or `0/`, every matching time
+//!   that the clock shows is due.
+//! - Expressions with seconds often come from Spring or Quartz. One that would be due on other days
+//!   there is refused.
 //!
 //! The time zones are built in, so all members of one version have the same rules.
 
@@ -55,6 +57,9 @@ const FIELDS: [Field; 6] = [
     },
 ];
 
+/// Index of the day of the week in [`FIELDS`].
+const WEEKDAY: usize = 5;
+
 /// Times at which a schedule is due.
 #[derive(Clone, Debug)]
 pub struct Cron {
@@ -87,6 +92,18 @@ pub enum CronError {
         /// Its greatest number.
         most: u8,
     },
+    /// An expression with seconds restricts both fields of days.
+    #[error(
+        "cron: in Spring a day must match both the day of the month and the day of the week, in \
+         crontab only one: set one of them to *, and write the first Monday as MON#1"
+    )]
+    BothDays,
+    /// The day of the week depends on how a dialect numbers the days.
+    #[error(
+        "cron: {0:?} means other days of the week in Quartz (1 is Sunday) than in Spring (1 is \
+         Monday): use names, such as MON-FRI, MON,WED, FRIL or FRI#3"
+    )]
+    WeekdayNumbers(String),
     /// There is no such date.
     #[error(
         "cron: no day of any year matches the day of the month, the month and the day of the week"
@@ -180,20 +197,59 @@ fn parse_expression(text: &str) -> Result<croner::Cron, CronError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(CronError::Fields);
     }
-    let fields: Vec<&str> = text.split_whitespace().collect();
-    let parser = match fields[..] {
-        [name] if name.starts_with('@') => CronParser::new(),
-        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] => {
-            for (index, field) in fields.iter().enumerate() {
-                check_field(FIELDS.len() - fields.len() + index, field)?;
-            }
-            // As in crontab(5), one kind of days is enough only if neither begins with a wildcard.
-            let needs_both = day.starts_with(['*', '?']) || weekday.starts_with(['*', '?']);
-            CronParser::builder().dom_and_dow(needs_both).build()
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let fields = match words[..] {
+        [name] if name.starts_with('@') => {
+            return CronParser::new().parse(name).map_err(|_| CronError::Fields);
+        }
+        [minute, hour, day, month, weekday] => ["0", minute, hour, day, month, weekday],
+        // The seventh field is the year of Quartz.
+        [second, minute, hour, day, month, weekday]
+        | [second, minute, hour, day, month, weekday, "*"] => {
+            [second, minute, hour, day, month, weekday]
         }
         _ => return Err(CronError::Fields),
     };
-    parser.parse(text).map_err(|_| CronError::Fields)
+    for (index, field) in fields.iter().enumerate() {
+        check_field(index, field)?;
+    }
+    check_dialects(&words)?;
+    let [_, _, hour, day, _, weekday] = fields;
+    // As in crontab(5), one kind of days is enough only if neither begins with a wildcard.
+    let mut expression = CronParser::builder()
+        .dom_and_dow(has_wildcard(day) || has_wildcard(weekday))
+        .sloppy_ranges(true)
+        .build()
+        .parse(&fields.join(" "))
+        .map_err(|_| CronError::Fields)?;
+    // `0/2` is another way to write `*/2`, also when the clocks change.
+    expression.pattern.hours.from_wildcard |= hour.starts_with("0/");
+    Ok(expression)
+}
+
+fn has_wildcard(field: &str) -> bool {
+    field.starts_with(['*', '?'])
+}
+
+/// Refuses an expression with seconds that has other days in Spring or Quartz.
+fn check_dialects(words: &[&str]) -> Result<(), CronError> {
+    let [_, _, _, day, _, weekday, year @ ..] = words else {
+        return Ok(());
+    };
+    if !has_wildcard(day) && !has_wildcard(weekday) {
+        return Err(CronError::BothDays);
+    }
+    // Quartz takes days of the week only beside a `?`, and Spring takes no year.
+    let may_be_quartz = *day == "?" || !year.is_empty();
+    let has_numbers = weekday
+        .split([',', '-'])
+        .any(|entry| entry.starts_with(|first: char| first.is_ascii_digit()));
+    // Spring counts such steps from Monday, all others from Sunday.
+    let has_open_step = weekday.contains("*/") && *weekday != "*/1";
+    if (may_be_quartz && has_numbers) || has_open_step {
+        return Err(CronError::WeekdayNumbers((*weekday).to_owned()));
+    }
+    Ok(())
 }
 
 /// Parses one field among wildcards, because croner's errors do not name the field.
@@ -206,7 +262,11 @@ fn check_field(index: usize, text: &str) -> Result<(), CronError> {
         .split(',')
         .filter_map(|entry| entry.split_once('/')?.1.parse::<u16>().ok())
         .all(|step| step <= u16::from(most - least + 1));
-    if steps_fit && CronParser::new().parse(&alone.join(" ")).is_ok() {
+    // Dialects disagree about the last day of the week, and so about the end of `1/2`.
+    let parser = CronParser::builder()
+        .sloppy_ranges(index != WEEKDAY)
+        .build();
+    if steps_fit && parser.parse(&alone.join(" ")).is_ok() {
         return Ok(());
     }
     Err(CronError::Field {
@@ -347,6 +407,39 @@ mod tests {
     }
 
     #[test]
+    fn forms_of_spring_and_quartz_with_one_meaning_work() {
+        for (form, plain) in [
+            ("0/15 * * * *", "*/15 * * * *"),
+            ("5/20 * * * *", "5,25,45 * * * *"),
+            ("0/10 * * * * ?", "*/10 * * * * *"),
+            ("0 0 0/1 1/1 * ? *", "0 * * * *"),
+            ("0 0 9 * * 1-5", "0 9 * * mon-fri"),
+            ("0 0 9 ? * MON-FRI/2", "0 9 * * 1,3,5"),
+            ("0 0 12 ? * FRIL", "0 12 * * 5L"),
+            ("0 0 12 ? * MON#1", "0 12 * * 1#1"),
+        ] {
+            // Daylight saving time ends in this night.
+            let next = |fields| times::<6>(fields, "Europe/Berlin", "2026-10-24T22:00:00Z");
+            assert_eq!(next(form), next(plain), "{form}");
+        }
+    }
+
+    #[test]
+    fn forms_with_another_meaning_in_spring_or_quartz_are_refused() {
+        let error = |fields| Cron::parse(fields, "UTC").unwrap_err();
+        assert_eq!(error("0 0 12 1-7 * MON"), CronError::BothDays);
+        for (fields, weekday) in [
+            ("0 0 12 ? * 6L", "6L"),
+            ("0 0 12 ? * 6#3", "6#3"),
+            ("0 0 12 ? * MON,4-6", "MON,4-6"),
+            ("0 0 12 * * 2 *", "2"),
+            ("0 0 12 * * */2", "*/2"),
+        ] {
+            assert_eq!(error(fields), CronError::WeekdayNumbers(weekday.to_owned()));
+        }
+    }
+
+    #[test]
     fn an_accepted_expression_is_always_due_again() {
         let tokens = [
             "", "*", "?", "L", "W", "#", "/", "-", ",", "+", "5", "31", "65535", "sun", "ß",
@@ -410,7 +503,7 @@ mod tests {
         for (fields, named) in [
             ("", "five fields"),
             ("* * * *", "five fields"),
-            ("* * * * * * *", "five fields"),
+            ("0 0 0 * * ? 2030", "five fields"),
             ("60 * * * * *", "the second"),
             ("60 * * * *", "the minute"),
             ("* 24 * * *", "the hour"),
@@ -419,7 +512,8 @@ mod tests {
             ("* * * * 8", "the day of the week"),
             ("*/0 * * * *", "the minute"),
             ("5-1 * * * *", "the minute"),
-            ("5/10 * * * *", "the minute"),
+            ("0/90 * * * *", "the minute"),
+            ("* * * * 1/2", "the day of the week"),
             ("+5 * * * *", "the minute"),
             ("1,,2 * * * *", "the minute"),
             ("*/90 * * * *", "the minute"),

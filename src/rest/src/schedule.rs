@@ -52,7 +52,7 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 pub(crate) struct ScheduleRequest {
     /// Required: due times in the five fields of crontab(5): minute, hour, day of month, month, day
     /// of week. `L`, `W`, `#`, `?` and names such as `@daily` work too. With six fields, the first
-    /// one is the second.
+    /// one is the second, and an expression with other days in Spring or Quartz is refused.
     pub(crate) cron: Option<String>,
     /// IANA name of the time zone, such as `Europe/Berlin`, or an offset, such as `+02:00`. Default
     /// `UTC`.
