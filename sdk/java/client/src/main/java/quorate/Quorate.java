@@ -6,6 +6,7 @@ import java.time.ZoneId;
 import java.util.Collection;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
@@ -104,9 +105,7 @@ public interface Quorate extends AutoCloseable {
   /** Returns a handle for a read-write lock. */
   ReadWriteLock rwLock(String name);
 
-  /**
-   * Returns a handle for a semaphore. Its first use sets the number of permits to {@code limit}.
-   */
+  /** Returns a handle for a semaphore. {@code limit} applies only if it does not exist yet. */
   Semaphore semaphore(String name, int limit);
 
   /** Returns a handle for an election. */
@@ -173,10 +172,11 @@ public interface Quorate extends AutoCloseable {
    * }</pre>
    *
    * <p>A component gets the item with the same letters and digits, ignoring case: {@code pool.size}
-   * is {@code poolSize}. Its type can be {@code String}, {@code boolean}, {@code int}, {@code
-   * long}, {@code double}, their wrappers, {@code Duration} (ISO 8601), an enum, a record, {@code
-   * Object}, or a {@code List}, {@code Map} or {@code Optional} of these. Only an {@code Optional}
-   * may be missing.
+   * is {@code poolSize}, or {@code size} in a nested {@code pool}. Its type can be {@code String},
+   * a primitive number or boolean (also from text), their wrappers, {@code BigDecimal}, {@code
+   * Duration} ({@code 30s} or ISO 8601), {@code URI}, {@code Path}, an enum, a record, {@code
+   * Object}, or a {@code List}, {@code Set}, {@code Map} or {@code Optional} of these. Only an
+   * {@code Optional} may be missing.
    *
    * @param name the application and the environment, such as {@code shop/prod}
    * @param apply gets each release, the first before this call returns. If it throws, the previous
@@ -247,6 +247,14 @@ public interface Quorate extends AutoCloseable {
    *     locks/a/events}
    */
   Subscription<Event> events(String path);
+
+  /**
+   * Makes the drain of {@link #close(Duration)} wait for other work that needs this client, such as
+   * a job that must release its lock with {@link #request}.
+   *
+   * @throws ClosedException if the drain has begun, unless a handler of this client calls
+   */
+  void includeInDrain(CompletionStage<?> work);
 
   /**
    * Shuts the client down. First it stops workers, campaigns and subscriptions, and fails waiting

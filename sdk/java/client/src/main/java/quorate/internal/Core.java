@@ -2,6 +2,7 @@ package quorate.internal;
 
 import java.time.Duration;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import javax.net.ssl.SSLContext;
 import quorate.ClosedException;
@@ -38,6 +39,8 @@ final class Core {
 
   /** The worker whose handler runs in this thread. */
   final ThreadLocal<DefaultWorker> currentWorker = new ThreadLocal<>();
+
+  private final Set<CompletableFuture<?>> otherWork = ConcurrentHashMap.newKeySet();
 
   Core(
       Options options,
@@ -97,6 +100,16 @@ final class Core {
     return transport.send(request, call()).document();
   }
 
+  void includeInDrain(CompletableFuture<?> work) {
+    // Before the check, so that a drain which begins now cannot miss the work.
+    otherWork.add(work);
+    work.whenComplete((result, error) -> otherWork.remove(work));
+    if (closing.isFired() && currentWorker.get() == null) {
+      otherWork.remove(work);
+      throw new ClosedException();
+    }
+  }
+
   void close(Duration drain) {
     if (currentWorker.get() != null) {
       throw new IllegalStateException(
@@ -105,6 +118,7 @@ final class Core {
     long drainEnd = Clock.after(drain);
     closing.fire();
     workers.forEach(worker -> worker.stop(drainEnd));
+    otherWork.forEach(work -> Call.awaitCleanup(work, drainEnd));
     locks.awaitOtherThreads(drainEnd);
     // An interrupt cuts the drain short. Other clients should still not wait for the TTL.
     boolean wasInterrupted = Thread.interrupted();

@@ -5,6 +5,7 @@ import java.time.ZoneId;
 import java.util.Collection;
 import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.CompletionStage;
 import java.util.function.Function;
 import quorate.Barrier;
 import quorate.ConfigOptions;
@@ -141,6 +142,11 @@ record DefaultQuorate(Core core) implements Quorate {
             events.stream()
                 .map(event -> new Event(event.text("event"), event.object("data").toMap()))
                 .toList());
+  }
+
+  @Override
+  public void includeInDrain(CompletionStage<?> work) {
+    core.includeInDrain(work.toCompletableFuture());
   }
 
   @Override

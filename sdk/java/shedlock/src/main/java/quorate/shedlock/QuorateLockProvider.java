@@ -1,11 +1,14 @@
 package quorate.shedlock;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.net.URLEncoder;
 import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -20,8 +23,10 @@ import quorate.Quorate;
  * ShedLock's locks, in the namespace of a client.
  *
  * <p>ShedLock promises that a lock outlives its process until {@code lockAtMostFor}. So each lock
- * has a session of its own, without keepalives. The cluster rounds durations up to whole seconds,
- * and to its shortest TTL.
+ * has a session of its own, without keepalives. The cluster rounds its TTL up to whole seconds, and
+ * to the shortest TTL. So a timer ends the lock at {@code lockAtLeastFor}.
+ *
+ * <p>The client's drain waits for jobs that hold a lock, and lets no new job start.
  *
  * <pre>{@code
  * LockProvider locks = new QuorateLockProvider(quorate);
@@ -40,12 +45,47 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
     String claims =
         "locks/" + URLEncoder.encode(job.getName(), UTF_8).replace("+", "%20") + "/claims";
     var body = Map.of("ttl", ttl(job.getLockAtMostFor()), "name", Utils.getHostname());
+    var finished = new CompletableFuture<Void>();
     try {
-      return Optional.of(
-          new Lock(job, "sessions/" + client.request("POST", claims, body).json().get("session")));
-    } catch (LockHeldException e) {
-      return Optional.empty();
+      client.includeInDrain(finished);
+      Object session = client.request("POST", claims, body).json().get("session");
+      return Optional.of(new Lock(job, "sessions/" + session, finished));
+    } catch (RuntimeException e) {
+      finished.complete(null);
+      if (e instanceof LockHeldException) {
+        return Optional.empty();
+      }
+      throw e;
     }
+  }
+
+  /** A shutdown often interrupts a job, which must still release its lock. */
+  private static void runUninterruptibly(Runnable requests) {
+    boolean wasInterrupted = false;
+    try {
+      while (true) {
+        try {
+          requests.run();
+          return;
+        } catch (CancellationException e) {
+          if (!Thread.interrupted()) {
+            throw e;
+          }
+          wasInterrupted = true;
+        }
+      }
+    } finally {
+      if (wasInterrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
+  }
+
+  /** A request blocks, so it must not run in the common pool. */
+  private static void startDaemon(Runnable task) {
+    Thread thread = new Thread(task, "quorate-shedlock");
+    thread.setDaemon(true);
+    thread.start();
   }
 
   private static String ttl(Duration duration) {
@@ -55,27 +95,61 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
   private final class Lock extends AbstractSimpleLock {
     private final String sessionPath;
 
-    Lock(LockConfiguration job, String sessionPath) {
+    /** What the drain waits for. An extension passes it on to the new lock. */
+    private final CompletableFuture<Void> finished;
+
+    /** Completes when this lock is unlocked, expired or extended. */
+    private final CompletableFuture<Void> over = new CompletableFuture<>();
+
+    private volatile boolean isExtended;
+
+    Lock(LockConfiguration job, String sessionPath, CompletableFuture<Void> finished) {
       super(job);
       this.sessionPath = sessionPath;
+      this.finished = finished;
+      over.completeOnTimeout(null, job.getLockAtMostFor().toMillis(), MILLISECONDS)
+          .thenRun(
+              () -> {
+                if (!isExtended) {
+                  finished.complete(null);
+                }
+              });
     }
 
     @Override
     protected void doUnlock() {
-      Duration rest =
-          Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
-      if (rest.toMillis() > 0) {
-        keepFor(rest);
-      } else {
-        client.request("DELETE", sessionPath, null);
+      try {
+        runUninterruptibly(this::release);
+      } finally {
+        over.complete(null);
       }
     }
 
     @Override
     protected Optional<SimpleLock> doExtend(LockConfiguration job) {
-      return keepFor(job.getLockAtMostFor())
-          ? Optional.of(new Lock(job, sessionPath))
-          : Optional.empty();
+      isExtended = keepFor(job.getLockAtMostFor());
+      over.complete(null);
+      return isExtended ? Optional.of(new Lock(job, sessionPath, finished)) : Optional.empty();
+    }
+
+    private void release() {
+      if (rest().toMillis() <= 0) {
+        delete();
+      } else if (keepFor(rest())) {
+        // If this fails, or the process ends before, the new TTL frees the lock a little later.
+        CompletableFuture.runAsync(
+            this::delete,
+            CompletableFuture.delayedExecutor(
+                rest().toMillis(), MILLISECONDS, QuorateLockProvider::startDaemon));
+      }
+    }
+
+    private Duration rest() {
+      return Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
+    }
+
+    private void delete() {
+      client.request("DELETE", sessionPath, null);
     }
 
     /** Lets the lock end so long from now. Returns false if it has ended already. */

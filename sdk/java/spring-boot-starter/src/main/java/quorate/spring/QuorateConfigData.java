@@ -16,6 +16,7 @@ import org.springframework.boot.context.config.Profiles;
 import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.handler.IgnoreTopLevelConverterNotFoundBindHandler;
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.MapPropertySource;
@@ -49,9 +50,15 @@ final class QuorateConfigData
   public List<Source> resolveProfileSpecific(
       ConfigDataLocationResolverContext context, ConfigDataLocation location, Profiles profiles) {
     refuseUnknownOptions(context.getBinder());
-    var properties =
-        context.getBinder().bindOrCreate(QuorateProperties.PREFIX, QuorateProperties.class);
-    return List.of(new Source(location, properties));
+    return List.of(new Source(location, bindProperties(context.getBinder())));
+  }
+
+  /** Spring takes the variable {@code QUORATE} for the value of the whole prefix. */
+  private static QuorateProperties bindProperties(Binder binder) {
+    var target = Bindable.of(QuorateProperties.class);
+    return binder
+        .bind(QuorateProperties.PREFIX, target, new IgnoreTopLevelConverterNotFoundBindHandler())
+        .orElseGet(() -> new Binder(List.of()).bindOrCreate(QuorateProperties.PREFIX, target));
   }
 
   /** Skips variables and system properties, which other programs share. */

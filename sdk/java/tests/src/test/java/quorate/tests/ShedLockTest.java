@@ -12,6 +12,8 @@ import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import quorate.shedlock.QuorateLockProvider;
 
 /** What ShedLock expects of a lock provider. */
@@ -31,9 +33,10 @@ class ShedLockTest extends MemberFixture {
   void anExpiredLockCannotBeExtended() throws Exception {
     SimpleLock expired = lock(SHORT, Duration.ZERO).orElseThrow();
     eventually(this::isFree);
-    lock(LONG, Duration.ZERO).orElseThrow();
+    SimpleLock next = lock(LONG, Duration.ZERO).orElseThrow();
     assertEquals(Optional.empty(), expired.extend(LONG, Duration.ZERO));
     assertFalse(isFree());
+    next.unlock();
   }
 
   @Test
@@ -55,6 +58,38 @@ class ShedLockTest extends MemberFixture {
     assertEquals("3600s", read("sessions/" + holder.get("session"), "ttl"));
     extended.unlock();
     assertTrue(isFree());
+  }
+
+  @Test
+  void anInterruptedThreadUnlocks() {
+    SimpleLock lock = lock(LONG, Duration.ZERO).orElseThrow();
+    Thread.currentThread().interrupt();
+    lock.unlock();
+    assertTrue(Thread.interrupted());
+    assertTrue(isFree());
+  }
+
+  @Test
+  void theDrainDoesNotWaitForAnExpiredOrARefusedLock() {
+    lock(SHORT, Duration.ZERO).orElseThrow();
+    lock(SHORT, Duration.ZERO);
+    client.close(LONG); // longer than the timeout of the test
+  }
+
+  @ParameterizedTest
+  @CsvSource({"PT5S, PT4S, PT3.5S", "PT1S, PT0.5S, PT0S"})
+  void theNextRunFindsTheLockFree(Duration period, Duration atLeast, Duration jobTime)
+      throws Exception {
+    // A stall of the machine can spoil an attempt. A rounded TTL spoils all.
+    boolean wasInTime = false;
+    for (int attempt = 0; attempt < 10 && !wasInTime; attempt++) {
+      Instant start = ClockProvider.now().minus(jobTime);
+      var job = new LockConfiguration(start, "a job", LONG, atLeast);
+      new QuorateLockProvider(client).lock(job).orElseThrow().unlock();
+      eventually(this::isFree);
+      wasInTime = Instant.now().isBefore(start.plus(period));
+    }
+    assertTrue(wasInTime);
   }
 
   private Optional<SimpleLock> lock(Duration atMost, Duration atLeast) {

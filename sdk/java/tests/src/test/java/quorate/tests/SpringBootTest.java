@@ -6,10 +6,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicBoolean;
+import net.javacrumbs.shedlock.core.LockConfiguration;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
@@ -19,12 +22,26 @@ import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.scheduling.annotation.EnableScheduling;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+import quorate.ClosedException;
 import quorate.Quorate;
+import quorate.shedlock.QuorateLockProvider;
+import quorate.testing.TestMember;
 
 /** The starter, in a real application context. */
 class SpringBootTest extends MemberFixture {
   @EnableAutoConfiguration
+  @EnableScheduling
   static class Application {
+    /** Counts its start, for a test that needs other environment variables. */
+    public static void main(String[] arguments) {
+      try (var context = new SpringApplicationBuilder(Application.class).run(arguments)) {
+        String counter = context.getEnvironment().getRequiredProperty("counter");
+        context.getBean(Quorate.class).counter(counter).add(1);
+      }
+    }
+
     /** Stands for a bean that handlers need, and that Spring destroys before the client. */
     @Bean(destroyMethod = "countDown")
     CountDownLatch database(Quorate client) {
@@ -34,14 +51,19 @@ class SpringBootTest extends MemberFixture {
 
   @Test
   void anImportedReleaseOutlastsAnOutage(@TempDir Path cache) throws Exception {
-    client.publish("shop/prod", Map.of("pool.size", 40, "db", Map.of("hosts", List.of("a"))));
     String imports = "spring.config.import=quorate:shop/prod";
     String folder = "quorate.config.cache-directory=" + cache;
-    try (var context = start(imports + ",optional:quorate:shop/none", folder)) {
-      assertEquals("a", context.getEnvironment().getProperty("db.hosts[0]"));
-      eventually(() -> health(context).equals(Status.UP));
+    String endpoints;
+    try (var member = TestMember.start();
+        var publisher = member.builder().namespace(namespace).build()) {
+      publisher.publish("shop/prod", Map.of("pool.size", 40, "db", Map.of("hosts", List.of("a"))));
+      endpoints = "quorate.endpoints=" + member.url();
+      try (var context = start(imports + ",optional:quorate:shop/none", folder, endpoints)) {
+        assertEquals("a", context.getEnvironment().getProperty("db.hosts[0]"));
+        eventually(() -> health(context).equals(Status.UP));
+      }
     }
-    try (var context = start(imports, folder, "quorate.endpoints=127.0.0.1:9")) {
+    try (var context = start(imports, folder, endpoints)) {
       assertEquals("40", context.getEnvironment().getProperty("pool.size"));
       assertEquals(Status.DOWN, health(context));
     }
@@ -104,6 +126,48 @@ class SpringBootTest extends MemberFixture {
     }
     assertTrue(hadDatabase.get());
     assertEquals(0L, read("queues/jobs", "messages"));
+  }
+
+  @Test
+  void theVariableOfTheEndpointsIsEnough() throws Exception {
+    var application =
+        new ProcessBuilder(
+            Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+            "-XX:TieredStopAtLevel=1",
+            "--class-path=" + System.getProperty("java.class.path"),
+            Application.class.getName(),
+            "--spring.config.import=quorate:shop/prod");
+    application.environment().keySet().removeIf(name -> name.startsWith("QUORATE"));
+    application.environment().put("QUORATE", MEMBER.url());
+    try (Quorate plain = MEMBER.builder().namespace("default").build()) {
+      plain.publish("shop/prod", Map.of("counter", "starts"));
+      assertEquals(0, application.inheritIO().start().waitFor());
+      assertEquals(1, plain.counter("starts").get());
+    }
+  }
+
+  @Test
+  void aScheduledJobReleasesItsShedLockDuringTheShutdown() throws Exception {
+    CountDownLatch running = new CountDownLatch(1);
+    try (var context =
+        start(
+            "spring.task.scheduling.shutdown.await-termination=true",
+            "spring.task.scheduling.shutdown.await-termination-period=1m")) {
+      Quorate bean = context.getBean(Quorate.class);
+      var configuration = new LockConfiguration(Instant.now(), "job", LONG, Duration.ZERO);
+      Runnable job =
+          () -> {
+            var lock = new QuorateLockProvider(bean).lock(configuration).orElseThrow();
+            var events = bean.events("locks/job/events");
+            running.countDown();
+            // This waits until the drain begins.
+            assertThrows(ClosedException.class, () -> events.forEach(event -> {}));
+            lock.extend(LONG, Duration.ZERO).orElseThrow().unlock();
+          };
+      context.getBean(ThreadPoolTaskScheduler.class).execute(job);
+      running.await();
+    }
+    assertEquals("free", read("locks/job", "state"));
   }
 
   private ConfigurableApplicationContext start(String... properties) {
