@@ -16,8 +16,6 @@ from quorate_client import AsyncHeld, AsyncQuorate, LockHeld, Message
 PORT = int(os.environ.get("PORT", "8080"))
 SESSION_TTL = float(os.environ.get("SESSION_TTL", "10"))
 
-q = AsyncQuorate(ttl=SESSION_TTL)
-
 
 @dataclass
 class Shop:
@@ -28,7 +26,8 @@ class Shop:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     # The end of this block finishes open orders, resigns, and closes the session.
-    async with q:
+    async with AsyncQuorate(ttl=SESSION_TTL) as q:
+        app.state.q = q
         record("waiting")
         await q.barrier("migration").wait()
         app.state.settings = await q.config("shop/prod", model=Shop)
@@ -53,7 +52,7 @@ async def greeting() -> dict[str, str]:
 @app.post("/restock")
 async def restock() -> dict[str, int]:
     try:
-        async with q.lock("stock", wait=10) as held:
+        async with app.state.q.lock("stock", wait=10) as held:
             record("restock-began", token=held.token)
             await do_work()
             record("restock-ended", token=held.token)
@@ -64,7 +63,7 @@ async def restock() -> dict[str, int]:
 
 @app.post("/orders", status_code=202)
 async def order(request: Request) -> None:
-    await q.queue("orders").send(await request.body())
+    await app.state.q.queue("orders").send(await request.body())
 
 
 async def handle_order(message: Message) -> None:
